@@ -52,11 +52,11 @@ PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
 # hooks.
 STOP_SECONDS = 30.0
-# After the loss of the supervisor, the daemon has this long to resign, to write its record and to
-# say goodbye.
+# After the loss of the supervisor, the daemon has this long to resign, to write its election record
+# and to tell the other members.
 LAST_WORDS_SECONDS = 0.5
-# A leader that stops leaves the CPU to a successor on the same machine for this long, before it
-# closes its parts.
+# A leader that stops waits this long before it closes its files and connections. That leaves the
+# CPU to a successor on the same machine.
 RESPITE_SECONDS = 0.05
 # Two signals within this time are taken for one. The daemon may get the same signal through its
 # process group and from the supervisor.

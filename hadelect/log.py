@@ -79,7 +79,8 @@ def and_more(text: str, left_out: int) -> str:
 
 QUEUED = 2_000  # At most this many lines wait for a slow or full disk.
 SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
-SYNC_SECONDS = 1.0  # Lines are synced this late, so that no election waits for the disk.
+# The delay between writing a line and syncing it, so that no election waits for the disk.
+SYNC_SECONDS = 1.0
 AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after this time.
 
 
@@ -104,7 +105,7 @@ class Sink(logging.Handler):
     trouble = ""  # Why the last write failed, or "" if that write worked.
 
     def sync(self) -> None:
-        """Make the written lines outlast a power cut, if they are worth that."""
+        """Sync the written lines to disk. By default, do nothing."""
 
 
 class LogWriter(threading.Thread):
@@ -115,7 +116,7 @@ class LogWriter(threading.Thread):
     """
 
     def __init__(self, sink: Sink, recovered: Callable[[str], None]) -> None:
-        """After a failure has ended, the thread tells `recovered` how many lines were lost."""
+        """When writing works again after a failure, the thread calls `recovered` with a message."""
         super().__init__(name="log", daemon=True)
         self._waiting: queue.Queue[logging.LogRecord | None] = queue.Queue(QUEUED)
         self.entrance = DroppingHandler(self._waiting)
@@ -312,7 +313,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         return super().shouldRollover(record)
 
     def close(self) -> None:
-        """Ignore an error, because a full disk may refuse the buffered lines."""
+        """Close the file and ignore errors, because a full disk may refuse the buffered lines."""
         with contextlib.suppress(OSError):
             super().close()
 
@@ -342,7 +343,8 @@ class Log:
     def __init__(self, spec: LogSpec, member: str) -> None:
         self._writer = LogWriter(opened(spec), self._recovered)
         self._logger = logging.Logger(member, logging.DEBUG)  # noqa: LOG001 - not shared
-        # Not a logging level, because a logger that is not shared caches its first level.
+        # `setLevel` would not work at a reload: a logger that is not from `getLogger` never clears
+        # its cache of enabled levels.
         self._debug = spec.debug
         self._logger.addHandler(self._writer.entrance)
         self._writer.start()

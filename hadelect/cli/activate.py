@@ -70,7 +70,7 @@ class Report:
     stage: str = ""  # The value of the Stage that this member has afterwards.
     text: str = ""
     steps: list[Instruction] = field(default_factory=list)  # What the administrator must still do.
-    # Users' sessions that cannot follow the scheduler of this machine. None if they are not known.
+    # Users' sessions that would break if the scheduler moved away. None if they are not known.
     sessions: list[str] | None = field(default_factory=list)
 
 
@@ -258,7 +258,8 @@ class ThisMachine:
 
     def activate(self, *, here: bool, standby: bool, wait: float) -> None:
         survey = self._survey()
-        # An active member has lost the scheduler's unit already, so a refusal would save nothing.
+        # On an active member the scheduler's own unit is disabled already, so a refusal would
+        # prevent no harm.
         if self._refuses(self._advice_on_units(), may_refuse=survey.stored not in LEADING):
             return
         sessions = self._sessions(survey)
@@ -357,7 +358,8 @@ class ThisMachine:
         elif me.stage is not stage:
             self._set(self._me, wanted)
         elif stage is Stage.WAITING and not self.report.dry_run:
-            self._order(self._me, wanted)  # Somebody may have copied the state here.
+            # Store `state_changed` again, because somebody may have copied the state here.
+            self._order(self._me, wanted)
 
     def _start_hadelect(self) -> None:
         try:
@@ -468,7 +470,7 @@ class ThisMachine:
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:
-        """Allow the head nodes to lead that were waiting for the cut-over in `survey`, if any."""
+        """Activate the head nodes that are WAITING in `survey`. With None, do nothing."""
         for one in survey.heads if survey else ():
             if one.stage is Stage.WAITING:
                 try:
@@ -518,7 +520,7 @@ class ThisMachine:
         """Tell each member that has answered to store that it must neither lead nor vote.
 
         If that fails for one member, try to undo it for the others, and raise the error. The member
-        on this machine comes last, so its being deactivated proves that the others are, too.
+        on this machine comes last. So if this member is deactivated, the others are, too.
         """
         answering = [one for one in (*survey.others, survey.me) if one.stage is not None]
         with contextlib.ExitStack() as undo:
@@ -569,7 +571,7 @@ class ThisMachine:
         return take_survey(self._pool, self._config, self._own, self._lost)
 
     def _refuses(self, advice: Sequence[Advice], *, may_refuse: bool) -> bool:
-        """Refuse and return True if a step is required. Otherwise print the steps as warnings."""
+        """Refuse and return True if `may_refuse` and a step is required. Otherwise only warn."""
         if may_refuse and any(one.is_required for one in advice):
             self.report.ok, self.report.steps = False, [one.step for one in advice]
             self.report.text = "refused, and nothing was changed. Do these steps, and try again"

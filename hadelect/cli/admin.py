@@ -55,11 +55,14 @@ from hadelect.pb.control_pb2 import (
 from hadelect.pb.replication_pb2 import OrderReply
 
 RETRY_SECONDS = 0.1
-# A start has succeeded when the scheduler has run for this long. After a mistake, it exits sooner.
+# A start counts as successful once the scheduler has kept running for this long.
 STAYS_SECONDS = 2.0
-GRACE_SECONDS = 2.0  # The member answers at the end of --wait. Its answer needs time to arrive.
-ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
-RELOAD_SECONDS = 20.0  # Longer than the member waits for its files and then for a new lease.
+# Added to the time limit of a command, because the member may answer just when that limit ends.
+GRACE_SECONDS = 2.0
+# The default time limit of a command. It is long, because the scheduler may have to stop first.
+ORDER_SECONDS = 60.0
+# Longer than a member may need to read its files, and then to agree on a new lease.
+RELOAD_SECONDS = 20.0
 
 dry_run_option = click.option(
     "--dry-run", is_flag=True, help="Only check whether this is possible. Change nothing."
@@ -75,7 +78,6 @@ def may_still_be_done() -> str:
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Do what `local_order` does, and also explain the exit codes in the command's help text."""
     return with_exit_codes(local_order(command))
 
 
@@ -269,7 +271,7 @@ async def _wait_until_moved(
     """
     while True:
         now = _leader(await ask(pool))
-        # The old leader is accepted as the new one only if `reply` names it as the leader.
+        # If the old leader still leads, that counts as a move only if `reply` names that member.
         moved = now is not None and (now.member != before.member or now.member == reply.leader)
         if now and not moved and reply.leader and now.term > before.term:
             return _ended_again(reply.leader, now)

@@ -19,8 +19,10 @@ from hadelect.had.admin.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 
-SECONDS = 3600.0  # A command that hangs must not keep a version on the daemon's disk for ever.
-REQUEST_BYTES = 120 << 10  # The daemon takes no message above 128 KiB.
+# The time limit of each call. Without it, a command that hangs would make the daemon keep the
+# version of the backup on its disk for ever.
+SECONDS = 3600.0
+REQUEST_BYTES = 120 << 10  # Must stay below MAX_REQUEST of the replication daemon.
 NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
 
 
@@ -32,7 +34,7 @@ def is_backup(name: str) -> bool:
 
 @contextlib.contextmanager
 def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
-    """Turn an error of the file or of the daemon into a Failure. `code` is for the file's error."""
+    """Turn an OSError or a gRPC error into a Failure. `code` is the exit code for an OSError."""
     try:
         yield
     except OSError as error:
@@ -51,7 +53,7 @@ def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
 
 
 def path_of(name: str) -> Path:
-    """Return the file that a backup is to be written to. Raises Failure if `name` means none."""
+    """Return the path for a new backup. Raises Failure if `name` is "-" or ends with a slash."""
     if name == "-" or name.endswith("/"):
         what = "the standard output" if name == "-" else "a directory"
         raise Failure(f"{NOT_WRITTEN}: {name} means {what}; name a plain file", Exit.CANNOT_WRITE)
@@ -86,7 +88,7 @@ def _check_place(path: Path, roots: Iterable[Path]) -> None:
 
 @contextlib.contextmanager
 def _replacing(path: Path) -> Iterator[BinaryIO]:
-    """Give a new, private file, which takes the place of `path` once it is whole and on disk."""
+    """Yield a new file that only its owner can read. After the block, it replaces `path`."""
     partial = f".hadelect-{secrets.token_hex(8)}.partial"
     directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -108,7 +110,7 @@ def _replacing(path: Path) -> Iterator[BinaryIO]:
 
 
 def _create(directory: int, name: str) -> int:
-    """Prefer a file without a name, so that a killed command leaves nothing behind."""
+    """Create a file, if possible without a name, so that a killed command leaves nothing behind."""
     try:
         return os.open(".", os.O_WRONLY | os.O_TMPFILE, 0o600, dir_fd=directory)
     except OSError:  # NFS has no such files.
@@ -124,7 +126,8 @@ async def load(daemon: StateStub, path: Path) -> pb.LoadedBackup:
         call = daemon.LoadBackup(timeout=SECONDS)
         reply = await call.read()
         while isinstance(reply, pb.LoadBackupReply) and not reply.HasField("result"):
-            with contextlib.suppress(asyncio.InvalidStateError):  # The next read says why.
+            # If the call has ended, the write fails. The next read then gives the reason.
+            with contextlib.suppress(asyncio.InvalidStateError):
                 await call.write(pb.LoadBackupRequest(content=file.read(REQUEST_BYTES)))
             reply = await call.read()
     result: pb.LoadedBackup = reply.result

@@ -28,7 +28,7 @@ from hadelect.setup.in_use import SECONDS, certificates_in_use
 from hadelect.setup.layout import Layout
 from hadelect.setup.pool import entry_of
 
-OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # These cannot read the present format of carried files.
+OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # These cannot read FORMAT of setup/carried_file.py.
 
 
 @dataclass(slots=True)
@@ -61,7 +61,6 @@ class Census:
 
         This takes some seconds if a member is off. Raises SetupError if a stored certificate cannot
         be read.
-        seconds if a member is off. Raises SetupError if a stored certificate cannot be read.
         """
         self._pool = pool
         self._machines: dict[str, Machine] = {}
@@ -93,7 +92,7 @@ class Census:
         return self._machines.get(plain_name(host))
 
     def in_use(self, machine: Machine) -> dict[Address, Certificate | None]:
-        """Return the certificate of each daemon of `machine`, or None if the daemon is silent."""
+        """Map each daemon of `machine` to its certificate, or to None if it does not answer."""
         return {one: self._shown[one] for one in (*self._hads_of(machine), *machine.replication)}
 
     def _machine(self, host: str) -> Machine:
@@ -141,7 +140,7 @@ class Census:
             yield from (*self._hads_of(machine), *machine.replication)
 
     async def _statuses(self, daemons: list[Address]) -> list[object]:
-        """Ask each HAD among `daemons` for its status, if it has completed a TLS handshake before.
+        """Return the status or a NoAnswer of each HAD in `daemons` that has shown a certificate.
 
         Raises Failure if this machine's own certificate or key cannot be read.
         """
@@ -161,5 +160,5 @@ def _add(entries: list[Address], entry: Address) -> None:
 
 def _entries(names: Iterable[str]) -> Iterator[Address]:
     for name in names:
-        with contextlib.suppress(InvalidValue):  # A field that is not set is empty.
+        with contextlib.suppress(InvalidValue):  # A name is "" if the reply lacks that field.
             yield values.address(name)

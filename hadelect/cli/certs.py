@@ -88,8 +88,6 @@ def certs() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """The pool's members, and the paths of this machine's TLS files and hadelect.conf."""
-
     pool: PoolView
     tls: TlsSpec
     layout: Layout
@@ -242,7 +240,8 @@ def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
     if plain_name(machine.host) == names_of(own[0])[0] and cert != own[0]:
         return NOT_LOADED
     last = machine.issued or cert
-    is_newer = cert.not_valid_before_utc > last.not_valid_before_utc  # It was made elsewhere.
+    # A certificate that is newer than the last one from here was issued on another machine.
+    is_newer = cert.not_valid_before_utc > last.not_valid_before_utc
     return CURRENT if cert == last or is_newer else NOT_INSTALLED
 
 
@@ -427,7 +426,7 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
-    if present is None:  # The new certificate may mend a file that is lost.
+    if present is None:  # The present certificate is missing or damaged.
         me = next((one for one in voters if one.name == own_entry_of(site.pool)), None)
         hosts = site.hosts_of(me) if me else []
         names = hosts or names_of(new)
@@ -448,7 +447,7 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
-    # While the authority is changed, a file from before the change knows only the old one.
+    # While a pool changes its authority, it trusts both. An older file has only the old authority.
     newest = max(authority.not_valid_before_utc for authority in new_authorities)
     if any(authority.not_valid_before_utc > newest for authority in trusted):
         raise SetupError(

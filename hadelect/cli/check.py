@@ -162,7 +162,7 @@ def checked(subject: Subject, checks: Sequence[ConfigCheck] = CHECKS) -> ConfigR
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
-    if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Show no promise then.
+    if any(refusal is Refusal.HAD_START for _, refusal in errors):
         return with_errors(ConfigReport("", "", warnings=tuple(map(in_full, warnings))), errors)
     report = report_of(changed(subject.config, warnings=warnings))
     report = replace(report, advice=(*report.advice, *shared_names(subject)))

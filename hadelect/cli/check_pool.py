@@ -39,7 +39,7 @@ class PoolReport:
     critical: tuple[str, ...]
     warnings: tuple[str, ...]
     state: tuple[str, ...]  # A line about each head node's copy.
-    htcondor: tuple[str, ...] = ()  # What HTCondor's machines were asked.
+    htcondor: tuple[str, ...] = ()  # Sentences that say what was checked on HTCondor's machines.
 
     def lines(self) -> list[str]:
         found = [f"critical: {text}" for text in self.critical]
@@ -88,7 +88,7 @@ async def _check(pool: PoolView, within: float) -> PoolReport:
 
 
 def report_of(view: StatusReply, found: list[Notice], htcondor: ClusterFindings) -> PoolReport:
-    """Add what this command has `found` itself to `view`, and judge the pool."""
+    """Add this command's own findings (`found` and `htcondor`) to `view`, and judge the pool."""
     found = [*notices_of(view), *found]
     found += warnings(FaultName.HTCONDOR_MISCONFIGURED, htcondor.critical)
     put_notices(view, [*found, *warnings(FaultName.HTCONDOR_WARNING, htcondor.warnings)])

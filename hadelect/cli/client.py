@@ -5,7 +5,8 @@
 2. If a member does not answer, the result is a `NoAnswer` with the reason, not an exception.
 3. Commands go only through the local Unix socket, whose owner and group decide who may give them.
    The local member passes a command on to the leader.
-4. The local member is always asked for its status first, so that no command reaches another pool.
+4. Before a command is sent, the local member is asked for its status, so that no command reaches
+   another pool.
 """
 
 import os
@@ -48,9 +49,11 @@ from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
-POOL_SECONDS = 1.0  # With LOCAL_SECONDS and the start of Python, an answer takes at most 2 s.
+# The default time limit of one call. `hadelect status` must end within 2 s, which also include
+# LOCAL_SECONDS and the start of Python.
+POOL_SECONDS = 1.0
 SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
-WATCH_SECONDS = 1.0  # A watched member is asked again after this time, even without a change.
+WATCH_SECONDS = 1.0  # `subscribe` asks for the status again after this time, even without a change.
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +70,7 @@ class Answers:
     pool: PoolView
     replies: tuple[StatusReply, ...]
     missing: tuple[NoAnswer, ...]
-    local: bool  # Only the member on this machine was asked, for the whole pool.
+    local: bool  # The only answer is from the member on this machine, and covers the whole pool.
     at: float  # When the answers were complete, by `boottime()`.
 
 
@@ -228,9 +231,9 @@ async def _fetch_status(
 def merge_answers(answers: Answers) -> StatusReply:
     """Merge the answers of several members into one status of the pool.
 
-    Each member's row comes from that member itself, or from the others if it did not answer. If
-    only the local member was asked, its answer is returned unchanged. Without any answer, all rows
-    are UNREACHABLE.
+    Each member's row comes from that member itself, or from the others if it did not answer. With
+    `answers.local`, the only answer is returned unchanged. Without any answer, all rows are
+    UNREACHABLE.
     """
     if answers.local:
         return answers.replies[0]
@@ -326,7 +329,8 @@ def _notices(
                 sources.setdefault(one.text, []).append(reply.answered_by)
     is_led = any(row.role == LEADER for row in rows)
     for text, one in told.items():
-        if is_led and one.name == FaultName.NOBODY_MAY_LEAD:  # That member is cut off.
+        # If there is a leader, a member that says that nobody may lead is only cut off.
+        if is_led and one.name == FaultName.NOBODY_MAY_LEAD:
             continue
         # A warning may say "here", so name its source, unless all members give the same warning.
         is_common = one.is_note or len(sources[text]) == len(order)

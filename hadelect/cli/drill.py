@@ -1,6 +1,7 @@
 """Moves the scheduler to each head node in turn, and back to the first leader: `hadelect drill`.
 
-The members' part is in had/admin/drill.py. It moves the scheduler back if this command dies.
+The first leader (`home`) is the one that leads when the drill begins. The members' part is in
+had/admin/drill.py. If this command dies, the members move the scheduler back by themselves.
 
 A head node fails only by a fault of its own. If anything else ends its trial, such as a colleague's
 `pause` or a leader that cannot hand over, the drill ends without a verdict on that head node.
@@ -37,7 +38,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 
-LEASE_SECONDS = 8.0  # The members end the drill this long after the death of this command.
+LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN for this long.
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
 SAVE_SECONDS = 600.0
@@ -286,7 +287,8 @@ class Drill:
                 has_failed = reply.successor_is_unable or await self._cannot_lead(trial.member)
                 self._end(trial, because, has_failed=has_failed)
                 heir = leader
-            if trial.verdict == FAILED:  # If the first leader has failed, all others have passed.
+            # The first leader is tried last. So if it has failed, `heir` has already passed.
+            if trial.verdict == FAILED:
                 await self._return(heir if trial.member == self._home else self._home)
             if trial.verdict != PASSED:
                 return
@@ -313,7 +315,7 @@ class Drill:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
 
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
-        """Store why the drill ends at this trial. Without `has_failed`, it gets no verdict."""
+        """Store why the drill ends at `trial`. Without `has_failed`, its verdict is NOT_TRIED."""
         name = trial.member
         trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
         if has_failed:
@@ -324,14 +326,18 @@ class Drill:
             )
 
     async def _cannot_lead(self, name: str) -> bool:
-        """Return whether this head node is unreachable, unfit or not ready."""
+        """Return whether this head node is unreachable, unfit or not ready.
+
+        Return False if no leader is known, or if the head node is drained or `is_held_back`.
+        """
         try:
             view = await _status(self._pool)
         except Failure:
             return False
         for row in view.members:
             if row.member == name and view.leader and not (row.drained or is_held_back(view, row)):
-                # During a drill the primary is never ready: it waits for its turn.
+                # During a drill the primary always says that it is not ready, so that it does not
+                # take the scheduler back.
                 is_unready = row.unready_because and not row.primary
                 return bool(is_unready or not (row.reachable and row.fit))
         return False
@@ -339,8 +345,8 @@ class Drill:
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
         """Return whether the failed check `reply` is the fault of the head node `name`.
 
-        It is not if the head node is reachable but the outcome of the check is unknown, or if this
-        machine seems to be cut off from all other members.
+        The head node is not to blame if it answers but the outcome of the check is unknown, or if
+        this machine seems to be cut off from all other members.
         """
         if await self._answers(name):
             return not reply.late
@@ -378,8 +384,8 @@ class Drill:
                 # tries by itself to take the scheduler back.
                 self._voters.remove(self._home)
                 return
-            # This may be refused for a while, because the failed head node may be handing over by
-            # itself.
+            # The pool may refuse this handover for a while, because the failed head node may be
+            # handing over by itself.
             request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
             if not (await self._send(request, self._wait)).ok:
                 await asyncio.sleep(RETRY_SECONDS)

@@ -24,7 +24,7 @@ def daemon_options(command: Command) -> Command:
     As in condor_had, -f and -t are accepted, but they have no effect.
     """
     for option in (
-        click.option("-t", "_terminal", is_flag=True, hidden=True),  # A variable chooses the log.
+        click.option("-t", "_terminal", is_flag=True, hidden=True),  # HAD_LOG chooses the log.
         click.option("-f", "_foreground", is_flag=True, hidden=True),  # Daemons never fork.
         click.option(
             "--member",

@@ -185,7 +185,8 @@ async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str)
             )
         ]
 
-    now = time.time()  # A run that has no end in what we read has lasted at least until now.
+    # Taken before the histories are read. So a scheduler whose end they lack still ran at `now`.
+    now = time.time()
     found = await asyncio.gather(*map(milestones, sources))
     answered = frozenset(source.name for source in sources if source.was_read)
     if not answered:
@@ -198,7 +199,10 @@ async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str)
 
 
 async def _scheduler_start(pool: PoolView, source: "HistorySource") -> float | None:
-    """Return since when this member's scheduler runs, which may be before its oldest line."""
+    """Return when this member's scheduler started, by our clock, or None if none is known to run.
+
+    The member is asked, because the start may be older than the lines that were read.
+    """
     credentials = credentials_of(pool.tls)
     reply = await ask_member(address(source.name), credentials, StatusRequest(), ANSWER_SECONDS)
     for row in reply.members if isinstance(reply, StatusReply) else ():
@@ -249,7 +253,7 @@ class HistorySource(ABC):
         self.half_written = False
         # Seconds by which the member's wall clock is ahead of ours. None means not measured yet.
         self.ahead: float | None = None
-        self.withheld = False  # Some lines have come without their private fields.
+        self.withheld = False  # Some lines came without the owners and directories of lost jobs.
         self._damaged = 0
         self._reported = ""  # The value of `trouble` that was reported last.
         self._clock_is_reported = False
@@ -332,7 +336,7 @@ class HistorySource(ABC):
 class LocalHistory(HistorySource):
     """Reads the history file on this machine.
 
-    If this user may not read the file, it asks the local member through the control socket.
+    If this user may not read the file, the local member is asked through the control socket.
     """
 
     def __init__(self, pool: PoolView) -> None:
@@ -383,5 +387,5 @@ async def _as_operator(pool: PoolView, member: str, cursor: str, since: str) -> 
     """
     request = HistoryRequest(cursor=cursor, since=since, member=member)
     reply = await ask_here(pool, request, ANSWER_SECONDS)
-    # Release 0.4.0 sends its own history, whichever is asked for.
+    # A HAD of release 0.4.0 ignores `member`, and always sends its own history.
     return reply if isinstance(reply, HistoryReply) and member in ("", reply.member) else None

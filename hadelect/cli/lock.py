@@ -1,4 +1,4 @@
-"""Creates the lock of mode lock if the members cannot do that themselves: `hadelect lock`."""
+"""Creates the lock at HAD_LOCK_FILE if the members cannot do that themselves: `hadelect lock`."""
 
 import asyncio
 from pathlib import Path

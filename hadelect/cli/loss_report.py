@@ -1,6 +1,8 @@
 """Puts the members' histories together into one record for each loss, as `lost` prints it in JSON.
 
-Several members may report the same job, at different times and with different details.
+Several members may report the same job, at different times and with different details. Some jobs
+are found in the state's files. Others come from a survey, in which the leader asks the running
+scheduler and its accounting what became of the jobs (had/service/after_loss.py).
 """
 
 import time
@@ -43,7 +45,8 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
             for loss in (void or own)[-1:]:
                 _add_found(loss, _job(entry, fields))
         elif kind is Kind.LOSS_SURVEYED:
-            if not _ending_with(losses, fields):  # The member that has recorded it may be off.
+            # The loss itself may be recorded only on a member whose history was not read.
+            if not _ending_with(losses, fields):
                 losses.append(_new_loss(entry, fields))
             _add_summary(_ending_with(losses, fields)[0], fields)
         elif kind is Kind.JOB_HARMED and (key := LISTS.get(str(fields.get("fate")))):
@@ -75,7 +78,10 @@ def _job(entry: Entry, fields: Fields) -> Job:
 
 
 def _ending_with(losses: list[Loss], fields: Fields) -> list[Loss]:
-    """Return the loss that a survey is about, if any. A restore changes only the first void id."""
+    """Return a list with the loss that the survey in `fields` is about, or an empty list.
+
+    The loss is found by its last void id, because a restore may change its first void id.
+    """
     last, began = fields.get("last") or None, str(fields.get("began"))
     return [one for one in losses if one["last_void_id"] == last and one["time"] >= began][:1]
 
@@ -87,15 +93,15 @@ def _add_summary(loss: Loss, fields: Fields) -> None:
 
 
 def _end_survey(loss: Loss) -> None:
-    """Forget the commands, which are true only while a leader keeps them up to date.
+    """Forget the repair commands and the stuck jobs, which no leader keeps up to date any more.
 
-    What that leader has found out completely stays known.
+    If the survey was complete, a later survey does not make the loss incomplete again.
     """
     loss |= {"commands": [], "still_stuck": (), "was_complete": not loss["incomplete"]}
 
 
 def _add_found(loss: Loss, job: Job) -> None:
-    """Add a job that was found in the state's files. A survey knows its fate better."""
+    """Add a job that was found in the state's files. If it is listed already, only add details."""
     same = [one for one in (*loss["jobs"], *loss["finished"]) if one["id"] == job["id"]]
     for known in same:
         _complete(known, job)
@@ -104,7 +110,10 @@ def _add_found(loss: Loss, job: Job) -> None:
 
 
 def _add_surveyed(loss: Loss, key: str, job: Job) -> None:
-    """Add a job from a survey. The first survey wins, because records are mended later."""
+    """Add a job from a survey, unless an earlier survey has reported it.
+
+    The first survey wins, because an administrator may repair the accounting's records later.
+    """
     is_gone = key in {"jobs", "finished"}
     rivals = (*loss["jobs"], *loss["finished"]) if is_gone else loss[key]
     same_id = [one for one in rivals if one["id"] == job["id"]]

@@ -258,7 +258,7 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
 
 
 def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
-    """Raise Failure if hadelect.conf has other members or another lease than HAD has `read`."""
+    """Raise Failure if the members or the lease in hadelect.conf differ from what HAD has read."""
     lease = loaded(load_lease, source.path, source.settings)
     lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
     same_lease = abs(lease - read.lease_seconds) < 0.001  # The member counts whole milliseconds.
@@ -591,7 +591,7 @@ async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], li
     """
     try:
         replies = await _ask_voters(pool, new)
-    except Failure:  # The change is made; this user may not ask the others.
+    except Failure:  # This user may not read the certificate, but the change is already made.
         replies = {}
     files = {name: reply.agreed.file for name, reply in replies.items()}
     wrong = [name for name in _voters(new) if files.get(name) != new]

@@ -47,7 +47,8 @@ from hadelect.system.formats import NewerFormatError
 
 MOST_AT_ONCE = 100  # One announcement has at most this many failures. The next run sends the rest.
 MOST_JUDGED = 10_000  # Only this many of the newest events are judged, which takes about a second.
-# If a member's clock was corrected by this many seconds since the last run, its times are doubtful.
+# If a member's clock was corrected by at least this many seconds since the last run, the times of
+# its new events may be wrong by as much as that correction.
 NOTABLE_DOUBT = 1.0
 # One history is read for at most this long, so that a faulty member cannot block the cron job.
 READ_SECONDS = 60.0
@@ -211,8 +212,6 @@ class Reader(RemoteHistory):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one run has found out from the members."""
-
     memory: Memory  # The new content of the file HAD_MONITOR_STATE.
     present: Present
     notes: tuple[str, ...]  # Warnings, for example about damaged lines of a history.
@@ -237,7 +236,8 @@ async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> 
         looked_at=present.now,
     )
     lines = [text for one in readers for text in one.new_warnings() if text != one.trouble]
-    lines += hold_warning(merge_answers(answers))  # On stderr, cron would mail it at every run.
+    # The warning about a pause becomes a note, because cron would mail stderr at every run.
+    lines += hold_warning(merge_answers(answers))
     return Outcome(memory, present, tuple(lines))
 
 

@@ -106,7 +106,7 @@ def print_wrapped(text: str) -> None:
         click.echo(" " * indent + text[begin:end])
 
 
-_FIELD = re.compile(r"[^ ]+(?: [^ ]+)*")  # Two blanks separate the fields of a line.
+_FIELD = re.compile(r"[^ ]+(?: [^ ]+)*")  # Two or more blanks separate the fields of a line.
 _WORD = re.compile(r"[^ ]*\d (?:ms|s|min|h)\b[^ ]*|[^ ]+")  # A number stays with its unit.
 
 

@@ -43,7 +43,7 @@ def after_pool_option(args: list[str]) -> int:
 
 
 def follow_config(config: str | None) -> None:
-    """Select the pool whose standard path the configuration file has, if there is such a pool.
+    """If `config` is the standard path of some pool's hadelect.conf, select that pool.
 
     If `config` is None and the user has named no pool, the path in $HADELECT_CONFIG is used. Raises
     UsageError if --pool-name names another pool than the path does.
@@ -96,7 +96,7 @@ def _on_option(context: click.Context, _: click.Parameter, name: str | None) -> 
     elif context.parent is None and os.environ.get(VARIABLE):
         try:
             _select(context, os.environ[VARIABLE])
-        except ValueError as error:  # With this exit code, systemd does not try again.
+        except ValueError as error:  # After Exit.CONFIG, systemd does not restart a daemon.
             raise Failure(f"${VARIABLE}: {error}", Exit.CONFIG) from error
 
 

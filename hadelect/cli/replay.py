@@ -2,8 +2,8 @@
 
 1. If this release of hadelect wrote the record, the first difference is shown, and the command
    exits with 1.
-2. If another release wrote the record, a difference is normally no error. The rest is then shown as
-   it was recorded.
+2. If another release wrote the record, a difference is an error only with --strict. Otherwise the
+   rest is shown as it was recorded.
 """
 
 import json
@@ -34,7 +34,7 @@ from hadelect.core.vocabulary import Millis, public_name
 from hadelect.had.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
 from hadelect.system.clock import stamp
 
-# All builds up to 438c4c2 have this version number, with different cores.
+# All builds up to commit 438c4c2 have this version number, although their cores differ.
 AMBIGUOUS_VERSION = "0.1.0"
 
 

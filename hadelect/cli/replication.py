@@ -60,7 +60,7 @@ from hadelect.system.text import printable
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
-RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
+RESTORE_SECONDS = 3600.0  # May be long, because the leader has a time limit for each step.
 OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.STATE_ELSEWHERE)
 
 

@@ -54,7 +54,7 @@ STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.
 # While there is a leader, these reasons keep every standby from leading. They are no faults.
 _OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic.PEER_HEARS_LEADER)}
-# These lines tell nothing new about a standby that has no blocker. Only the JSON has them then.
+# `explain` shows these topics only in JSON if the member would lead and has no blocker.
 _ROUTINE = {t.value for t in (Topic.PROMISED, Topic.MAJORITY, Topic.PRIORITY)}
 
 
@@ -91,7 +91,8 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
 
 # --- hadelect status --watch ---
 #
-# The screen always says how old the table is; after `STALE_SECONDS` it is marked as stale.
+# The screen always says how old the table is. The table is marked as stale if it is older than
+# STALE_SECONDS, or if no member answers.
 
 
 def watch_pool(pool: PoolView, form: str) -> None:
@@ -165,7 +166,7 @@ def watch_screen(newest: Answers | None, silent_since: float | None, now: float)
 
 # --- hadelect explain ---
 #
-# A member explains itself. The other members are asked only if it does not answer.
+# A member's own explanation is preferred. If it does not answer, another member explains it.
 
 
 @click.command()
@@ -252,8 +253,8 @@ def _explanation(reply: ExplainReply) -> RenderableType:
 
 # --- The table of `status`, the console, and safe text ---
 #
-# Nothing here asks, waits or decides. To save room, a note below the table says what all rows
-# share: the release of hadelect, and on a narrow terminal the domain of the names.
+# To save room, a note below the table says what all rows share: the release of hadelect, and on a
+# narrow terminal the domain of the names.
 
 # These columns may be left out, because the order of the rows and the other lines say the same.
 _DISPENSABLE = ("PRIO", "TERM")
@@ -384,7 +385,7 @@ def _common_ending(names: list[str]) -> str:
 def _members(
     view: StatusReply, health: Health, me: str, hidden: str, without: Sequence[str]
 ) -> Table:
-    """Return the table without the ending `hidden` of the names, and the columns `without`."""
+    """Leave out the columns in `without`, and cut `hidden` from the end of each member's name."""
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, health, me, hidden) for row in view.members]
     for row in rows:
@@ -477,5 +478,5 @@ def _heard(row: MemberStatus, me: str) -> str:
     if row.member == me:
         return "self"
     if not row.HasField("last_heard_seconds"):
-        return "-" if row.version else "never"  # A known release means that it was heard.
+        return "-" if row.version else "never"  # A member whose version is known has been heard.
     return age(row.last_heard_seconds)

@@ -24,8 +24,6 @@ _RIGHT_ALIGNED = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "
 
 
 class Table:
-    """A table that a console of the library rich can print."""
-
     def __init__(self, rows: Sequence[Row]) -> None:
         self._columns = [
             _Column(name, [_text_of(row[name]) for row in rows]) for name in (rows or [{}])[0]

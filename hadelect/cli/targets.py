@@ -19,7 +19,7 @@ from hadelect.system.text import printable
 
 P = ParamSpec("P")
 T = TypeVar("T")
-MOST_BYTES = 10_000_000  # No more than this is read of an answer by HTTP.
+MOST_BYTES = 10_000_000  # Reading an HTTP answer stops after this many bytes.
 
 # --- From the configuration ---
 
@@ -38,7 +38,7 @@ def pool_of(source: ConfigSource) -> PoolView:
 
 
 def pool_to_change(source: ConfigSource) -> PoolView:
-    """Do what `pool_of` does, but add to a Failure that nothing was done."""
+    """Read the members from the configuration. After an error, say that nothing was done."""
     try:
         return pool_of(source)
     except Failure as failure:
@@ -49,7 +49,7 @@ def pool_to_change(source: ConfigSource) -> PoolView:
 
 
 def pool_to_ask(source: ConfigSource) -> PoolView:
-    """Do what `pool_of` does, for a command that changes nothing.
+    """Read the members from the configuration, for a command that changes nothing.
 
     If a member runs on this machine, errors in the configuration only give a warning, because that
     member can still answer.

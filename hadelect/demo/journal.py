@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from hadelect.cli.output import counted
 
 Nanos = int
-QUIET = 50_000_000  # A silence that is longer than this is a gap.
+QUIET = 50_000_000  # If the journal gets no line for longer than this, that time is a gap.
 RECENT_BYTES = 16_384  # One toy scheduler writes this much in about four seconds.
 
 

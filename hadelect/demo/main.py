@@ -38,8 +38,8 @@ from hadelect.demo.journal import (
 from hadelect.demo.pool import DemoPool
 from hadelect.faults.health import HealthCode, judge_pool
 
-START_SECONDS = 20.0  # Even on the slowest machine, the first leader is elected within this time.
-TAKE_OVER_SECONDS = 10.0  # If no member has taken over by then, none will.
+START_SECONDS = 20.0  # The demo fails if no scheduler has started within this time.
+TAKE_OVER_SECONDS = 10.0  # After a fault, the demo waits at most this long for a new scheduler.
 RECOVERY_SECONDS = 20.0  # The demo waits at most this long for all members to come back.
 POLL_SECONDS = 0.02
 REFRESH_SECONDS = 0.5  # How often the table on a terminal is redrawn.

@@ -29,10 +29,10 @@ from hadelect.demo.journal import Blow
 from hadelect.history.history_file import FILE, excerpt
 from hadelect.system import proc
 
-EXIT_SECONDS = 10.0  # A member whose supervisor got a signal exits within this time.
+EXIT_SECONDS = 10.0  # After a fatal signal, the demo waits this long for the supervisor to exit.
 END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds. After this time, SIGKILL follows.
-# The temporary directory needs a short path, because the path of a Unix socket has at most 107
-# bytes.
+# If the path of the temporary directory is longer than this, /tmp is used instead. The path of a
+# Unix socket has at most 107 bytes.
 LONGEST_HOME = 50
 
 
@@ -52,7 +52,7 @@ class Member:
                 stdin=subprocess.DEVNULL,
                 stdout=stderr,
                 stderr=stderr,
-                start_new_session=True,  # Ctrl-C is for the demo alone.
+                start_new_session=True,  # Ctrl-C must reach only the demo, not its members.
             )
 
     def is_up(self) -> bool:

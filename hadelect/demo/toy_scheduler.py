@@ -17,7 +17,7 @@ import signal
 import sys
 import time
 
-PERIOD_NS = 10_000_000  # 100 Hz.
+PERIOD_NS = 10_000_000
 
 
 def run(journal: str) -> None:
