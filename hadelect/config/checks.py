@@ -19,7 +19,7 @@ from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
 
 LONGEST_POOL = 255  # In characters.
-LONGEST_SOCKET_PATH = 107  # The size of the kernel's sun_path, in bytes.
+LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -41,7 +41,10 @@ def check_all(settings: Settings, config: Config) -> None:
 
 
 def _check_pool_name(settings: Settings, config: Config) -> None:
-    """Refuse a HAD_POOL that the peers would refuse: in mode none, we would be a second leader."""
+    """Refuse a HAD_POOL that the peers would not accept in a message.
+
+    In mode none, a member that all peers refuse could become a second leader.
+    """
     if not (0 < len(config.pool) <= LONGEST_POOL and config.pool.isprintable()):
         settings.error(
             "HAD_POOL",
@@ -92,7 +95,7 @@ def _count(config: Config, host: str, port: int) -> int:
 
 def _check_timing(settings: Settings, config: Config) -> None:
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
-        return  # The intended value is unknown.
+        return  # The invalid value has been reported, and the intended value is unknown.
     asked = timing_written(settings)
     lease, heartbeat, margin = asked.lease, asked.heartbeat, asked.margin
     if lease < 4 * heartbeat:
@@ -194,7 +197,7 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     if config.witness or (settings.unresolved and config.witnesses):
         return
     if "HAD_CONTROLLEE" in settings.refused:
-        return  # The intended value is unknown.
+        return  # The invalid name has been reported, and the intended name is unknown.
     if commands.is_external(settings):
         commands.check_external(settings, config)
         return

@@ -61,7 +61,6 @@ def check_of(settings: Settings) -> CheckSpec:
 
 
 def ready_of(settings: Settings) -> ActionSpec | None:
-    """Return the command <X>_READY, or None if it is not set."""
     name = f"{settings.controllee}_READY"
     argv = settings.arguments(name)
     return ActionSpec(name, argv, READY_SECONDS) if argv else None
@@ -101,7 +100,7 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
 
 
 def why_not_runnable(program: str) -> str:
-    """Return words to append to the program's path, or "" if it can run. Raises OSError."""
+    """Return why the program cannot run, such as "does not exist", or "". Raises OSError."""
     if not Path(program).is_file():
         return "does not exist"
     return "" if os.access(program, os.X_OK) else "is not executable"
@@ -211,7 +210,7 @@ def check_external(settings: Settings, config: Config) -> None:
 def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
     program = words[0] if words else ""
     if words and shutil.which(program) is None:
-        if "=" in program:  # Only a shell understands PASSWORD=x PROGRAM.
+        if "=" in program:  # Do not quote the word: it may be PASSWORD=x, written as for a shell.
             program = "what it begins with"
         settings.absence_error(
             name,

@@ -71,8 +71,6 @@ class Finding:
 
 
 class InvalidValue(ValueError):
-    """A variable has an invalid value."""
-
     def __init__(self, allowed: str, remedy: str = "") -> None:
         super().__init__(allowed)
         self.allowed = allowed

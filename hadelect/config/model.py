@@ -98,7 +98,7 @@ class LogSpec:
     debug: bool = False
     json: bool = False
     update_interval: float = 300.0
-    variable: str = "HAD_LOG"  # Error messages about the log file name this variable.
+    variable: str = "HAD_LOG"  # The variable to name in errors about the log file.
 
 
 @frozen_struct
@@ -240,7 +240,9 @@ class MonitorSpec:
 
     state: Path  # The file in which the monitor remembers failures.
     missing: float  # Set by HAD_MONITOR_MISSING.
-    bound: float  # The longest time without a scheduler in a normal failover (`failover_bound`).
+    # The longest normal time without a scheduler: `failover_bound`, plus the time that the commands
+    # before a start may take.
+    bound: float
     max_lag: float  # Set by REPLICATION_MAX_LAG.
     command: tuple[str, ...]  # If empty, the monitor sends mail instead.
     sendmail: Path

@@ -25,8 +25,6 @@ RESOLVE_SECONDS = 2.0
 
 @frozen_struct
 class Host:
-    """This machine."""
-
     name: str
     addresses: frozenset[str]
     resolve: Callable[[Iterable[str]], dict[str, frozenset[str]]]

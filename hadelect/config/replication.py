@@ -224,7 +224,7 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
 
 
 def _check_parent_directory(settings: Settings, root: Path) -> None:
-    """Warn if the entry's parent directory, which also gets the shadow, cannot be written."""
+    """Warn unless the entry's parent is writable, as the shadow (bind_mounts.py) is made there."""
     parent = root.parent
     if not parent.is_dir():
         settings.warn(

@@ -11,12 +11,12 @@ from hadelect.system.mounts import file_system_of, mounts_within
 from hadelect.system.text import printable
 
 MOST_NAMED = 3
-# The other head nodes probably see the same files there.
+# On these file systems, the other head nodes probably see the same files.
 FILE_SERVERS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 
 
 def link_warning(roots: Sequence[Path]) -> str:
-    """Return a warning about the first such links below these entries of STATE_FILE, or "".
+    """Return a warning that names up to MOST_NAMED links which lead out of the state, or "".
 
     This reads every directory of the state, but examines no file.
     """
@@ -39,7 +39,7 @@ def _leading_out(roots: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
 
 
 def _links_below(root: Path) -> Iterator[Path]:
-    """Yield the links that the user root or the state's owner owns, and so not those of jobs."""
+    """Yield the links that belong to the user root or to the state's owner, and so not to jobs."""
     try:
         owners = {0, root.stat().st_uid}
     except OSError:

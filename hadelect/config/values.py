@@ -526,7 +526,7 @@ class Settings:
         """Add an error for an invalid value, and name any undefined $(NAME), the usual cause."""
         raw, place = self._raw(name)
         if place is DEFAULT and any(f"$({other})" in raw for other in self.refused):
-            return  # The other variable has been reported.
+            return  # This default uses a variable whose invalid value has been reported already.
         self.refused.add(name)
         empty = self.undefined(name)
         hint = f" ({', '.join(empty)} is not defined)" if empty else ""

@@ -173,7 +173,7 @@ class ControlleeChanged:
 
 @frozen_struct
 class KilledStopFound:
-    """The member's history has a killed stop from before HAD's start."""
+    """At its start, HAD has found a KilledStop in this member's history."""
 
     stop: KilledStop
 
@@ -300,7 +300,8 @@ class HoldPool:
     hold: Hold | None  # None if the present hold shall end.
     because: str
     lost: Name | None = None  # The holder, if it is gone and so cannot end the hold itself.
-    absent: tuple[Name, ...] = ()  # The lost members without which the hold begins.
+    # The members that the operator has called lost. The hold begins without their confirmation.
+    absent: tuple[Name, ...] = ()
     dry_run: bool = False
 
 
@@ -325,9 +326,9 @@ class Shutdown:
 class Reloaded:
     """The configuration file was read again."""
 
-    rules: Rules  # Valid from the next step on. Their identity is always the old one.
+    rules: Rules  # Used from the next step on. A reload never changes `rules.identity`.
     because: str
-    warning: bool = False  # The new configuration was refused, in whole or in part.
+    warning: bool = False  # The reload was refused, or some of the new values are not in force.
     unchanged: bool = False  # Every variable has the same value as before.
 
 

@@ -1,7 +1,7 @@
 """The stable names of all faults. faults/explanations.md says what each one means.
 
-A name is chosen where its fault is found, and travels beside the sentence. A later release may send
-a name that is not listed here, so fields and messages hold names as plain strings.
+The code that finds a fault chooses its name, and the name is sent together with the fault's text. A
+later release may send a name that is not listed here, so fields and messages hold plain strings.
 """
 
 from enum import StrEnum, auto
@@ -133,7 +133,7 @@ class FaultName(StrEnum):
     CERTIFICATE_EXPIRES = auto()
     LOG_FAILS = auto()
 
-    # What a member of an earlier release reports
+    # A fault that was reported without a name, as earlier releases do
     UNNAMED = auto()
 
 
@@ -147,6 +147,5 @@ def with_subject(name: str, subject: str) -> str:
 
 
 def name_and_subject(label: str) -> tuple[str, str]:
-    """Undo `with_subject`."""
     name, _, subject = label.partition(" ")
     return name or FaultName.UNNAMED, subject

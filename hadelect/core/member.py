@@ -157,7 +157,8 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     alone = not rules.peers
     promised = promise_length(Millis(max(rules.lease_ms, record.longest_lease_ms)))
     listens = promised + rules.stagger_ms
-    if alone:  # If it belongs to a pool that it does not know, that pool's members will call.
+    if alone:
+        # We may belong to a pool that we do not know of. Its members would connect within CALL_MS.
         listens = min(listens, CALL_MS) if record.started_without_record or own.peers else 0
     elif rules.holds:  # Others may know that its hold is over.
         listens = min(listens, CALL_MS)
@@ -356,7 +357,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
     """Go on with everything that has waited for this write of the record to reach the disk."""
-    if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
+    if state.durable < state.mode_serial:  # The peers wait for a report that our mode is on disk.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
     fitness_changes.on_write_succeeded(state, written.serial)
@@ -412,7 +413,7 @@ def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> 
 def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
     """Return whether this reason for refusing a peer should be logged.
 
-    Two HADs with one name change the reason again and again, and must not fill the log.
+    If two HADs use one name, the reason changes again and again. That must not fill the log.
     """
     changed = because != view.refused_because or because != view.logged_refusal
     return changed and now - view.logged_refusal_at >= REFUSAL_QUIET_MS
@@ -459,7 +460,7 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
     if not uses_own_term(rules, sender, message):
         if sender in rules.guests:  # It uses another list of members, so only note its report.
             state.update_peer(as_heard(view, state.now, peer_state))
-        return  # Any other sender of such a term is faulty.
+        return  # Any other member that uses a wrong term offset is faulty.
     if peer_state is None:
         state.update_peer(as_heard(with_vote(view, message, state.now), state.now))
     else:
@@ -651,7 +652,7 @@ def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
         else peer
         for peer in state.peers
     )
-    # The first lease after the start must be one in which this member ran.
+    # The waits that count from our start must not include the stall.
     state.started_at = Millis(state.started_at + late)
 
 
@@ -797,7 +798,8 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
     probe = candidate.probe_due(rules, state)
     if leader_lives(state, state.now):
         instants = [state.patience_until, probe]
-        if state.ask_at is not None:  # A time from before a pause would look like our own stall.
+        if state.ask_at is not None:
+            # After a pause, `ask_at` may be long past. A Tick that late would look like a stall.
             instants.append(max(state.ask_at, state.heard_at))
         return instants
     if state.stand_at is not None:
@@ -810,8 +812,7 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
 # 1. A reload never moves the leadership, and never touches the scheduler.
 # 2. A value that was sent or set before the reload keeps its meaning. Examples are the lease in an
 #    Alive or a VoteRequest, a deadline, and a cooldown. Later values follow the new rules.
-# 3. The identity never changes. A reload with another pool, member list, mode or scheduler is
-#    refused.
+# 3. A reload never changes the pool's name, its members, its mode or the scheduler's name.
 # 4. A hook or probe that is running ends under the old rules. The next one follows the new rules.
 
 
@@ -832,5 +833,6 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
     pool_config.keep_current_leader(rules, new, state)
     actions.hooks_reloaded(rules, new, state)
     actions.check_reloaded(rules, new, state)
-    if state.leading:  # Announce the new lease at once. A narrower margin applies from its acks on.
+    if state.leading:
+        # Send a heartbeat under the new rules at once. A smaller margin applies only to new acks.
         leader.say_alive(new, state)

@@ -63,15 +63,15 @@ class JobIds:
 
     serial: int = 0  # Grows with each new entry. 0 means that there is no entry yet.
     next_id: int = 0  # All lower job ids are used. 0 means unknown.
-    is_closed: bool = False  # The scheduler was stopped as planned, and has saved `next_id`.
+    is_closed: bool = False  # The scheduler has ended and used no further id, as in a planned stop.
     # The last start that had to skip job ids, in seconds since 1970, or 0 if there was none.
     lost_at: int = 0
     # That start skipped the ids from `first_void` to `last_void`.
     first_void: int = 0
     last_void: int = 0
     lost_jobs: int = 0  # How many jobs are known to have been lost before that start.
-    # The running scheduler has contradicted the id that we read in its state, so nobody edits the
-    # state.
+    # The running scheduler has contradicted the next job id that we read from its state files. So
+    # no member edits these files.
     is_misread: bool = False
 
 
@@ -88,8 +88,8 @@ class ServiceReport:
     ids: JobIds = JobIds()
     faults: tuple[str, ...] = ()  # The findings that make the pool degraded.
     warnings: tuple[str, ...] = ()
-    # The sender has had an answer lately. A witness without the scheduler's commands has neither
-    # this nor `unserved`.
+    # The scheduler has answered the sender lately. A witness that lacks the scheduler's commands
+    # sets neither this flag nor `unserved`.
     is_served: bool = False
     remedies: int = 0  # How many restarts and moves have been tried against the present hang.
     fault_names: tuple[str, ...] = ()  # One for each of `faults`.
@@ -140,7 +140,7 @@ class PeerState:
     drained_because: str = ""
     # Empty if the sender is ready. A leader sets it only while its scheduler is stopped.
     unready_because: str = ""
-    # The sender's disk may still have another mode than its file (membership/mode.py).
+    # The sender's record on disk may name another mode than its configuration (membership/mode.py).
     other_mode: bool = False
     lock: str = ""  # In mode lock, the id of the lock that the leader uses, or "" if it is unknown.
     # The state mark in the sender's record (scheduler/marks.py). An earlier release sends None.
@@ -215,7 +215,7 @@ class AliveAck:
 
     term: Term
     sent_at: Millis
-    # The lease that the sender promises, and that its disk knows of. 0 means no promise.
+    # The lease that the sender promises, and would honour even after a crash. 0 means no promise.
     lease_ms: Millis
     peer_state: PeerState
 
@@ -302,7 +302,8 @@ class Resign:
     successor: Name | None  # Becomes a candidate at once, and the other head nodes wait for it.
     because: str
     planned: bool = False  # False if the leader resigns because of a failure.
-    # The term of the leader's versions if a planned stop could not copy them all, or else NO_TERM.
+    # If a planned stop could not copy the scheduler's last writes to a standby, the term of these
+    # writes. Otherwise NO_TERM.
     unflushed: Term = NO_TERM
 
 

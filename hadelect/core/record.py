@@ -23,9 +23,9 @@ from hadelect.core.vocabulary import Millis, Rules, public_name
 
 # --- The codec: every frozen struct of the core as JSON, and back ---
 #
-# 1. The codec is complete. It writes every field, and the value that is read back is equal.
-# 2. The codec is strict. A missing, unknown or ill-typed field is an error that names its place.
-# 3. The codec is generic. It works from the types, so a new message or event needs no code here.
+# 1. Every field is written, and the value that is read back is equal to the original.
+# 2. A missing, unknown or ill-typed field is an error. The message gives the path of the field.
+# 3. The codec works from the type annotations, so a new message or event needs no code here.
 #
 # If a value can be one of several structs, {"is": NAME, ...} names the right one.
 
@@ -39,8 +39,6 @@ class NotPlain(ValueError):
 
 @frozen_struct
 class Codec:
-    """The functions that convert values of one type to JSON types and back."""
-
     encode: Callable[[Any], Any]
     decode: Callable[[Any, str], Any]  # Takes the JSON value, and its path for error messages.
 
@@ -182,7 +180,7 @@ def tagged(structures: dict[str, Any]) -> Codec:
 
 # --- The flight record: the events that a member's core received, in order, and its decisions ---
 #
-# 1. Every line is a value. Only `encode_line` and `decode_line` know the format of a line.
+# 1. Only `encode_line` and `decode_line` know the format of a line.
 # 2. A decision is stored as a digest of its effects. So a replay through the same core agrees line
 #    by line, or names the line where it does not.
 # 3. Each file can be replayed alone. After its Head comes a Beginning (a start) or a Snapshot.
@@ -190,8 +188,8 @@ def tagged(structures: dict[str, Any]) -> Codec:
 #    the first difference on, it is shown as recorded, because our core cannot judge another core.
 
 # The version of Head, and of the keys that people read in other lines: `is`, `now`, `does`, `said`
-# and the event's kind. Raise the number when one of these changes. All other values depend on the
-# software that Head names. A core that does not know these values shows the texts (Foreign).
+# and the event's kind. Raise the number when one of these changes. All other keys may differ
+# between releases. If a release cannot decode a line, it shows only the keys above (Foreign).
 FORMAT = 2
 
 

@@ -48,9 +48,10 @@ from hadelect.core.vocabulary import (
 Named = tuple[str, str]  # The name of a fault, and its sentence.
 
 NOT_UP = (ControlleeState.STOPPED, ControlleeState.STARTING)
-# After an exit, a scheduler counts as failing for PROOF_MS for each earlier exit.
+# After repeated exits, a scheduler that runs again counts as failing for a while (`is_failing`).
 PROOF_MS, LONGEST_PROOF_MS = 10_000, 60_000
-# The other denials show elsewhere in the report.
+# The texts for the fault GIVES_NO_VOTE. MUTE needs none, because `role` or `vote_embargoed` in the
+# report already shows it.
 DENIALS: dict[VoteDenial | None, str] = {
     VoteDenial.PROMISED: "its own scheduler is not verified dead yet",
     VoteDenial.INCOMPATIBLE: "an incompatible member might lead",
@@ -105,7 +106,10 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
 
 
 def unfit_name(rules: Rules, state: State, because: str) -> str:
-    """Return the name of `because`, the result of `unfit_because`. A hold or a witness has none."""
+    """Return the FaultName for `because`, which is the result of `unfit_because`.
+
+    Return "" if the member is unfit because it is a witness, or because of another member's hold.
+    """
     if mode_trouble(rules, state):
         return FaultName.MODE_UNCONFIRMED
     if rules.witness or (rules.hold and not rules.holds):

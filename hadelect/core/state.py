@@ -105,8 +105,8 @@ class Promise:
     term: Term
     leader: Name
     until: Millis
-    # The leader's `Hello.life`, or "" if it is unknown. Another process under the same name gets no
-    # vote because of this promise.
+    # The leader's `Hello.life`, or "" if it is unknown. While the promise lasts, another process
+    # under the same name gets no vote.
     life: str = ""
 
 
@@ -141,8 +141,8 @@ class Candidacy:
     # When the present round of questions began. Only answers that repeat this time count as grants,
     # and a winner's first lease runs from this time.
     since: Millis = Millis(0)
-    # The longest time that a late answer to an earlier pre-vote took. No round is shorter than
-    # that, or the answers from a distant peer would never count.
+    # The longest delay of an answer to an earlier pre-vote, up to half a lease. No round is shorter
+    # than this delay, or the answers from a distant peer would never count.
     trip_ms: Millis = Millis(0)
     fence_id: int = 0  # The id of the running fence command. It is 0 outside the phase FENCE.
     fence_failures: int = 0  # Each failure doubles the wait, up to a limit.
@@ -151,7 +151,9 @@ class Candidacy:
     serial: int = 0  # The write of the record with our own vote, which counts once it is on disk.
     claimed_at: Millis = Millis(0)  # When the first votes for `term` were asked for.
     lease_ms: Millis = Millis(0)  # As in our request. A reload may have changed the rules since.
-    insisted: int = 0  # The quick repeats of a question. Each waits twice as long as the last.
+    # How often the request was repeated. Each repeat doubles the short waits in `next_instant` and
+    # `round_end` (election/candidate.py).
+    insisted: int = 0
     # The answers of the present round. Only the latest answer of each voter is stored.
     grants: tuple[Name, ...] = ()
     refusals: tuple[tuple[Name, VoteDenial], ...] = ()
@@ -175,7 +177,7 @@ class ConfigChange:
     because: str
     command: int = 0  # The id of the operator's order to answer at the end, or 0 if nobody waits.
     force: bool = False  # Go on even if a new member does not answer.
-    absent: tuple[Name, ...] = ()  # The lost members without which a hold begins.
+    absent: tuple[Name, ...] = ()  # Lost members, whose confirmation a new hold does not need.
     failure: str = ""  # Why the change is being taken back. If set, `settings` are the old ones.
 
 
@@ -188,7 +190,7 @@ class LeaderlessHold:
     """
 
     command: int  # The id of the operator's order to answer at the end.
-    config: PoolConfig  # The first step, with both the old and the new settings.
+    config: PoolConfig  # The first of the two writes, with both the old and the new settings.
     absent: tuple[Name, ...]  # The members that the operator has called lost.
     since: Millis
     holders: tuple[Name, ...] = ()  # The peers that have confirmed that `config` is on their disks.
@@ -223,7 +225,8 @@ class Permit(Enum):
     NONE = "none"  # The next start waits for the daemon's answer.
     # The daemon has allowed a start, and only the scheduler has had time to change the files since.
     GIVEN = "given"
-    # The scheduler is down for a backoff. The leader asks again, unless the daemon is away.
+    # The scheduler was down for a backoff, so the files may have changed. The next start needs a
+    # new permit, unless the daemon is silent (`has_permit` in scheduler/start_gate.py).
     LAPSED = "lapsed"
 
 
@@ -251,7 +254,7 @@ class LeaderState:
     # When the scheduler gets SIGKILL: a margin before `authority_until`. It never moves back.
     deadline: Millis = LONG_AGO
     started: bool = False  # The supervisor was told to start the scheduler in this leadership.
-    # A start has not failed at the exec, so the scheduler may have written its state.
+    # The scheduler's program was executed in this leadership, so it may have written its state.
     has_run: bool = False
     # A start has found no state files, and no scheduler has run since. Only the first such start is
     # not counted as a failure.
@@ -283,23 +286,22 @@ class LeaderState:
 class ResignState:
     """A resignation that this leader has begun.
 
-    The leader goes on sending heartbeats until its scheduler is dead. Then it sends Resign to all
-    members.
+    The leader goes on sending heartbeats until its scheduler is dead, HAD_POST_STOP has ended, and
+    the copy of the last writes has succeeded or failed. Then it sends Resign to all members.
     """
 
     successor: Name | None  # None if the leader names no successor.
     cause: Cause
     because: str
     command: int = 0  # The id of the operator's order to answer at the end, or 0 if nobody waits.
-    # Empty until the scheduler is verified dead. Resign then still waits for HAD_POST_STOP and for
-    # the last copy of the state.
+    # The secret for the DeathProof. Empty until the scheduler is verified dead.
     secret: str = ""
     unflushed: Term = NO_TERM  # As in Resign.
     ended_at: Millis | None = None  # When the scheduler was verified dead.
     insists: bool = False  # The operator wants this successor, even if it cannot take over.
     # A drain without --force has caused the move. If the move is called off, the drain is undone.
     is_drain: bool = False
-    # Why the successor cannot take over, if no other head node can either. Otherwise it is "".
+    # Why the move was called off, or "". If set, the leader tries to take the leadership again.
     called_off: str = ""
 
 
@@ -339,7 +341,8 @@ class Fitness:
     # A scheduler here would not serve users well. The member is still fit, but ready head nodes are
     # preferred.
     unready: str = ""
-    # The reason in `unready` is grave, such as a service address or a state that we cannot take.
+    # The reason in `unready` rules out a planned move to this member. For example, the member
+    # cannot take the service address or the state.
     is_unable: bool = False
     # The trouble on this machine that made the member hand over. The member is not ready until the
     # cooldown ends.
@@ -355,10 +358,11 @@ class Fitness:
     # The member could not get the newest state when it led. The member is unfit until it has that
     # state, or until the cooldown ends.
     state: str = ""
-    # The end of the cooldown, which clears `trouble`, `controllee` and `state`, or else None.
+    # The end of the cooldown, or None. At that time, `trouble`, `controllee` and `state` become "".
     until: Millis | None = None
     inactive: str = ""  # The member waits for the cut-over, or was deactivated.
-    # We give no vote then, so a member that has missed the order to deactivate finds no majority.
+    # A deactivated member gives no vote. So a member that has missed `hadelect deactivate` finds no
+    # majority.
     is_deactivated: bool = False
     unready_name: str = ""  # From fault_names.py.
 
@@ -370,7 +374,7 @@ class Hooks:
     running: Run | None = None
     # The running hook was cancelled, so its result is ignored. The next hook still waits for it.
     unwanted: bool = False
-    # HAD_ON_LEADER_CHANGE comes after the hooks that a start or a stop waits for.
+    # HAD_ON_LEADER_CHANGE always waits behind the other hooks.
     waiting: tuple[Run, ...] = ()
     # The kind and the id of the last hook or fence command that failed. Only the metrics read it.
     failed: tuple[ActionKind, int] | None = None
@@ -406,7 +410,7 @@ class Gate:
     since: Millis = Millis(0)  # When the wait began. Repeated requests do not change this time.
     retry_at: Millis | None = None  # If set, the request has failed, and is repeated at that time.
     because: str = ""  # Why the last request for a permit failed. The same reason is logged once.
-    flushed: bool = False  # The last copy of this leadership was requested.
+    flushed: bool = False  # The leader has asked for its scheduler's last writes to be copied.
     awaits_mark: bool = False  # The start waits only for the voters to store its state mark.
 
 
@@ -456,7 +460,8 @@ class State(Frozen):
     mark_serial: int = 0
     # Since this time, the lock has shown no current holder although we hear a leader.
     lock_idle_since: Millis | None = None
-    # That has lasted for two leases, so the leader renews another lock, and this member is unfit.
+    # The lock has shown no such holder for two leases. So the leader renews another lock file, and
+    # this member is unfit.
     lock_is_copy: bool = False
     # A peer has refused this process, because it heard another one under our name. It stays True.
     was_double: bool = False
@@ -475,13 +480,13 @@ class State(Frozen):
     stand_at: Millis | None = None
     wanted: Candidacy | None = None  # The candidacy that waits for `stand_at`.
     candidacy: Candidacy | None = None  # Set exactly while the role is ELECTION.
-    # We may not object to a candidate of lower priority until there has been a leader again. One
-    # objection is enough, and more could block the election.
+    # If True, we refuse no candidate with HIGHER_PRIORITY until there has been a leader again.
+    # Repeated objections could block the election.
     objected: bool = False
     leading: LeaderState | None = None  # Set exactly while the role is LEADER.
     leaving: ResignState | None = None  # Set while we resign, and never without `leading`.
-    # For our present or next leadership. It is "" while the supervisor has given none, and the
-    # member cannot become a candidate then.
+    # The SHA-256 of the secret for our present or next leadership. It is "" while the supervisor
+    # has given none, and the member cannot become a candidate then.
     secret_hash: str = ""
     # The scheduler on this machine. The member gives no vote unless the scheduler is STOPPED.
     controllee: Controllee = Controllee()
@@ -501,7 +506,7 @@ class State(Frozen):
     # False while the replication daemon is silent, so that `replica` is not its own report.
     hears_replication: bool = False
     # The replication daemon is silent, and its last report called our copy ready. The leader may
-    # then restart its scheduler without asking.
+    # then restart its scheduler without a new permit.
     silent_when_ready: bool = False
     unflushed: Term = NO_TERM  # The highest `Resign.unflushed` that we have received.
     gate: Gate = Gate()

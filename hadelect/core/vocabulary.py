@@ -24,15 +24,15 @@ TERM_STRIDE = 64
 NO_TERM = Term(0)
 # No decoder accepts a higher term, because JSON readers round larger numbers.
 MAX_TERM = Term(2**53)
-LONGEST_LEASE_MS = Millis(15_000)  # The limit in mode majority.
-# Within this time after a member has started, every peer that misses it has dialled it.
+LONGEST_LEASE_MS = Millis(15_000)  # The upper limit of the lease in mode majority.
+# Within this time after a member's start, every running peer has tried to connect to that member.
 CALL_MS = 3000
 # In mode lock, the core treats the lock as a peer with this name (election/lock.py).
 LOCK = Name("lock")
 # The mode in a record whose member has left the old mode, while the new mode is not confirmed.
 NO_MODE = "changing"
-# No working member is further behind the newest term. That would take one leadership a second for
-# two years.
+# A peer's term is not believed if it exceeds our own by more than this (queries/terms.py). Even
+# with one election a second, the term needs two years to grow so much.
 TERM_LEAP = 2**32
 # `member force` raises the term by so much, because the survivor may have missed some terms.
 FORCE_LEAP = 2**20
@@ -88,10 +88,10 @@ class Cause(Enum):
     """Why a member's role changed. The metrics and the history show it."""
 
     BOOT = "boot"
-    COLD_START = "cold_start"  # The member has heard no leader since its start.
-    SILENCE = "silence"  # The leader's lease ran out.
+    COLD_START = "cold_start"  # The member becomes a candidate while it knows no leader.
+    SILENCE = "silence"  # The old leader has fallen silent.
     NOTICE = "notice"  # The old leader's supervisor has proven that its scheduler is dead.
-    RESIGN = "resign"  # The leader had to resign.
+    RESIGN = "resign"  # The leader resigned, but not in a planned move.
     HANDOVER = "handover"  # The leader resigned in a planned move.
     PRIMARY = "primary"  # The primary asked for the leadership.
     SHUTDOWN = "shutdown"
@@ -99,7 +99,7 @@ class Cause(Enum):
     LOST_AUTHORITY = "lost_authority"
     SPLIT_BRAIN = "split_brain"
     LOST_ELECTION = "lost_election"
-    FOLLOWS = "follows"  # The member has heard a leader, and follows it.
+    FOLLOWS = "follows"  # The member has learned of a leader, directly or from a peer.
     RESTART = "restart"  # No role changed: the leader restarts its scheduler.
 
 
@@ -142,12 +142,14 @@ class Outcome(Enum):
 class VoteDenial(Enum):
     """Why a member does not vote for a candidate."""
 
-    LEADER_ALIVE = "LEADER_ALIVE"  # The voter leads, or still waits for its leader.
-    HIGHER_PRIORITY = "HIGHER_PRIORITY"  # The voter becomes a candidate itself.
+    LEADER_ALIVE = "LEADER_ALIVE"  # The voter leads, or takes its leader for alive.
+    HIGHER_PRIORITY = "HIGHER_PRIORITY"  # The voter ranks before the candidate, and wants to lead.
     # The voter has promised its vote to another member or to itself, or its scheduler still runs.
     PROMISED = "PROMISED"
     OLD_TERM = "OLD_TERM"  # The voter knows this term or a higher one already.
-    MUTE = "MUTE"  # The voter is starting, may have forgotten a promise, or changes its mode.
+    # The voter is starting, may have forgotten a promise, or has a mode that the pool has not
+    # confirmed yet.
+    MUTE = "MUTE"
     BLANK = "BLANK"  # The voter has no record, and has not yet learned the terms of the others.
     NO_STORE = "NO_STORE"  # The voter cannot write its vote to disk.
     NOT_A_MEMBER = "NOT_A_MEMBER"  # The candidate is not a head node in the voter's list.
@@ -158,7 +160,7 @@ class VoteDenial(Enum):
 
 @frozen_struct
 class Leadership:
-    """A term with its leader, because a pool that has lost its records may use a term again."""
+    """A term and its leader. The term alone may repeat in a pool that has lost its records."""
 
     term: Term
     leader: Name
@@ -272,7 +274,7 @@ class Rules:
     use_primary: bool = False
     # A primary that could lead waits so long before it asks for the leadership.
     preempt_delay_ms: Millis = Millis(0)
-    # A leader hands over when its scheduler has exited so many times within `restart_window_ms`.
+    # After so many exits of the scheduler within `restart_window_ms`, a leader tries to hand over.
     restart_limit: int = 3
     restart_window_ms: Millis = Millis(300_000)
     unfit_cooldown_ms: Millis = Millis(360_000)
@@ -283,28 +285,29 @@ class Rules:
     # For so long after a start, failed probes are ignored until one probe has passed.
     start_grace_ms: Millis = Millis(30_000)
     replicates: bool = False  # A replication daemon on each head node copies the state.
-    # A planned move is refused if the successor's copy has a greater lag.
+    # Set by REPLICATION_MAX_LAG.
     max_lag_ms: Millis = Millis(300_000)
 
     # The next fields are not configurable (docs/developer/election-timing.md). `with_short_waits`
     # fits them to a short lease.
     #
-    # How long a candidate waits for answers before it asks again. So this is also the delay that an
-    # objection or a silent voter causes.
+    # How long a candidate usually waits for answers (`round_end` in election/candidate.py). So this
+    # is also the delay that an objection or a silent voter causes.
     round_ms: Millis = Millis(500)
-    # Before it becomes a candidate, a member waits so long for each head node with an earlier turn.
+    # Before it becomes a candidate, a member waits so long for each head node that ranks before it
+    # (`Turn` in queries/ranking.py).
     stagger_ms: Millis = Millis(150)
     # A silent leader is asked `probe_count` times whether it lives, once in `probe_gap_ms`.
     probe_gap_ms: Millis = Millis(50)
     probe_count: int = 3
     # If a leader has named its successor, the other head nodes wait so long for the successor.
     successor_ms: Millis = Millis(300)
-    # If we wake up later than this, the kernel has not scheduled this process.
+    # A Tick that is late by more than this shows a stall: the kernel did not schedule this process.
     stall_ms: Millis = Millis(50)
-    # An incompatible peer is taken as present for this time and a lease after its last call.
+    # After we have refused an incompatible peer, it can block elections for this time plus a lease.
     refused_ms: Millis = Millis(15_000)
 
-    # The next fields come from the agreed configuration. They are empty in the rules of a file.
+    # The next fields come from the agreed configuration. They are empty until that is applied.
     #
     # The names whose votes count. A leader needs a majority of each list. There are two lists
     # during a change, and one list otherwise.
@@ -343,7 +346,7 @@ class Rules:
 
     @cached_property
     def electors(self) -> tuple[Name, ...]:
-        """Return the names whose votes count, apart from a hold or a change of the members."""
+        """Return the names whose votes count when there is no hold and no change of the members."""
         return (LOCK,) if self.uses_lock else self.voters
 
     @cached_property
@@ -397,7 +400,7 @@ class Rules:
     def probing_ms(self) -> Millis:
         """Return for how long a standby probes a silent leader, just before the lease ends."""
         # This time is shorter than the smallest margin, which is a sixth of the lease. Each
-        # question also replaces the connection to the leader, and that must not happen while the
+        # Probe also replaces the connection to the leader, and that must not happen while the
         # leader could still renew its lease.
         return Millis(self.probe_count * self.probe_gap_ms)
 

@@ -58,7 +58,7 @@ def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
 
 
 def warned_too(view: StatusReply) -> Iterator[Fault]:
-    """Yield the faults that also stand in `StatusReply.warnings`, where scripts have found them."""
+    """Yield the faults that `StatusReply.warnings` repeats, because scripts look for them there."""
     heads, leading = _heads(view), leaders(view)
     for row in heads:
         copy, name = row.replica, row.member
@@ -74,7 +74,7 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
             )
     yield from _broken_links(heads)
     for row in heads:
-        # A problem is shown as the reason why the standby is unfit.
+        # A copy's `problem` is already reported as the reason why that standby is unfit.
         is_told = row.replica.problem and not is_held_back(view, row)
         if row not in leading and not is_told and _needs_consent(view, row):
             yield _unusable(row)
@@ -98,7 +98,7 @@ def _heads(view: StatusReply) -> list[MemberStatus]:
 def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
     if row.replica.HasField("needs_consent") or not row.HasField("replica"):
         return row.replica.needs_consent
-    # A member of an earlier release does not judge, but shows that a copy is missing.
+    # An earlier release sends no `needs_consent`. So look for a missing copy or an unknown lag.
     is_elsewhere = any(one.replica.version for one in view.members)
     return (
         is_elsewhere and not row.replica.version

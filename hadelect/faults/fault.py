@@ -8,7 +8,7 @@ from enum import IntEnum, StrEnum, auto
 class FaultSeverity(IntEnum):
     NOTE = auto()  # Something has happened, and is over.
     WARNING = auto()  # `check pool` exits with 1.
-    DEGRADED = auto()  # `status` does not exit with 0 either.
+    DEGRADED = auto()  # `check pool` exits with 1, and `status` does not exit with 0.
     CRITICAL = auto()  # `check pool` exits with 2.
 
 

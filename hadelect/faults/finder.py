@@ -1,7 +1,7 @@
 """Makes the one list of a pool's faults from its status.
 
-Whether a head node could take over is not decided here. Each member asks the rules of the election
-and of the start, and reports their answers in its row.
+Whether a head node could take over is not decided here. The core's rules for the election and for
+the start decide that, and the head node's row in the status has the results.
 """
 
 from collections.abc import Iterator
@@ -39,7 +39,7 @@ def faults_of(view: StatusReply) -> list[Fault]:
 
 def _reported(view: StatusReply) -> Iterator[Fault]:
     """Yield the faults that the members have found, and have put into words themselves."""
-    seen = set()  # Several members see the same twin.
+    seen = set()  # Several members may report the same fault, such as two machines under one name.
     for row in (row for row in view.members if row.reachable):
         for name, subject, text in named(row.faults, row.fault_names):
             if text in seen:
@@ -80,7 +80,7 @@ def scheduler_words(leader: MemberStatus) -> str:
 
 
 def scheduler_state(row: MemberStatus) -> str:
-    """Return what this member's scheduler does. A start that needs a person is no progress."""
+    """Return the state of this member's scheduler, or "not started" if its start is refused."""
     return "not started" if FaultName.START_REFUSED in row.fault_names else row.controllee.state
 
 
@@ -88,7 +88,8 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
     """Return advice to append to the fault that the leader's scheduler is stopped, or ""."""
     if leader.controllee.state != "stopped":
         return ""
-    if view.paused.untouched and not leader.unready_because:  # That reason has its own advice.
+    # The text in `unready_because` already contains advice.
+    if view.paused.untouched and not leader.unready_because:
         return f" (`{HADELECT} restart` starts it)"
     if leader.controllee.restarts and list(filter(could_lead, view.members)) == [leader]:
         return (
@@ -161,7 +162,8 @@ def _of_member(
     yield from _drained(row)
     if is_unfit:
         yield fault(row.unfit_name, "is not fit", row.unfit_because)
-    # Such a reason may be why the scheduler has exited until its head node became unfit.
+    # A reason in NO_START is shown for an unfit member, too. It may explain the scheduler's exits
+    # that have made the member unfit.
     cannot_start = row.unready_name in NO_START
     if row.unready_because and (cannot_start or not is_unfit) and not is_held_back(view, row):
         effect = Effect.NO_TAKEOVER if cannot_start else Effect.LAST_RESORT
@@ -170,7 +172,7 @@ def _of_member(
         yield fault(row.unready_name, words, row.unready_because, effect)
     if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
         yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
-    elif row.mute:  # To stop another member now may cost the leader its majority.
+    elif row.mute:  # A fault, because the leader may lose its majority if another member stops now.
         yield fault(FaultName.MEMBER_STARTING, "has just started", "its vote does not count yet")
     elif why := _why_not_elected(view, row):
         yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)

@@ -20,7 +20,7 @@ class HealthCode(IntEnum):
     NO_ANSWER = 3
 
 
-# Such a fault is the first line of `status`.
+# The faults that become the first line of `status`, each with its exit code.
 HEADLINES: dict[str, HealthCode] = {
     FaultName.NOBODY_ANSWERS: HealthCode.NO_ANSWER,
     FaultName.TWO_LEADERS: HealthCode.NO_LEADER,
@@ -60,7 +60,7 @@ class Health:
 
     @property
     def advice(self) -> list[str]:
-        """Return a list with the way to a leader, if there is none and a way is known."""
+        """Return the headline's advice on how to get a leader, as a list of at most one text."""
         return [text] if self.headline and (text := self.headline.fact("advice")) else []
 
     @property

@@ -43,7 +43,8 @@ def _way_out(view: StatusReply) -> str:
     start = "start the members that are off, or repair their network"
     if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
         return start
-    if not living or _needed_for_majority(view):  # A removed member may reach nobody.
+    # `living` is empty here if a removed member has answered, and reaches no listed member.
+    if not living or _needed_for_majority(view):
         return f"{start}; if they are gone for good: {force_without(silent)}"
     if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
         on = view.paused.holder or living[0].member

@@ -1,4 +1,4 @@
-"""The warnings and notes that a status carries beside its rows, in the form of every release."""
+"""Writes and reads the warnings and notes of a status, also in the forms of earlier releases."""
 
 from collections.abc import Iterable
 
@@ -18,7 +18,6 @@ NOBODY_FIT_UP_TO_0_2 = "no leader: no member that is reachable is fit"
 
 
 def warnings(name: FaultName, texts: Iterable[str], member: str = "") -> list[Notice]:
-    """Return a notice for each of these texts that is not empty."""
     return [Notice(name=name, text=text, member=member) for text in texts if text]
 
 

@@ -40,7 +40,6 @@ from hadelect.core.vocabulary import (
 
 
 def drained(why: str) -> Reason:
-    """Return the blocker "this member is drained", with the operator's reason `why`."""
     return blocking_reason(Topic.DRAINED, because=why or "an operator asked")
 
 

@@ -17,14 +17,15 @@ from hadelect.core.vocabulary import (
 # Example with a lease of 10 s: a peer reports 2 s at 20.0, so at 23.0 we show 5 s. Had it reported
 # 0, we would show 0 until 25.0 (half a lease), and 6 s at 26.0.
 
-CRASH_LAG_MS = 5_000  # A healthy standby is at most so far behind.
+# A healthy standby is at most so far behind. An automatic move must not risk a greater loss.
+CRASH_LAG_MS = 5_000
 UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknown".
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:
     """Return our own copy's report with the lag as it is at `now`, or None without replication."""
     leads = state.role is Role.LEADER
-    # A daemon that is silent also sets `problem`.
+    # `problem` is also set while the replication daemon does not answer.
     fresh = state.replica is not None and not state.replica.problem
     return with_current_lag(state, state.replica, now - state.replica_at, leads=leads, fresh=fresh)
 

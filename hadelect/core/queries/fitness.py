@@ -25,7 +25,7 @@ def unfit_because(rules: Rules, state: State) -> str:
 
 
 def barred_because(rules: Rules, state: State) -> str:
-    """Return why this member cannot lead however long it waits."""
+    """Return why the settings, or a fault on this machine, bar this member from leading."""
     if other_mode := mode_trouble(rules, state):
         return other_mode
     if rules.witness:

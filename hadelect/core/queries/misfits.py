@@ -31,7 +31,8 @@ from hadelect.core.vocabulary import (
 #    because it needs voters that are bound by a promise to us.
 # 3. When two leaders that are incompatible meet, one of them yields (`yields_to`).
 #
-# A Hello is at most `retry_refused_ms` old, which is shorter than the promise of any new voter.
+# An incompatible peer's last Hello is at most `retry_refused_ms` old, which is less than a lease.
+# So a member that has just joined us learns that peer's role before its wait at the start is over.
 
 
 def role_to_tell(state: State) -> Role:
@@ -71,7 +72,7 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
     """Return whether the incompatible peer with this Hello might lead, by rules 1 and 2 above."""
     if misfit is None or misfit.identity == rules.identity:
-        # The peer uses a name twice, or speaks another protocol. So its role is unknown.
+        # The peer was refused for a duplicate name or another protocol. So its role is unknown.
         return not rules.counts_votes
     if rules.counts_votes and misfit.identity.arbitration is rules.identity.arbitration:
         return misfit.role is Role.LEADER

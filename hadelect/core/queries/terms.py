@@ -119,7 +119,7 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
         return True
     if not rules.counts_votes:
         return all(peer.peer_state for peer in state.peers if reaches(rules, peer, now))
-    # `state.peers` may include more names from our own file.
+    # `state.peers` also includes `rules.guests`, whose reports do not count here.
     voters = [peer for peer in state.peers if peer.name in rules.voters]
     informed = [p for p in voters if p.peer_state and credible(state, p.peer_state.known_term)]
     if len(informed) >= len(voters) // 2 + 1:
