@@ -53,13 +53,16 @@ class HistoryFile(RotatingFile):
     def emit(self, record: logging.LogRecord) -> None:
         line = record.getMessage()
         if (public := private_lines.public_line(line)) != line:
-            # If the disk is full, the next write fails too, and both are tried again.
+            # On a full disk, the public line's write fails too, and both writes are tried again.
             with contextlib.suppress(OSError):
                 private_lines.store(Path(self.baseFilename), [line], self.maxBytes)
         super().emit(logging.makeLogRecord({"msg": public}))
 
     def sync(self) -> None:
-        """Sync both files. If a scheduler's end were lost, its run would look like a split."""
+        """Sync the history and its private file.
+
+        If the line about a scheduler's end were lost, the history would show a false split.
+        """
         history = Path(self.baseFilename)
         for path in (history, private_lines.private_name(history)):
             with contextlib.suppress(OSError):

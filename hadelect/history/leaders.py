@@ -20,7 +20,7 @@ from hadelect.history.milestones import Mark, Milestone
 # An election with one of these causes proves that the previous scheduler had stopped.
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
 GAVE_WAY = frozenset((Cause.RESIGN.value, Cause.HANDOVER.value))
-ROUNDING = 0.1  # The history of an old release gives a silence only to this many seconds.
+ROUNDING = 0.1  # An old release rounds the length of a leader's silence to this many seconds.
 CLOCK_SLACK = 2.0  # Even corrected clocks may differ by this many seconds.
 SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
 
@@ -103,7 +103,7 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
     lost = next((one for one in ordered if one.kind is Mark.LOST), None)
     if lost is None or (spans and spans[0].begin <= lost.at):
         return spans
-    # The first leader began before the oldest line, so only a candidate's milestone names it.
+    # The first leadership began before the histories do, so only a candidate's milestone names it.
     later = [span for span in spans if (span.member, span.term) != (lost.other, lost.term)]
     back = _followed_again(lost, later, ordered, answers)
     end = next((span.begin for span in later if span.begin > back), answers.now)
@@ -115,9 +115,9 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
 def _followed_again(
     lost: Milestone, later: Sequence[Span], ordered: Sequence[Milestone], answers: Answers
 ) -> float:
-    """Return when a later leader last went back to the leader that `lost` names, or -inf.
+    """Return the last time at which a later leader followed the leader in `lost` again, or -inf.
 
-    If that leader was not elected anew, it has led all through a split.
+    Unless the leader in `lost` was elected again, it has then led during the whole split.
     """
     leader = lost.other
     anew = (e.at for e in ordered if e.member == leader and e.kind in {Mark.STARTED, Mark.LEADS})
@@ -161,7 +161,7 @@ def _spans(
     ]
     last_ends = {span.member: span.end for span in spans}
     spans += _from_followers(ordered, by_member, answers)
-    # The begin of an active member's span may be unread, or older than the stored milestones.
+    # An active member's span may have begun in an unread history, or before the stored milestones.
     spans += [
         Span(member, 0, since, answers.now)
         for member, since in answers.active.items()
@@ -226,7 +226,7 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
     """
     last = span.last
     assert last is not None
-    # A member that was frozen records the end of its lease before anything else.
+    # When a frozen leader runs again, it first records that its lease has run out.
     was_killed = last.cause == Cause.LOST_AUTHORITY.value
     if last.kind is not Mark.STARTED and not (was_killed and _was_overtaken(span, ordered)):
         return span
@@ -270,8 +270,9 @@ def _heard_until(
     """Return when the other members last heard from the leader of `span`, up to the time `limit`.
 
     Return None if no member has recorded that it lost contact with this leader, or if all that did
-    so followed the leader again afterwards. A leader raises its term after a split, so a higher
-    term counts with `in_any_term`, when the caller knows of no new election before `limit`.
+    so followed the leader again afterwards. With `in_any_term`, following it in a higher term
+    counts too, because a leader raises its term after a split. Pass `in_any_term` only if no new
+    election of this leader is known before `limit`.
     """
     heard: dict[str, float] = {}
     for one in _between(ordered, span.begin - ROUNDING, limit):

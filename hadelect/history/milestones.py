@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.history import old_sentences
 from hadelect.system.clock import seconds_of
 
-# Only a guard against a faulty member. A real reason is shorter, even with a program's output.
+# These limits only guard against a faulty member. Real values are smaller.
 LONGEST_TEXT = 4000
 LONGEST_NAME = 255
 LONGEST_SILENCE_MS = 10**12
@@ -35,7 +35,9 @@ class Mark(Enum):
     NAMED = "named"  # A leader begins to resign and names its successor (`other`).
     RIVAL = "rival"  # The member met the rival leader `other`, and goes on leading.
     FOLLOWS = "follows"  # The member follows the leader `other`.
-    LOST = "lost"  # The member stands for election. The leader `other` was there until this time.
+    # The member becomes a candidate, because it has lost the leader `other`. If the event says for
+    # how long that leader was silent, `Milestone.at` is when the silence began.
+    LOST = "lost"
     # These marks concern what the pool has agreed on.
     PAUSED = "paused"  # The pool is paused, and the scheduler stays on `other`.
     UNPAUSED = "unpaused"  # The pool is not paused, or not any more.

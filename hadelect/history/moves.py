@@ -42,13 +42,13 @@ class Past:
         self._leaderships = leaderships(ordered, replace(answers, active={}))
         runs = scheduler_runs(ordered, answers)
         self._splits = splits(runs, ordered, answers.answered)
-        # A start after which the scheduler has exited at once does not end the time without one.
+        # A scheduler that has exited right after its start does not end a gap between schedulers.
         runs = [run for run in runs if not run.failed_start]
         ended = [split for split in self._splits if not split.lasts]
-        # Of three schedulers, the one that ran longest remains.
+        # If a run is in several splits, the dictionary keeps the one whose other run ended last.
         ended.sort(key=lambda split: split.remaining.end)
         self.split_ended_by = {split.stopped: split for split in ended}
-        # From each of these times on, this run was the pool's newest or only one.
+        # Each pair is a time, and the run that was the pool's newest or only one from then on.
         turns = [(run.begin, run) for run in runs] + [(one.end, one.remaining) for one in ended]
         self._returns = list(self._elder_remains())
         turns += self._returns
@@ -66,7 +66,10 @@ class Past:
         self.split_begun_by = {self._second_leader(one): one for one in reversed(self._splits)}
 
     def _elder_remains(self) -> Iterator[tuple[float, Span]]:
-        """Yield since when a leader from before the oldest line leads alone again, and its span."""
+        """Yield (time, leadership) if the first leader outlasts a rival, and leads alone again.
+
+        This applies only to a leadership that began before the oldest line of the histories.
+        """
         for elder in self._leaderships[:1]:
             ends = [one.end for one in self._leaderships] + [one.end for one in self._splits]
             ends = [end for end in ends if end < elder.end]
@@ -76,8 +79,8 @@ class Past:
     def steps(self) -> list[tuple[float, Span, Span | None]]:
         """Return the changes of the leader in the order of time.
 
-        A new leader gives (time, leadership, None). The end of a split gives (time, what has
-        stopped, the leadership that remains).
+        A new leader gives (time, leadership, None). The end of a split gives (time, the run or
+        leadership that has stopped, the leadership that remains).
         """
         found: list[tuple[float, Span, Span | None]]
         found = [(span.begin, span, None) for span in self._leaderships]

@@ -15,7 +15,7 @@ from hadelect.core.texts.log_events import Kind
 from hadelect.log import ends_a_line, old_name
 
 KINDS = (Kind.JOB_LOST.name.lower(), Kind.JOB_HARMED.name.lower())
-# A schedd's script is a path that the user has chosen.
+# The private fields. `script` is one of them, because in HTCondor it is a path that a user chose.
 FIELDS = ("user", "directory", "script", "dag")
 
 Entry = Mapping[str, Any]
@@ -30,7 +30,7 @@ def public_entry(entry: Entry) -> Entry:
     event = entry["event"]
     if event["kind"] not in KINDS or not any(event.get(name) for name in FIELDS):
         return entry
-    # The sentence about a harmed job has no private field.
+    # Only JOB_HARMED has a `fate`, and its sentence has no private field.
     because = entry.get("because") if "fate" in event else f"job {event.get('job')} is lost"
     blanks = {name: "" for name in FIELDS if name in event}
     return {**entry, "because": because, "event": {**event, **blanks}}
@@ -76,7 +76,7 @@ def _stored(history: Path) -> Iterator[str]:
 
 
 def store(history: Path, lines: Iterable[str], max_bytes: int = 0, *, sync: bool = False) -> None:
-    """Append whole lines to the private file, which is rotated at `max_bytes`. Raises OSError."""
+    """Append the lines to the private file, which is rotated at `max_bytes`. Raises OSError."""
     path = private_name(history)
     if max_bytes and path.exists() and path.stat().st_size >= max_bytes:
         path.replace(old_name(path))

@@ -2,7 +2,7 @@
 
 `monitor`, `history --moves` and the note in `status` all use this one rule. It accepts two proofs:
 
-1. One leader has met the other. That holds however short the split was.
+1. One leader has met the other, that is, heard of it. That holds however short the split was.
 2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
    finds a split in which one side was stopped before the network was mended.
 """
@@ -49,7 +49,7 @@ class Split:
 def splits(
     runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
 ) -> list[Split]:
-    """Return the splits, the oldest first. `answered` names the histories that were read."""
+    """Return the splits, the oldest first. `answered` are the members whose history was read."""
     found = [*_by_meetings(runs, ordered, answered), *_by_clocks(runs)]
     return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
 
@@ -82,7 +82,8 @@ def _joined(found: Iterable[Split]) -> list[Split]:
 def _by_meetings(
     runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
 ) -> Iterator[Split]:
-    # Followers only know since when they have followed, which may be since the meeting.
+    # Leave out the runs that only followers show. Such a run seems to begin when a member first
+    # followed that leader, which may be as late as the meeting.
     runs_of = _by_member(run for run in runs if run.exact or run.first or run.last)
     first_led = {one.member: one.at for one in reversed(ordered) if one.kind is Mark.LEADS}
 
@@ -106,7 +107,10 @@ def _by_meetings(
 
 
 def _were_in_turn(*runs: Span) -> bool:
-    """Return whether one run had ended before the other began. A late message can do that."""
+    """Return whether one run had ended before the other began.
+
+    The two leaders can then still seem to meet, because of a late message.
+    """
     begin = max(run.begin for run in runs)
     return any(run.end <= begin for run in runs if run.exact or run.heard)
 
@@ -117,8 +121,8 @@ def _met(stopped: Span, remaining: Span, at: float, answered: Collection[str]) -
         stopped, remaining = sorted((stopped, remaining), key=lambda run: run.end)
         end = stopped.end
     begin = max(stopped.begin, remaining.begin)
-    # A run without a begin is the older one only if its member's history was read, and if the
-    # other run's begin is in the lines that were read, too.
+    # A run whose begin is unknown (-inf) is surely the older one only if its member's history was
+    # read, and if the other run's begin is in the lines that were read, too.
     is_timed = begin > -inf and all(
         run.begin > -inf or (run.member in answered and (other.first or not other.exact))
         for run, other in ((stopped, remaining), (remaining, stopped))
@@ -151,7 +155,10 @@ def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
 
 
 def _has_known_end(run: Span) -> bool:
-    """A frozen member writes that its lease has run out long after its scheduler was killed."""
+    """Return whether `run.end` can be trusted as the time at which the scheduler stopped.
+
+    A frozen member records that its lease has run out long after its scheduler was killed.
+    """
     may_be_late = run.last is not None and run.last.cause == Cause.LOST_AUTHORITY.value
     return run.heard or (run.exact and not may_be_late)
 
@@ -166,7 +173,8 @@ def _ran_until(run: Span) -> float:
 def _may_be_in_turn(earlier: Span, later: Span) -> bool:
     """Return whether an ordinary change of the leader could look like this overlap.
 
-    That happens if a clock was wrong and has been set since, or if a history begins too late.
+    That happens if a clock was wrong and has been set since, or if the begin of `later` or the end
+    of `earlier` is unknown.
     """
     if later.begin == -inf or not _has_known_end(earlier):
         return True

@@ -11,8 +11,8 @@ from hadelect.config.model import MonitorSpec
 from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 
-# Whatever members, operators and programs have written stays text. It cannot add a header to a
-# mail. A command receives it through standard input and the environment, never through a shell.
+# Text from members, operators and programs cannot add a header to a mail. A command receives such
+# text through standard input and the environment, never through a shell.
 
 SEND_SECONDS = 60.0  # sendmail or HAD_MONITOR_COMMAND may take this long.
 LONGEST_SUBJECT = 150
@@ -54,7 +54,7 @@ def announce(spec: MonitorSpec, announcement: Announcement) -> None:
 
 def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     """Return the mail with headers. Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address."""
-    # Each failure is one line, which programs can read. A lower limit would encode long lines.
+    # Each failure stays on one line, for programs. Python encodes a body with lines over the limit.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
     pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
     # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
@@ -62,11 +62,11 @@ def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     message["Subject"] = shortened(subject, LONGEST_SUBJECT)
     try:
         message["To"] = spec.mail_to
-    except (ValueError, IndexError, AttributeError) as error:  # Python's parser has defects.
+    except (ValueError, IndexError, AttributeError) as error:  # A bad address can raise all three.
         raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: {error}") from error
     if not message["To"].addresses:
         raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: that names nobody")
-    message["Auto-Submitted"] = "auto-generated"  # No holiday reply comes back.
+    message["Auto-Submitted"] = "auto-generated"  # Prevents automatic replies.
     message.set_content(announcement.text)
     return message.as_bytes()
 

@@ -35,10 +35,10 @@ GRACE = 1.0  # A failover may exceed its promised time by this many seconds, bec
 CLOCKS_APART = 2.0
 MUTE = 15.0  # After the start of a whole pool, members may be unable to vote for this many seconds.
 FLAPS = 3  # This many unplanned changes of the leader within an hour are a failure.
-RELAPSE = 300.0  # A failure that returns within this many seconds is treated as one failure.
+RELAPSE = 300.0  # If one of CONDITIONS returns within this many seconds, it is the same failure.
 PAUSE_PATIENCE = 3600.0  # A pause of more seconds than this may have been forgotten.
-# A problem of replication must last this many seconds, so that a restart of the replication daemon
-# is no failure.
+# A problem with a member's copy is a failure only after this many seconds, so that a restart of the
+# replication daemon is not reported.
 STATE_PATIENCE = 60.0
 
 
@@ -72,7 +72,8 @@ class Failure:
     text: str
     begin: float
     end: float | None = None  # None while the failure lasts.
-    # A member, or a hook or a warning of a member. It is "" for the whole pool.
+    # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
+    # one kind apart, and is "" for a failure of the whole pool.
     subject: str = ""
 
     @property
@@ -97,7 +98,7 @@ class Present:
     # When an operator ran `pause` or `disable`, or None if neither is in force.
     paused_since: float | None = None
     paused: str = ""  # Who paused the pool, and why.
-    faults: tuple[Fault, ...] = ()  # All that `status` shows.
+    faults: tuple[Fault, ...] = ()  # All faults that `hadelect status` shows.
 
 
 @frozen_struct
@@ -353,7 +354,7 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             what, subject = What.HOOK, f"{event.member} {event.other}"
         elif event.kind is Mark.STATE_LOST:
             what = What.REPLICATION
-        elif event.kind is Mark.JOBS_LOST:  # Each loss is announced.
+        elif event.kind is Mark.JOBS_LOST:  # The checksum keeps two losses from being joined.
             what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
             text += f"; `{HADELECT} lost` names them"
         elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
@@ -423,10 +424,10 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """Yield a failure for each copy of the state that is too far behind, and has no fault yet.
+    """Yield a failure for each copy that is too far behind, unless COPY_UNUSABLE reports it.
 
-    Members before 0.5.0 report no fault for that. A lag of up to STATE_PATIENCE is no failure then,
-    and neither is an unknown lag.
+    Members before 0.5.0 do not report that fault. A lag of up to STATE_PATIENCE is never a failure
+    here, and neither is an unknown lag.
     """
     told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
     for member, lag in present.lag.items():
@@ -436,7 +437,8 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 
 
-# The histories and the rules above say when these faults began, and whether they last too long.
+# `faults` skips these faults. The functions above decide when such trouble began, and whether it
+# has lasted long enough to be a failure.
 TIMED = (
     *HEADLINES,
     FaultName.UNREACHABLE,
@@ -464,7 +466,7 @@ EXPECTED = (
 def faults(present: Present) -> Iterator[Failure]:
     """Yield a failure for each fault that degrades the pool, and is neither TIMED nor EXPECTED."""
     for fault in present.faults:
-        # The history has this fault only if a write has failed.
+        # `conditions` finds this fault in the history only after a write has failed.
         if fault.name == FaultName.STATE_DIR_FAILS:
             yield Failure(What.DISK, str(fault), present.now, None, fault.member)
         elif fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
@@ -473,7 +475,7 @@ def faults(present: Present) -> Iterator[Failure]:
 
 
 def _may_be_timed(fault: Fault) -> bool:
-    """Return whether this fault may be one of TIMED, which an earlier release does not name."""
+    """Return whether this fault, which an earlier release reports without a name, may be TIMED."""
     return fault.name == FaultName.UNNAMED and fault.effect is not Effect.NONE
 
 
@@ -482,7 +484,7 @@ def _is_about_copy(fault: Fault) -> bool:
 
 
 def _subject(fault: Fault) -> str:
-    """Return what recognises this fault in the next run, however its text changes."""
+    """Return a subject by which the next run recognises this fault, even if its text changes."""
     if fault.name == FaultName.COPY_UNUSABLE:
         return fault.member
     if fault.name != FaultName.UNNAMED:
@@ -493,7 +495,7 @@ def _subject(fault: Fault) -> str:
 
 
 def is_renamed(old: Failure, new: Failure) -> bool:
-    """Return whether `old` may be the same lasting fault as `new`, from before faults had names."""
+    """Return whether `old`, a lasting fault that was stored without a name, may be `new`."""
     if old.end is not None or old.what is not new.what:
         return False
     if old.what is What.FAULT and not old.subject:
@@ -538,6 +540,6 @@ def length(failure: Failure) -> float:
 
 
 def lasting(failure: Failure, now: float, quiet: float) -> Failure:
-    """Return `failure` as still going on, unless it has stayed away for `quiet` seconds."""
+    """Return `failure` as still going on, unless it ended more than `quiet` seconds ago."""
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

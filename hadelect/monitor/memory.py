@@ -203,7 +203,6 @@ def _updated(old: Known, failure: Failure) -> Known:
 
 
 def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:
-    """Return all `known` failures, with those in `announced` marked as told."""
     return tuple(
         replace(one, told=True, told_end=one.failure.end is not None) if one in announced else one
         for one in known
@@ -216,8 +215,8 @@ def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[
 def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
     """Return `memory` without the milestones and failures that are too old to be needed.
 
-    A failure stays until the administrator has been told of it. `listed` names the present members
-    of the pool.
+    A failure stays until the administrator has been told of it, unless there are more than
+    MOST_FAILURES. `listed` names the present members of the pool.
     """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-# A process that the command leaves behind may keep a pipe open. Its output is awaited so long.
+# How long the pipes are read after the command's exit. A child of the command may keep them open.
 LINGER_SECONDS = 0.5
 _POLL_SECONDS = 0.1
 _LARGEST_PIPE = 1 << 20  # One read of this size empties a pipe.
@@ -36,7 +36,7 @@ def run_command(
         except subprocess.TimeoutExpired:
             raise subprocess.TimeoutExpired(argv, seconds) from None
         finally:
-            if process.returncode is None:  # It is not reaped, so no other group has this id.
+            if process.returncode is None:  # The pid is not reaped, so it cannot have been reused.
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
@@ -44,7 +44,7 @@ def run_command(
 
 
 def _exchange(process: subprocess.Popen[bytes], given: bytes, end: float) -> list[bytearray]:
-    """Feed the process, and return its stdout and stderr. Raises TimeoutExpired at `end`."""
+    """Write `given` to stdin, and return stdout and stderr. Raises TimeoutExpired at `end`."""
     outputs, unsent = [bytearray(), bytearray()], memoryview(given)
     with selectors.PollSelector() as pipes:
         if process.stdin:
@@ -72,7 +72,7 @@ def _exchange(process: subprocess.Popen[bytes], given: bytes, end: float) -> lis
 
 
 def _send(fd: int, unsent: memoryview) -> memoryview:
-    """Write as much as cannot block, and return the rest. A command need not read its input."""
+    """Write few enough bytes not to block, and return the rest, or nothing if stdin was closed."""
     try:
         return unsent[os.write(fd, unsent[: select.PIPE_BUF]) :]
     except BrokenPipeError:

@@ -11,7 +11,7 @@ from hadelect.system.text import printable
 
 BUG = 70  # EX_SOFTWARE
 CONFIGURATION = 78  # EX_CONFIG
-STDERR_SECONDS = 0.5  # An exit waits this long for somebody to read stderr.
+STDERR_SECONDS = 0.5  # An exit waits at most this long for somebody to read stderr.
 
 
 def refuse(problems: Iterable[str], code: int = CONFIGURATION) -> NoReturn:

@@ -13,8 +13,8 @@ _CANNOT_SYNC = frozenset({errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP})
 def write_whole(place: Path, text: str, *, new: Path | None = None) -> None:
     """Replace the file `place` atomically and durably.
 
-    `new` is the temporary file, by default NAME.new, which scripts/package/postrm removes too. If
-    two writers may be at work at once, pass `unique_beside(place)`.
+    `new` is the temporary file. The default is NAME.new, and scripts/package/postrm relies on that
+    name. If two writers may run at the same time, pass `unique_beside(place)`.
     """
     new = new or place.with_name(f"{place.name}.new")
     new.unlink(missing_ok=True)  # A leftover may be a link, or belong to another user.

@@ -1,4 +1,4 @@
-"""Refuses a file that a newer release wrote."""
+"""Recognises a file that a newer release wrote, by the number of its format."""
 
 from pathlib import Path
 from typing import Any

@@ -39,7 +39,7 @@ def mounts(pid: int | None = None) -> tuple[Mount, ...]:
         return ()
 
 
-# The replication daemon asks before every version, and the table rarely changes.
+# The replication daemon reads the mounts for each version of the state, and they rarely change.
 @lru_cache(maxsize=32)
 def _parsed_table(table: bytes) -> tuple[Mount, ...]:
     return tuple(_parsed(line.split(b" ")) for line in table.split(b"\n") if line)

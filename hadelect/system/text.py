@@ -1,4 +1,4 @@
-"""Makes foreign text safe to print."""
+"""Makes text from users, programs and other machines safe to print."""
 
 # Python treats these characters as unprintable, but people write them: the joiners in Persian and
 # Indian words and in emoji, and spaces of all widths.

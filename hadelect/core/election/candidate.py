@@ -13,8 +13,8 @@ new term. With enough votes, it becomes the leader.
 # 2. If the end of the leadership is proven, both steps are skipped, because the voters are free.
 # 3. A member waits `stagger_ms` for each head node whose turn comes earlier, so split votes are
 #    rare.
-# 4. Terms are unique. A candidate takes the lowest term above all known ones whose remainder by 64
-#    is its own term offset.
+# 4. Terms are unique. A candidate takes the lowest term above all known ones whose remainder by
+#    TERM_STRIDE is its own term offset.
 # 5. A candidate counts its own vote only when that vote is on disk. It is written while the
 #    requests for the other votes travel.
 
@@ -266,12 +266,12 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
 
 def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
     """Stop being a candidate, and wait for the leader that `sender` has recently heard."""
-    # A leader that the peer last heard a lease ago is not reported to others. Otherwise members
-    # that each hear some of the others would keep a dead leader alive for ever.
+    # If the peer last heard the leader a lease or more ago, we do not store that leader, and so do
+    # not report it. Otherwise the members' reports to each other could keep a dead leader alive.
     peer_state = reply.peer_state
     known = peer_state.leader in rules.peers and credible(state, peer_state.term)
     leader = peer_state.leader if known else None
-    # The lock knows for how long its holder may go on.
+    # The lock reports its holder's lease, which may differ from ours.
     lease_ms = promise_length(peer_state.longest_lease_ms) if sender == LOCK else rules.lease_ms
     until = lease_ms - peer_state.leader_heard_ms
     kind = Kind.STILL_LEADS if peer_state.leader == sender else Kind.PEER_HEARS_LEADER
@@ -367,8 +367,8 @@ def recount_after_goodbye(rules: Rules, state: Draft) -> None:
 def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     """End a round in which too few members have agreed.
 
-    After a pre-vote, the candidate simply asks again, because nobody was bound. After a vote, it
-    frees its voters and tries again later.
+    After a pre-vote, a candidate that may still lead asks again at once, because nobody was bound.
+    Otherwise the candidate frees any voters, and tries again later.
     """
     if candidacy.phase is Phase.PREVOTE and not blocker(rules, state, state.now):
         state.candidacy = replace(candidacy, insisted=min(candidacy.insisted + 1, DOUBLINGS))
@@ -419,9 +419,9 @@ def tick_election(rules: Rules, state: Draft) -> None:
 
 # These denials come from members that cannot vote at present, for any candidate.
 NOT_VOTING = frozenset((VoteDenial.MUTE, VoteDenial.BLANK, VoteDenial.NO_STORE))
-# The first wait before a candidate repeats a question that came a moment too early.
+# The first wait before a candidate asks again, if a refusal will probably end in a moment.
 OVERTAKEN_MS = 20
-# After so many doublings, OVERTAKEN_MS is longer than a round.
+# In a pre-vote, that wait doubles at most this many times. It then exceeds `rules.round_ms`.
 DOUBLINGS = 5
 
 
@@ -461,7 +461,7 @@ def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bo
     """
     # A candidate of lower priority gives way as soon as it hears of us, and that frees its voters.
     if candidacy.phase is Phase.PREVOTE:
-        return False  # An objection ends with the round.
+        return False  # Refusals never end a pre-vote before its time is up.
     refusals = [
         (name, refusal)
         for name, refusal in candidacy.refusals

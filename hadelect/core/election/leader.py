@@ -105,7 +105,8 @@ def say_alive(rules: Rules, state: Draft) -> None:
 def needs_acks(rules: Rules, state: State) -> bool:
     """Return whether this leader needs its voters' acks to renew its lease.
 
-    It needs none while a pause or disable makes all other members wait for at least another lease.
+    It needs none in mode none, or if its own vote is a majority. It also needs none while a pause
+    or disable makes all other members wait for at least another lease.
     """
     others_wait = rules.holds and state.now + rules.lease_ms <= state.record.held_until
     return rules.counts_votes and not rules.is_alone and not others_wait
@@ -118,10 +119,10 @@ def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
 
 def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
     """Send our heartbeat or our report at once to a peer that has just connected."""
-    # Waiting for the next regular message could do harm. A peer that knows nothing about us since a
-    # restart would become a candidate in our turn. After a network cut, our lease may end before
-    # the next heartbeat. And while a new lease is being introduced, our interval may be longer than
-    # the peer's lease.
+    # Waiting for the next regular message could do harm. A restarted peer that has not heard us
+    # would become a candidate before its turn. After a network cut, our lease may end before the
+    # next heartbeat. And while a new lease is being introduced, our heartbeat interval may be
+    # longer than the peer's lease.
     if state.leading is None:
         state.do(Send(newcomer, Report(peer_state_of(rules, state, state.now))))
     else:
@@ -174,15 +175,15 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
     elif not outranks(rules, Leadership(state.term, rules.me), rival):
         if itself or note_senior(rules, state, rival.leader, peer_state):
             yield_to(rules, state, rival, told_by)
-    elif itself:  # Otherwise the other leader will hear of us, too.
+    elif itself:  # If a third member has told us, we wait, because the rival will hear of us, too.
         stay_leader(rules, state, rival, deaf=rules.me not in peer_state.hears)
 
 
 def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
     """Return whether other members' reports prove that `rival`, a second leader, is still alive.
 
-    The first report is only stored, and gives False. A later report gives True if `rival` has been
-    heard again since.
+    The first report is only stored, and gives False. A later report gives True if `rival` was heard
+    again at least a heartbeat later, but within a lease.
     """
     # One report is not enough, because a member that was frozen reads old messages late.
     leading = state.leading
@@ -278,7 +279,7 @@ def take_higher_term(rules: Rules, state: Draft) -> None:
         return
     term = next_own_term(rules, state, state.now)
     if term > MAX_TERM:
-        return  # No term is left, so the present one must do.
+        return  # No higher term is left, so we keep the present one.
     record = replace(
         state.record, term=term, vote=rules.me, led=term, promised_term=term, promised_to=rules.me
     )

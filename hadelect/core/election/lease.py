@@ -98,8 +98,8 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
     except in mode none, it lasts only as long as the longest lease that any peer reports.
     """
     # Without reports, the member waits for the longest lease that any pool may have. In a new pool,
-    # it still waits until any other member would have called, because its file may lack members of
-    # an older pool.
+    # it still waits until every running member has had time to connect, because its hadelect.conf
+    # may omit members of an older pool.
     if not state.record.started_without_record or state.now >= state.embargo_until:
         return
     peer_states = [peer.peer_state for peer in state.peers]
@@ -152,7 +152,7 @@ def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
 
     We may then vote at once, because we have promised that leader nothing.
     """
-    # We cannot check such a proof, because only the leader itself sends the hash for that.
+    # We cannot check such a proof, because only the leader itself sends the hash of its secret.
     if proof is None or proof.leader != state.leader or proof.term < state.term:
         return False
     ours = Leadership(state.term, proof.leader)
@@ -337,7 +337,7 @@ def extend(state: Draft, until: Millis, due: Millis) -> None:
     until = max(until, leading.authority_until)
     deadline = max(leading.deadline, due)
     state.leading = replace(leading, authority_until=until, deadline=deadline)
-    # Before its first start the supervisor does not know of this leadership.
+    # The supervisor does not know of this leadership until it is told to start the scheduler.
     if deadline > leading.deadline and leading.started:
         state.do(Extend(state.term, deadline))
 

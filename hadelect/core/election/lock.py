@@ -22,7 +22,7 @@ member has its own `Lock` object, which plays that peer.
 #    fails.
 # 5. The answer to a rename may be lost. If the new name is there afterwards, it must come from this
 #    rename, and not from an earlier one that gave less time. So no number is used twice, not even
-#    by two runs of one member's daemon. The remainder of a number tells whose number it is.
+#    by two runs of one member's daemon. For that, each run has a random suffix (see MARKS).
 # 6. A name with a lower number than one seen before belongs to an older copy of the directory. It
 #    says nothing about the present holder. That holder takes the lock at once, and all other
 #    members wait for a lease.
@@ -87,7 +87,7 @@ class LockState:
     config: ConfigId = NO_CONFIG
     # An id that tells this lock from any other. It comes from the name of another file.
     lock: str = ""
-    # Comes from the name of another file, too.
+    # The state mark, which comes from the name of a second file (rule 8).
     mark: StateMark = NO_MARK
     # The last term whose holder stores a mark before it starts its scheduler. A holder with a
     # higher term ran an earlier release or replicated nothing, and may have started without a mark.
@@ -156,10 +156,10 @@ Request = FindClaim | Rename | Read | Write | Touch | Remember
 Answered = tuple[Any, Millis]
 Answers = Generator[Request, Answered, tuple[Message, ...]]
 
-# The numbers of one `Lock` all have the same remainder by MARKS, which is chosen at random.
+# Each number that a `Lock` uses is a multiple of MARKS, plus the random suffix of that `Lock`.
 MARKS = 1_000_000
-# How often a rename is tried. The lock may have got another name meanwhile, or the answer to our
-# last rename may have been lost.
+# How many times a rename is tried. The lock may have got another name meanwhile, or the answer to
+# our last rename may have been lost.
 TRIES = 3
 
 
@@ -288,7 +288,7 @@ class Lock:
             return None
         if self._is_older:
             return VoteDenial.LEADER_ALIVE
-        # A member asks for votes only when its own process tree is dead.
+        # We may take a lock that we still hold, because a candidate's own scheduler is dead.
         is_over = proof is not None and (proof.leader, proof.term) == (current.holder, current.term)
         return None if current.holder is None or self._holds or is_over else VoteDenial.LEADER_ALIVE
 
@@ -332,8 +332,8 @@ class Lock:
     def _renew(self, alive: Alive) -> Answers:
         """Renew the lock for our own heartbeat, and return an AliveAck.
 
-        Its lease is 0 if the renewal has failed. If we do not hold the lock, and the pool's
-        configuration beside it is newer than ours, the answer is that configuration instead.
+        The lease in the ack is 0 if the renewal has failed. If we do not hold the lock, and the
+        configuration beside the lock is newer than ours, the answer is that configuration instead.
         """
         # A member that leads without votes, because of a pause or disable, also takes the lock in
         # this way.
@@ -343,7 +343,7 @@ class Lock:
         for _ in range(TRIES):
             is_ours = self._is_ours(self._newest) and self._now < self._owed_until
             if alive.term < self._current.term or (self._denial(None) and not is_ours):
-                # Without a request, we would learn neither the time nor a fault.
+                # Only a request updates `_now`, and shows whether the file system still works.
                 yield from self._ask(Touch())
                 break
             if (
@@ -359,7 +359,7 @@ class Lock:
         """Free the lock if this member holds it in `term`."""
         current = self._current
         if (current.holder, current.term) == (self._me, term):
-            self._owed_until = Millis(0)  # Our process tree is dead.
+            self._owed_until = Millis(0)  # Our scheduler is dead, so we rely on no lease any more.
             yield from self._rename(replace(current, holder=None))
         return ()
 

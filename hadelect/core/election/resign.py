@@ -299,6 +299,8 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
     """Return why the planned move that an operator has ordered is unsafe now, or "" if it is safe.
 
+    The move is safe if all of these are true:
+
     1. The successor can take the service address and the state. --even-if-not-ready skips this.
     2. The leader can send its last changes, and is not changing the members. --force skips this.
     3. The successor's copy is usable and recent. Each of the two options skips this.

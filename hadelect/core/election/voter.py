@@ -102,8 +102,8 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
 
 def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None:
     """Stop following `sender`, because a candidate does not lead, and apply its `proof`."""
-    # Our promises to `sender` stay valid. If peers have heard that name lead later than we did, we
-    # go on following it. Two daemons then use the name, and the other one leads.
+    # Our promises to `sender` stay valid. We go on following `sender` if a peer has heard it lead
+    # more recently than we have. Then two daemons use that name, and the other daemon leads.
     if state.leader == sender and state.told_at <= state.heard_at:
         state.leader = None
     if proof and proves(state, proof):
@@ -263,7 +263,7 @@ def is_useful_report(rules: Rules, state: State, rumour: Leadership, patience: M
 
     `patience` is the time until which we would then wait.
     """
-    # If we switch to `rumour`, the other leader learns of its rival from our answers.
+    # If we switch to `rumour`, our present leader learns of that rival from our answers.
     if rules.counts_votes and rumour.term < state.term:
         return False
     if state.leader is None or state.leader == rumour.leader or not leader_lives(state, state.now):

@@ -130,7 +130,7 @@ def go_on(rules: Rules, state: Draft, pending: PendingDrain) -> None:
 
 
 def refusal_of_standby(rules: Rules, state: State) -> str:
-    """Return why no member could lead if this standby were drained, or "" if one could."""
+    """Return why this standby cannot be drained now, or "" if it can."""
     if rules.hold and rules.holds:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     is_led_afar = state.leader not in reached(rules, state, state.now)
@@ -159,5 +159,4 @@ def is_leaving(peer: PeerView) -> bool:
 
 
 def could_lead(rules: Rules, state: State, peer: PeerView) -> bool:
-    """Return whether this peer leads, or could become the leader now."""
     return leads(rules, peer, state.now) or is_candidate_peer(rules, peer, state.now)

@@ -198,7 +198,7 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
         return f"{hold.holder} is heard, it is not lost: type `{end_of(hold)}`"
     if left := may_still_run_ms(state, (hold.holder,)):
         return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
-    # The hold may have ended while this member was cut off. It must not overrule the pool then.
+    # The hold may have ended while this member was cut off, and another member may lead by now.
     if leader_lives(state, state.now):
         return f"others hear that {state.leader} leads: look at `{HADELECT} status`"
     return too_few_confirm(rules, state, rules.voters)
@@ -290,7 +290,7 @@ def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
 
 
 def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
-    """Complete a `disable` once the other members have stored it, or take it back after a time."""
+    """Complete a `disable` once the others have stored it, or take it back after two leases."""
     first = begun.config
     assert first.before is not None
     missing = [
@@ -314,7 +314,7 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_first_step(state: State, begun: LeaderlessHold, name: Name) -> bool:
-    """Return whether the peer `name` has stored the first step of our `disable`, and is at rest."""
+    """Return whether the peer `name` has stored the first step, and has no scheduler or leader."""
     peer_state = state.peer(name).peer_state
     knows = peer_state is not None and peer_state.config == begun.config.id
     return name in begun.holders and knows and is_at_rest(peer_state, begun.absent)

@@ -85,7 +85,7 @@ def rules_in_force(own: Rules, state: State) -> Rules:
     if offer is not None:
         guests = offer.config.now.voters
     elif state.started_without_record or state.leader is None:
-        guests = own.voters  # Members in our file may know a newer value, or may lead already.
+        guests = own.voters  # Members in our file may have a newer configuration, or may lead.
     return with_config(own, state.record.config, guests, expired=state.record.hold_expired)
 
 
@@ -145,7 +145,7 @@ def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
     if lease_ms == rules.lease_ms:
         return rules
     margin = min(max(rules.margin_ms, lease_ms // 6), lease_ms // 2)
-    # The default values have the same ratio.
+    # As with the default values, five heartbeats must fit into the lease minus the margin.
     heartbeat = min(rules.heartbeat_ms, (lease_ms - margin) // 5)
     timed = replace(rules, margin_ms=Millis(margin), heartbeat_ms=Millis(heartbeat))
     return with_short_waits(replace(timed, lease_ms=lease_ms))
@@ -182,10 +182,10 @@ def settings_with(
 def term_offset_for(name: Name, taken: list[int]) -> int:
     """Return a term offset for the new member `name` that is not among the `taken` ones."""
     # The choice depends on the name, and not on which members have left. A removed member may still
-    # use its offset, because in mode none it can go on leading beyond a split. If a new member got
-    # that offset, both could lead under one term, and give one number to two versions. So new
-    # members get offsets in the upper half, away from the first members. Names that differ in one
-    # digit get different offsets, even if two sides of a split choose them.
+    # use its offset, because in mode none it can go on leading on the other side of a split. If a
+    # new member got that offset, both could lead in one term, and give the same number to two
+    # versions of the state. So new members get offsets in the upper half, away from the first
+    # members. Names that differ in one digit get different offsets, even on two sides of a split.
     half = TERM_STRIDE // 2
     first = half + sum(name.encode()) % half
     term_offsets: list[int] = [*range(first, TERM_STRIDE), *range(first)]
@@ -219,8 +219,8 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
 
     `leads` says that `sender` is a leader.
     """
-    # A newer configuration that is not ignored shows that our own is out of date, for example after
-    # a restored backup.
+    # Apart from the cases below, even a leader takes a newer configuration. Its own may be out of
+    # date, for example after a restored backup.
     leading, mine = state.leading, state.record.config
     if config.id == id_of(mine) and not wins_tie(own, config, mine):
         if state.durable >= state.config_serial:
@@ -230,7 +230,7 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
         return
     is_elected = leading and own.counts_votes and not rules_in_force(own, state).elects_itself
     if is_elected and not leads and config.term < state.term:
-        return  # An earlier leader offered this in vain. `next_offer` will make it older.
+        return  # An earlier leader has abandoned this offer. Our next offer will replace it.
     if leading and leading.offer and is_own_offer(leading.offer.config, config):
         return  # We take our own offer only when enough peers have it.
     # Example: cm1 removes cm2 and cm3. These two stop hearing cm1, so they accept a clone of cm1,
@@ -265,11 +265,11 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     """
     old = rules_in_force(own, state)
     if old.counts_votes and may_have_known_others(old, state):
-        # We may have forgotten a promise to one of these members, so we must wait before we vote.
+        # We may have forgotten a promise to a member in `config`, so we must wait before we vote.
         state.embargo_until = Millis(state.started_at + promise_length(LONGEST_LEASE_MS))
     set_config(own, state, config)
     new = rules_in_force(own, state)
-    # Tell the removed members now. They may not hear the leader, and will hear nobody else.
+    # Tell the removed members now. They might not hear the leader, and we stop talking to them.
     state.send([name for name in old.peers if name not in new.peers], OffersConfig(config))
     write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
@@ -353,7 +353,7 @@ def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
     The caller must then call `write_config`.
     """
     record = with_hold_time(own.me, state.record, config, state.now)
-    # An ack may promise the old agreed lease before this record has reached the disk.
+    # Keep the old agreed lease, so that an ack may promise it before this record is on disk.
     owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))
     mode = record.mode or own.identity.arbitration.value
     state.record = replace(record, config=config, longest_lease_ms=owed, mode=mode)
@@ -692,7 +692,7 @@ def go_on(own: Rules, state: Draft) -> None:
         if offered := next_offer(own, state, leading.change):
             make_offer(own, state, offered)
     elif leading.offer.config.id <= id_of(state.record.config):
-        # We have taken a newer one from another leader.
+        # We have taken a newer configuration from another leader.
         state.leading = replace(leading, offer=None)
         update_peers(own, state)
     elif is_accepted(own, state, leading.offer):
@@ -729,7 +729,7 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
         begins = config.now.hold and not config.before.hold
         is_dropped = begins and change is None and not state.record.held_until
         return PoolConfig(mine, config.number + 1, config.before if is_dropped else config.now)
-    # If only a peer's abandoned offer brought us here, we returned above.
+    # A peer can have an abandoned offer only if `config` has an older term, which is handled above.
     assert change is not None
     return PoolConfig(mine, config.number + 1, change.settings, before=config.now)
 
@@ -751,7 +751,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     """Return whether this leader may begin to use the configuration that it has offered.
 
     A majority of both the old and the new members (in mode lock, the lock) must have stored the
-    proposal, and must have promised their support until the leader's lease ends. In mode none, all
+    offer, and must have promised their support until the leader's lease ends. In mode none, all
     reachable peers must have stored it instead. Without --force, each new member must have stored
     it, too. A new pause or disable needs every voter that is not lost.
     """
@@ -769,7 +769,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     # A longer lease can be promised only by a member that has stored it.
     if new.lease_ms > rules_in_force(own, state).lease_ms:
         acked = tuple([ack for ack in acked if ack[0] in offer.holders])
-    # The leader's present lease may rest on the old lists alone, which the next value drops.
+    # The leader's lease may rely on acks from the old lists alone, and the next step drops these.
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
@@ -793,12 +793,14 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
     if config.now.lease_ms != rules_in_force(own, state).lease_ms:
-        leading = replace(leading, alive_due=state.now)  # The new margin needs acks of this lease.
+        # Send a heartbeat now, because the new margin needs acks for the new lease.
+        leading = replace(leading, alive_due=state.now)
     state.leading = leading
     set_config(own, state, config)
     hold, was_held = config.hold, old and old.hold
     if hold and hold.length_ms and not was_held and is_everywhere:
-        until = Millis(hold.asked_at + hold.length_ms)  # All voters have it, and wait longer.
+        # All voters have stored the hold, and they wait longer than this (see `waits_until`).
+        until = Millis(hold.asked_at + hold.length_ms)
         state.record = replace(state.record, held_until=until)
     write_config(state)
     if is_done:

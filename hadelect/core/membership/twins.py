@@ -11,9 +11,9 @@ of the machines, and all members store its id and refuse the other one.
 #    so in its reports.
 # 2. The leader then writes the machine that it hears into the agreed configuration. That machine is
 #    "counted", and from then on all members refuse every other machine under that name.
-# 3. If nobody hears the counted machine while another one calls, the leader counts that one
-#    instead. While this change is under way, neither machine counts (`counted_machines`). So a
-#    majority of the other voters refuses the first machine before any member accepts the second.
+# 3. If nobody hears the counted machine while another one tries to connect, the leader counts that
+#    one instead. During this change, neither machine counts (`counted_machines`). So a majority of
+#    the other voters refuses the first machine before any member accepts the second.
 # 4. A pool of two voters needs none of this, because the other voter is in every majority.
 
 from hadelect.core.events import PeerRefused
@@ -69,8 +69,8 @@ def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     Log a warning once it is certain that there are two machines, for example because the first one
     is heard between two attempts of the second.
     """
-    # One refusal proves nothing, because a machine that reboots may call before its old stream has
-    # ended.
+    # One refusal proves nothing, because a machine that reboots may connect again before we have
+    # seen the end of its old connection.
     view, hello = state.peer(refused.sender), refused.hello
     assert hello is not None
     twin = Twin(hello.machine, hello.life, refused.because, since=state.now, at=state.now)
@@ -119,7 +119,7 @@ def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None
     """
     reports = [p.peer_state for p in state.peers if p.peer_state and reaches(rules, p, state.now)]
     if counted is None and any(peer.version and not peer.machine for peer in state.peers):
-        return None  # A member of an earlier release would not store it.
+        return None  # A member of an earlier release would not store the chosen machine.
     is_reported = any(name in report.twins for report in reports)
     if name == rules.me:
         return rules.machine if is_reported or counted is not None else None

@@ -54,7 +54,6 @@ def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Act on `ran`, the result of the hook that `run` has started."""
     if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING

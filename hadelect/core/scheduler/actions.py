@@ -142,8 +142,8 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin the orderly stop of the scheduler for a leader that resigns.
 
     In a planned move, the replication daemon first checks the state files for changes, while the
-    scheduler still serves users. For a long queue, that takes a second. If the replication daemon
-    is down, the daemon starts a temporary one during this step, too.
+    scheduler still serves users. For a long job queue, that takes a second. If the replication
+    daemon is down, HAD starts a temporary one during this step, too.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
@@ -193,7 +193,7 @@ def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
     A new HAD_ON_LEADER_CHANGE first runs at the next change of the leader. A new HAD_POST_STOP
     already runs when the present scheduler ends.
     """
-    # A removed hook that still waits needs no care here, because the daemon skips it.
+    # A removed hook may stay in the queue, because HAD skips it when its turn comes.
     come = [action for action in new.actions if action not in rules.actions]
     if ActionKind.ON_LEADER_CHANGE in come:
         state.hooks = replace(state.hooks, announced=state.leader)
@@ -230,7 +230,7 @@ def notify_of_leader(rules: Rules, state: Draft) -> None:
 # --- The health probe: a scheduler that hangs is treated like one that has exited ---
 #
 # 1. A probe that could not run says nothing about the scheduler. It is logged, and is no failure.
-# 2. Until the first success, failures within the start grace are ignored.
+# 2. Until the first success, failures are ignored for `rules.start_grace_ms` after the start.
 # 3. After enough failures in a row, the scheduler is stopped, and the leadership goes on. This
 #    counts like any other exit: the leader restarts the scheduler, or hands over at the limit.
 

@@ -8,14 +8,14 @@ move back to a primary that fails whenever it leads is delayed, too.
 # The rules:
 #
 # 1. After a leader has handed over because of its own trouble, other head nodes are preferred for a
-#    cooldown. Each relapse doubles the cooldown.
+#    cooldown. If the trouble returns soon after it leads again (a relapse), the cooldown doubles.
 # 2. A member in its cooldown still leads if no other member can (queries/blockers.py).
 # 3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
 #    have made way before, the trouble is probably the same on both, and the scheduler stays where
 #    it is. A member that leads without trouble for half a cooldown has shown that its trouble is
 #    over.
 # 4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes
-#    over counts these crashes, and lets the primary wait.
+#    over counts these crashes, and makes the primary wait.
 
 from hadelect.core.events import MakeWay
 from hadelect.core.frozen import replace
@@ -35,7 +35,7 @@ def length_ms(rules: Rules, relapses: int) -> int:
 def begin(rules: Rules, state: Draft) -> None:
     """Begin the cooldown of a leader that is about to resign because of its own trouble.
 
-    A repeated cooldown counts as a relapse only if this leadership was short.
+    It counts as a relapse only if this leadership was shorter than twice HAD_RESTART_WINDOW.
     """
     relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
     state.fitness = replace(state.fitness, until=Millis(state.now + length_ms(rules, relapses)))
@@ -47,7 +47,7 @@ def end(state: Draft) -> None:
 
 
 def watch_leader(rules: Rules, state: Draft) -> None:
-    """Forget that this leader once handed over because of a fault, if it has led well since."""
+    """Clear this leader's `has_made_way` once it has led without trouble for half a cooldown."""
     fitness = state.fitness
     if fitness.unready:
         state.fitness = replace(fitness, troubled_at=state.now)

@@ -1,7 +1,4 @@
-"""Handles the events that make a member fit or unfit, such as a leftover process or a bad disk.
-
-If no scheduler runs and the supervisor cannot start another one, the leader resigns at once.
-"""
+"""Handles the events that make a member fit or unfit, such as a leftover process or a bad disk."""
 
 from hadelect.core.election.candidate import give_up
 from hadelect.core.election.resign import begin_resign
@@ -40,13 +37,13 @@ NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
-    """Let this member take part, as the supervisor finds no process of an earlier scheduler."""
+    """Let this member take part in elections, as no process of an earlier scheduler is left."""
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
     state.fitness = replace(state.fitness, leftover="", program=program)
     if state.role is Role.PRE:
         change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
-        # The previous run may have ended without HAD_POST_STOP.
+        # The previous HAD may have exited without running HAD_POST_STOP.
         actions.ask(rules, state, ActionKind.POST_STOP, Cause.BOOT)
 
 
@@ -174,7 +171,7 @@ def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     cooldown.end(state)
     state.exits, state.relapses = (), 0
     state.restart_at = state.now if waits else None
-    state.report_due = state.now  # Peers hear at once that it is fit.
+    state.report_due = state.now  # Tell the peers at once that this member may be fit again.
     if left := unfit_because(rules, state):
         state.answer(asked.id, f"{rules.me} is not fit: {left}", ok=False)
     elif not forgets:

@@ -184,7 +184,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     elif rules.paused and state.now < leading.deadline:
         wait_for_resume(rules, state)
     elif event.lacks_state and not leading.lacked:
-        # The state was gone, so the program is not at fault. Ask the replication daemon first.
+        # The state files were gone, so the scheduler is not at fault. Get a new permit first.
         state.leading = replace(leading, lacked=True, permit=Permit.NONE)
         state.restart_at = state.now
     elif leading.deadline <= state.now:  # It was killed at its deadline, which is no failure.
@@ -278,7 +278,7 @@ def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -
     """
     # Only a new leadership fetches another member's state. Example in mode none: cm2 is cut off and
     # cannot start. Meanwhile cm3 leads and writes. The network heals, and cm2 stays the leader.
-    state.leading = replace(leading, started=False)  # So no last writes are copied.
+    state.leading = replace(leading, started=False)  # So the resignation does not copy our state.
     why = "its scheduler has not run, and another head node has a newer state"
     begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
 

@@ -16,8 +16,8 @@ own copy is from the last scheduler that ran.
 #    leader of an earlier release writes no mark, so its followers store one without an id for its
 #    term.
 # 4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter
-#    of an earlier release. There every leadership counts as a start, unless its leader says
-#    otherwise.
+#    of an earlier release. There every leadership counts as a start, unless its leader's own record
+#    shows that it started no scheduler (`is_denied`).
 
 from hadelect.core.effects import Record, Send
 from hadelect.core.frozen import replace

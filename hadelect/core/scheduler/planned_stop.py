@@ -8,8 +8,8 @@ from hadelect.core.queries.peers import electors_heard, reaches
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Rules
 
-RESTART_MS = 10_000  # A daemon that is restarted is back within this time.
-# The time that a scheduler gets, if possible, to save its state before it is killed.
+RESTART_MS = 10_000  # We expect a daemon that is restarted to be back within this time.
+# The time that `is_deserted` tries to leave a scheduler for saving its state, before it is killed.
 SAVE_MS = 5_000
 
 
@@ -22,7 +22,7 @@ def needs_daemon(state: State) -> bool:
 
 
 def lacks_majority(rules: Rules, state: State) -> bool:
-    """Return whether so many voters are gone that the leader's lease cannot be renewed.
+    """Return whether the leader hears too few voters to renew its lease.
 
     The scheduler is killed when that lease ends. Nothing may delay its orderly stop then.
     """

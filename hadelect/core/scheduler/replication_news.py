@@ -26,7 +26,9 @@ from hadelect.core.vocabulary import (
     Rules,
 )
 
-LAG_JUMP_MS = 500  # Half of the time between two reports of the replication daemon.
+# If our copy's lag grows by this much more than the time that has passed, the peers are told at
+# once. It is half of the time between two reports of the replication daemon.
+LAG_JUMP_MS = 500
 
 
 # --- When the replication daemon has answered ---
@@ -36,8 +38,9 @@ LAG_JUMP_MS = 500  # Half of the time between two reports of the replication dae
 #    cooldown. If there is no such member, the leader tries again.
 # 2. A leader that has started its scheduler before does not resign because its replication daemon
 #    is silent. Its own files are the newest state.
-# 3. If the last copy fails, the failure is logged and delays nothing. The next leader fetches what
-#    it lacks. If it cannot, it refuses to start or warns (replication/unflushed.py).
+# 3. If copying the scheduler's last writes fails, that is logged and delays nothing. The next
+#    leader fetches what it lacks. If it cannot, it refuses to start or warns
+#    (replication/unflushed.py).
 
 PREPARE_AGAIN_MS = 3_000
 
@@ -100,11 +103,12 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if old is None:
         return  # Replication is not configured.
     state.replica, state.hears_replication = new, not changed.silent
-    # Reports pile up while HAD is frozen, so the peers may just have got the lag of an old one.
+    # The daemon's reports pile up while HAD is frozen. So we may just have sent the peers the lag
+    # from an old report, and must correct it.
     if new.lag_ms > (old.lag_ms or FRESH_MS) + (state.now - state.replica_at) + LAG_JUMP_MS:
         state.report_due = state.now
     # While the daemon is silent, the lag grows from its last report: 2 s at 10.0 is 5 s at 13.0. If
-    # that lag was 0, HAD's client has put in the length of the silence, which grows from now.
+    # that lag was 0, had/replication_client.py reports the length of the silence as the lag.
     if not (changed.silent and old.lag_ms):
         state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)

@@ -14,8 +14,8 @@ Throughout, `mine` is the daemon's report about our own copy. `cause` (the reaso
 #    a permit (Prepare), and runs HAD_PRE_START. Then it has the voters store its state mark
 #    (marks.py), and starts the scheduler.
 # 2. Only the restart of a scheduler that has just ended needs no new permit, because nobody else
-#    has had time to change its files. After a backoff, the leader asks again, unless the daemon is
-#    away. After a pause, it always waits for the daemon.
+#    has had time to change its files. After a backoff, the leader asks again, unless the daemon
+#    does not answer. After a pause, it always waits for the daemon.
 # 3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
 # 4. Without replication (`state.replica` is None), the functions here add no step.
 
@@ -283,7 +283,8 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     """Return whether the leader's scheduler is not running, and will not start again at once."""
-    # A restart that comes at once must not wait until the last writes are recorded as a version.
+    # If the result is True, the replication daemon stores the last writes as a version. An
+    # immediate restart must not wait for that.
     ended = state.controllee.state is ControlleeState.STOPPED
     waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
     return (ended and waits) or state.gate.run is not None
@@ -462,8 +463,8 @@ def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
 def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:
     """Return why hadelect must not move the scheduler to `to` by itself, or "" if it may.
 
-    The copy of the last changes may fail, and must then cost no more than a crash. The scheduler
-    has saved nothing in the last `unsaved_ms`, so the copy can lack nothing from that time.
+    Copying the last changes may fail, and the move must then lose no more than a crash would. The
+    scheduler has saved nothing in the last `unsaved_ms`, so the copy lacks nothing from that time.
     """
     theirs = copy_of(state, state.peer(to), state.now) if to is not None else None
     if theirs is None or theirs.version is None or theirs.lag_ms <= CRASH_LAG_MS + unsaved_ms:
@@ -472,7 +473,7 @@ def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:
 
 
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
-    """Return whether trouble with a replication daemon stands in the way of a planned move to `to`.
+    """Return whether trouble with a replication daemon prevents a planned move to `to`.
 
     If `to` is None, the best successor is meant. The caller may wait a moment before it asks for
     the move, because a daemon that is being restarted is back soon.

@@ -51,7 +51,7 @@ def explain(rules: Rules, state: State, now: Millis) -> tuple[Reason, ...]:
 
 
 def explain_peer(rules: Rules, state: State, name: Name, now: Millis) -> tuple[Reason, ...]:
-    """Return the lines that explain the role of a peer that does not answer for itself."""
+    """Return the lines that explain a peer's role, for when that peer itself does not answer."""
     peer = state.peer(name)
     return arranged(peer_headline(rules, peer, now), peer_details(rules, state, peer, now))
 
@@ -106,7 +106,7 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     if state.leading is not None:
         yield from leader_lines(rules, state, state.leading, now)
         yield from successor_lines(rules, state, now)
-    elif rules.me not in rules.voters:  # Nothing else matters before it is added.
+    elif rules.me not in rules.voters:  # Nothing else matters until this member is added.
         yield blocking_reason(Topic.UNFIT, because=stranger(rules.me))
     elif rules.witness:
         yield blocking_reason(Topic.WITNESS)
@@ -310,7 +310,7 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 def is_promise_to_leader(state: State, blocker: Reason) -> bool:
     """Return whether `blocker` is merely this member's promise to the present leader.
 
-    That needs no remedy, because the promise ends when the leader falls silent or resigns.
+    Such a promise needs no remedy, because it ends when the leader falls silent or resigns.
     """
     return blocker.topic is Topic.PROMISED and dict(blocker.facts)["leader"] == state.leader
 
@@ -343,8 +343,6 @@ def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
 
 
 # --- Peers: which ones are missing, which ones could not lead, whom they hear ---
-#
-# These lines are also used for a member that does not answer for itself.
 
 
 def peer_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:

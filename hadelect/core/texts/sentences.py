@@ -209,8 +209,6 @@ def refusal_in_words(peer: str, why: str) -> str:
 
 
 # --- Messages, events and effects in words ---
-#
-# Log, history, traces and status pages print only these texts.
 
 
 def words(message: Message) -> str:
@@ -432,8 +430,8 @@ def unfenced(rules: Rules) -> str:
 def misfit(ours: Hello, theirs: Hello) -> str:
     """Return the settings in which two members are incompatible, or "" if they are compatible.
 
-    Different lists of members are tolerated if one member knows the list that the pool has agreed
-    on, and the other can take it over.
+    Different lists of members are tolerated if both releases can store an agreed configuration, and
+    at least one of the two members has such a configuration.
     """
     known = ours.agrees and theirs.agrees and (ours.config or theirs.config)
     return difference(ours.identity, theirs.identity, lists=not known)
