@@ -4,8 +4,8 @@
    each line.
 2. A bug makes this process exit at once with code 70, and systemd restarts it. The disk is
    consistent at every instant, and the leader does not change.
-3. The process leaves the processor to HAD. It has a lower priority, and uses batch scheduling.
-4. If no replication daemon runs when the leader leaves, HAD runs this program as a stand-in, to
+3. The process must not delay HAD. So it has a lower CPU priority, and uses batch scheduling.
+4. If no replication daemon runs when the leader hands over, HAD runs this program as a stand-in, to
    copy the scheduler's last writes. A real daemon that starts meanwhile waits until the stand-in
    has exited.
 5. If the process is asked to stop while its head node hands over, it first finishes copying the

@@ -18,10 +18,12 @@ from hadelect.core.replication.versions import BreakCause
 MOST_GONE = 3 / 4  # A mass deletion removes at least this share of the entries.
 FEW = 20  # A mass deletion also removes at least so many entries.
 MANY_EMPTIED = 5  # A scheduler may empty fewer files than this, in order to write them anew.
-ALARMING_SHARE = 1 / 2  # Emptied files that held more of the state's bytes are an accident.
-NOTABLE_SHARE = 1 / 4  # A file's size is examined if it has this share of the state's bytes.
-LARGE = 1 << 20  # The size of a large file, in bytes.
-HABIT = 20  # After this many alarms with one guessed cause, it is the scheduler's habit.
+# It is an accident if files that held more than this share of the state's bytes are truncated.
+ALARMING_SHARE = 1 / 2
+# A file that is not empty counts as shrunk only if it held this share of the state's bytes.
+NOTABLE_SHARE = 1 / 4
+LARGE = 1 << 20  # In bytes.
+HABIT = 20  # Once this many alarms have the same cause from GUESSED, that cause raises no more.
 GUESSED = (BreakCause.VANISHED, BreakCause.ROLLED_BACK)
 
 

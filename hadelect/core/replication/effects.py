@@ -24,8 +24,8 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---
 
-# A failover is expected to leave behind the writes of at most this time. It covers a lease, the
-# usual lag, and the time between two notes.
+# A normal failover loses at most this many milliseconds of writes. The value allows for a lease,
+# the usual lag, and the time between two notes.
 LEFTOVER_MS = Millis(30_000)
 
 
@@ -96,7 +96,7 @@ class Snapshot:
     # version here yet, the files are accepted as they are.
     gap: BreakCause | None = None
     unsaved: bool = False  # An operator allows the work even without room for a saved copy.
-    last: bool = False  # The snapshot is full, has no gap, and the next scheduler waits for it.
+    last: bool = False  # The snapshot is for a Flush, so it must be quick. Never set with `gap`.
     origin: Origin | None = None
 
 

@@ -40,7 +40,7 @@ class Advert:
     wrote: Term = NO_TERM
     clean: bool = False  # The sender leads, and its files were unchanged `age_ms` ago.
     sent_at: Millis | None = None  # On the sender's clock.
-    # If the number has risen, the receiver answers at once with an Advert that `echoes` it.
+    # The sender raises this number to ask for a fresh advert, which the receiver sends at once.
     asks: int = 0
     echoes: int = 0  # The highest `asks` that the sender has had from the receiver on this stream.
     # The scheduler of `leads` or `wrote` is gone, and `lineage` has all its writes.
@@ -63,10 +63,6 @@ class Advert:
 
 
 # --- Everything that can happen to a replication daemon ---
-#
-# Events have three sources: the local HAD (LeaderUpdate, HadGone, Prepare, Flush, Unwanted), the
-# other replication daemons (PeerUp, PeerDown, Heard), and the work on files that the effects ask
-# for (effects.py).
 
 
 @frozen_struct
@@ -172,8 +168,7 @@ class Changed:
     """Somebody has written to the live files."""
 
     # False for the first write since the files were last read for a comparison or a version. True
-    # when it is time for a new version: normally after REPLICATION_SETTLE without a write, or after
-    # 1 s of continuous writes, but later if the last version took long.
+    # when it is time for a new version (replication/watching/file_watcher.py has the rule).
     settled: bool
 
 
@@ -181,8 +176,8 @@ class Changed:
 class Checked:
     """The file watcher has reported every write before the time `at` in a Changed event.
 
-    The lag of an idle leader's standbys is measured from this time. The event comes up to twice a
-    second while a scheduler may run.
+    The lag of an idle leader's standbys is measured from this time. The event comes regularly, but
+    only while our scheduler may run.
     """
 
     at: Millis  # On the clock of `step`.
@@ -201,8 +196,8 @@ class Warned:
 
     topic: str  # From fault_names.py.
     texts: tuple[str, ...]
-    hinders: bool = False  # The first text is also a `Replica.hindrance`.
-    shown: bool = True  # If False, the texts are no warnings yet, because the cause may pass.
+    hinders: bool = False  # The first text is a `Replica.hindrance`: a planned move needs --force.
+    shown: bool = True  # If False, the texts are left out of `Replica.warnings`.
     subjects: tuple[str, ...] = ()  # If given, what each text is about, such as a saved copy.
 
     @property
@@ -255,7 +250,7 @@ class Snapped:
 
 @frozen_struct
 class Fetching:
-    """The progress of a Fetch, which is reported every second."""
+    """The progress of a Fetch that is still running."""
 
     percent: int
 
@@ -303,7 +298,7 @@ class Failed:
     id: int
     failure: Failure
     because: str
-    whole: Version | None = None  # As in Job. Set only with EMPTY.
+    whole: Version | None = None  # Becomes `Job.whole` (state.py). Set only with EMPTY.
     errno: int | None = None  # The system's error behind the failure, if there was one.
 
 

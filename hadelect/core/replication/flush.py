@@ -57,7 +57,7 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
-    """Return whether the next leader has the last writes, may still get them, or cannot in time."""
+    """Return whether the next leader has the last writes, may still get them, or will not."""
     if not lineages.may_write(state, flushing.term):
         return failed(f"here is {state.version} of a later leadership: nothing is taken")
     lasted, wanted = state.now - flushing.since, flushing.successor

@@ -15,9 +15,8 @@ from hadelect.core.replication.records import LONG_AGO, Confirmation
 from hadelect.core.replication.state import Draft, ReplicationRules, State
 from hadelect.core.vocabulary import Millis
 
-# A second-hand report is used only if it shortens the lag by this much. Otherwise two head nodes
-# would make each other's copy look younger with every advert, by the time that the advert is on its
-# way.
+# A second-hand report must normally shorten the lag by more than this (`on_vouched`). Otherwise two
+# head nodes would make each other's copy look younger with every advert, by its travel time.
 GAIN_MS = 500
 
 

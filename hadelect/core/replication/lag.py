@@ -53,7 +53,7 @@ from hadelect.core.replication.versions import (
 from hadelect.core.vocabulary import NO_TERM, Millis
 
 PROOFS_KEPT = 32
-FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0.
+FRESH_MS = 1_000  # Our lag stays 0 for this long after an idle leader has checked its files.
 
 
 # --- The lag ---
@@ -90,7 +90,7 @@ def growth_ms(missed_ms: Millis) -> Millis:
     """Return by how much a standby's lag may still grow after the leader has lost power.
 
     HAD misses the leader after `missed_ms`. The lag grows until this daemon misses it, too
-    (`terms.update_writer`). And a lag of 0 may hide FRESH_MS.
+    (`terms.update_writer`). Also, a lag that is reported as 0 may really be up to FRESH_MS.
     """
     return Millis(max(missed_ms, SILENT_MS) + FRESH_MS)
 
@@ -113,7 +113,7 @@ def is_other_state(state: State) -> bool:
 
 
 def has_lost_a_split(state: State) -> bool:
-    """Return whether the last known scheduler was ours, and ran beside the present leader's."""
+    """Return whether the last known scheduler was ours, and ran while the present leader led."""
     follows = state.had.update.leader is not None and not state.leads
     return follows and state.terms.yielded == state.terms.last_start != NO_TERM
 
@@ -164,7 +164,7 @@ def age_ms(state: State) -> Millis:
     Unlike the lag, the age also grows while nobody leads, and it ignores local writes that are in
     no version yet.
     """
-    if state.writes and state.had.flushed:  # Nothing writes any more.
+    if state.writes and state.had.flushed:  # The scheduler has ended, and `held` has all it wrote.
         return Millis(0)
     return bounded(state.now - current_as_of(state))
 
@@ -301,7 +301,8 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
         return
     others = [one for one in state.proofs if one.peer != proof.peer or one.lineage != proof.lineage]
     proofs, work = (*others, proof), state.job.work
-    # A busy leader takes more versions than are remembered while one slow fetch runs.
+    # During a slow fetch, a busy leader may take more than PROOFS_KEPT versions. The proofs about
+    # the version that is being fetched or installed must not be dropped for those.
     coming = work.lineage if isinstance(work, Fetch | Install) else state.received
     awaited = [one for one in proofs[:-PROOFS_KEPT] if one.lineage == coming]
     state.proofs = (*awaited, *proofs[-PROOFS_KEPT:])
@@ -348,7 +349,7 @@ def apply(state: Draft, proof: LagProof) -> None:
     record, match = state.lag, state.lag.match(proof.peer)
     match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
     ours = max(state.provenance.term, state.version.term if state.version else NO_TERM)
-    # Comparing the terms excludes a proof about another lineage.
+    # A proof for another term than ours may be about another lineage, so it does not set `holds`.
     if proof.knows == ours and proof.current_at > match.current_until:
         match = replace(match, holds=proof.lineage.end, current_until=proof.current_at)
     state.lag = record = with_match(record, match)
@@ -364,7 +365,7 @@ def apply(state: Draft, proof: LagProof) -> None:
 
 
 def later(old: Confirmation, new: Confirmation) -> Confirmation:
-    """Return the more useful of two confirmations."""
+    """Return the confirmation with the higher term, or else the final one, or else the later."""
     return max(old, new, key=lambda one: (one.term, one.is_final, one.at))
 
 

@@ -19,8 +19,8 @@ from hadelect.core.vocabulary import Millis, Name
 def awaited(rules: ReplicationRules, state: State) -> Name | None:
     """Return the previous leader, if our start must wait for its last writes.
 
-    The wait ends at the latest REPLICATION_FLUSH_TIMEOUT after this daemon's start, when an
-    operator accepts a loss, or shortly before the lag would exceed REPLICATION_MAX_LAG.
+    The wait ends at the latest REPLICATION_FLUSH_TIMEOUT after this daemon's start. It ends sooner
+    if an operator accepts a loss, or if the lag is about to exceed REPLICATION_MAX_LAG.
     """
     term = state.terms.last_start
     last = state.peer(Name(lineages.leader_of(rules, term)))

@@ -99,7 +99,7 @@ def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Li
 
 
 def may_write(state: State, term: Term) -> bool:
-    """Return whether we may take versions in `term`."""
+    """Return False if the held version's term is above `term`, because terms must never fall."""
     return state.held is None or state.held.version.term <= term
 
 

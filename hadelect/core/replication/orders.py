@@ -21,7 +21,7 @@ def on_accept(state: Draft, asked: Accept) -> None:
         words = f"the last writes of term {state.unflushed} are given up: {asked.because}"
         state.warn(Matter.OPERATOR, words)
         state.unflushed = NO_TERM
-        if state.writer.exists:  # No start waits, so the operator has meant only the warning.
+        if state.writer.exists:  # No start waits, so the operator only wants to end the warning.
             state.do(Answer(asked.id, ok=True, text=words))
             return
     if state.activity is Activity.WRITING and not asked.unsaved:
@@ -112,7 +112,7 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     state.warn(Matter.OPERATOR, words, version)
     state.do(Answer(asked.id, ok=True, text=words))
     state.restoring, state.received = None, None
-    if state.activity is Activity.WRITING:  # The scheduler has started since.
+    if state.activity is Activity.WRITING:  # The scheduler has started since the restore began.
         state.provenance = replace(state.provenance, gap=None)
     else:
         state.provenance = Provenance(version.term, Phase.ENDED)

@@ -281,7 +281,8 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
-    preparing = had.preparing if had.update.stopped else None  # HAD still waits for the answer.
+    # While the scheduler is stopped, HAD still waits for the answer to its Prepare.
+    preparing = had.preparing if had.update.stopped else None
     state.had = replace(had, flushing=flushing, given_up=None, preparing=preparing, refused="")
     unflushed.on_leadership_began(rules, state)
     lag.on_started(rules, state)
@@ -441,5 +442,6 @@ def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
         return
     words = f"{peer.name} has another state {version} than ours: a store was lost or tampered with"
     state.warn(Matter.CONFLICT, words, version)
-    if advert.leads and not state.writes:  # Our files are saved when they are replaced.
+    if advert.leads and not state.writes:
+        # Treat our files as an edited copy, so that they are saved before they are replaced.
         state.live, state.provenance = replace(state.live, dirty=True), Provenance()

@@ -159,7 +159,7 @@ def needs_consent(rules: ReplicationRules, state: State) -> bool:
     if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
         return False
     if state.held is None and not (state.writes or state.shares_with):
-        return True  # The pool's first scheduler may have started by the time that this is read.
+        return True  # The pool's first scheduler may start before anybody reads our report.
     return bool(what_would_be_lost(rules, state, Preparing(0, 0, state.now)))
 
 
@@ -246,7 +246,8 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
         state.warn(Matter.LOSS, because, state.known)
     if must_repair(state) and not state.shares_with:
         because = start_unrepaired(state)
-    if state.writes:  # A restart begins no new term that would use up the consent.
+    # Normally the start of a new term ends the consent, but a restart stays in the same term.
+    if state.writes:
         state.consent = replace(state.consent, loss="", empty="")
     given_up = state.known if lost else None
     state.had = replace(state.had, preparing=None, refused="", given_up=given_up)

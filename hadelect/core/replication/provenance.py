@@ -87,7 +87,7 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     """
     record = found.provenance or from_catalog(rules, found.held, found.store)
     if found.held is not None and record.term < found.held.version.term:
-        record = Provenance()  # The last run ended just after an installation.
+        record = Provenance()  # The last run installed a version, but did not update the record.
     if record.phase is Phase.COPY or found.rebooted:
         return record
     missed_end = record.phase is Phase.RUNNING and not found.in_use
@@ -107,8 +107,8 @@ def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
     """Guess the provenance for a disk that has no record of it. `store` is our store's id."""
-    # The term decides only if the version has no store id, because under an earlier HAD_LIST that
-    # term may have belonged to another head node.
+    # The store id shows whether we wrote the version. The term is only a fallback, because under an
+    # earlier HAD_LIST that term may have belonged to another head node.
     if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
         return Provenance()
     return Provenance(held.version.term, Phase.RUNNING)
@@ -124,7 +124,8 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
         return None
     if record.phase is Phase.RUNNING:
         return Millis(now - found.age_ms + RECENT_MS)
-    return Millis(now - found.provenance_ms)  # An administrator's changes came after the record.
+    # The scheduler had ended when the record was written, so later changes are an administrator's.
+    return Millis(now - found.provenance_ms)
 
 
 # --- What happens to the files ---
@@ -135,7 +136,7 @@ def on_started(state: Draft) -> None:
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
         gap = BreakCause.EMPTY_START
-    elif state.shares_with:  # Another head node's scheduler has written to them.
+    elif state.shares_with:  # Another head node's scheduler has written to these shared files.
         gap = BreakCause.ADOPTED
     elif state.live.other_directory:
         gap = BreakCause.OTHER_DIRECTORY
@@ -166,7 +167,7 @@ def on_scanned(state: Draft, event: Scanned) -> None:
     if record.phase is Phase.COPY:
         on_copy_scanned(state, event)
     elif event.other_directory:
-        if state.activity is Activity.WRITING:  # The scheduler writes there, too.
+        if state.activity is Activity.WRITING:  # The scheduler now uses that other directory.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
     elif event.missing and not is_emptied_by_cut(state, event):
         on_missing(state)

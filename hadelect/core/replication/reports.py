@@ -2,7 +2,7 @@
 
 1. The peers get an advert whenever it changes, and regularly as a heartbeat. A peer that has asked
    for an advert gets one at once.
-2. HAD learns at once whether it may start the scheduler here, and every second how old the copy is.
+2. HAD learns at once whether it may start the scheduler here, and regularly how old the copy is.
 3. A note is written to disk periodically. The next run takes the age of its copy from that note, so
    the note must never understate the age.
 """
@@ -60,7 +60,8 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     # A power cut may have left writes that the held version lacks.
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
     complete = sure and not state.awaits_had and not is_cut
-    # A restore may take a term that nobody has led yet. Our scheduler can still run in that term.
+    # A restore may use a term that nobody has led yet, and our scheduler can still start in it. So
+    # our term counts as over only if the state mark has reached that term.
     mark, record = state.had.update.mark, state.provenance
     is_spent = mark is not None and mark.term >= record.term
     is_over = complete and is_spent and record.phase is not Phase.RUNNING
@@ -147,7 +148,8 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 def persist(state: Draft) -> None:
     """Write the provenance to disk if it has changed."""
-    # Only the old record on disk shows that there was a reboot, so it stays until the first Scan.
+    # Only the old record on disk shows that there was a reboot. So that record is not overwritten
+    # before the first Scan has checked the files for damage.
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
         state.do(Persist(state.provenance))

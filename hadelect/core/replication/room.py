@@ -21,14 +21,14 @@ from enum import Enum
 from hadelect.core.frozen import frozen_struct
 
 MIB = 1 << 20
-RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number.
+RESERVE_SHARE = 32  # The reserve is the disk's size divided by this number, up to MOST_RESERVE.
 MOST_RESERVE = 128 * MIB
 MOST_RESERVED_FILES = 10_000
 LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny disk.
 LEAST_INODES = 2000  # Enough for a scheduler's start and its first jobs.
-# A second copy with fewer bytes or entries would give the scheduler next to nothing.
+# Deleting a second copy with fewer bytes or entries would free too little to help the scheduler.
 LARGE_BYTES, LARGE_ENTRIES = 16 * MIB, 1000
-GROWTH_SHARE = 4  # The inodes for a quarter more entries stay free.
+GROWTH_SHARE = 4  # Inodes stay free so that the state's entries can grow by 1 / GROWTH_SHARE.
 
 
 @frozen_struct
@@ -124,7 +124,7 @@ def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool
 # --- Saved copies that hadelect deletes although there is room ---
 
 NEWEST_KEPT = 3  # This many copies are kept of the series LEFTOVER, and of the series DRILL.
-PRECAUTIONS_BYTES = 64 * MIB  # All precautions together take at most so many bytes.
+PRECAUTIONS_BYTES = 64 * MIB  # The limit for all precautions together. The newest is always kept.
 LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
 
 
@@ -133,7 +133,7 @@ class Series(Enum):
 
     LEFTOVER = "leftover"  # The copy has the last writes that a failover left behind.
     DRILL = "drill"  # The copy was made before `hadelect drill`.
-    PRECAUTION = "precaution"  # Probably the scheduler itself removed much (accidents.py).
+    PRECAUTION = "precaution"  # The state shrank much, probably by the scheduler (accidents.py).
 
 
 def count_kept(series: Series, sizes: Sequence[int]) -> int:

@@ -39,7 +39,7 @@ def is_enough(concern: Concern, how: Save) -> bool:
 def after_last_write(how: Save, written_ms: float) -> Save:
     """Return `how`, with an alarm if the replacing version lacks more than LEFTOVER_MS of writes.
 
-    These writes began `how.parted_ms` ago, and ended `written_ms` ago.
+    The missing writes began `how.parted_ms` ago, and ended `written_ms` ago.
     """
     is_long = how.parted_ms is not None and how.parted_ms - written_ms > LEFTOVER_MS
     return replace(how, concern=Concern.ALARM) if is_long else how

@@ -35,18 +35,24 @@ class ReplicationRules:
     # If True, versions need not wait for the periodic comparison.
     compares_in_background: bool = False
 
-    # The protocol fixes the following times.
-    beat_ms: Millis = Millis(500)  # The time between two adverts of a leader.
-    # The time between two adverts of a standby, and between two reports of the lag.
+    # No setting changes the following times.
+    #
+    # The usual time between two adverts of a leader that has started its scheduler. An advert that
+    # has changed is sent at once (`reports.announce`).
+    beat_ms: Millis = Millis(500)
+    # The usual time between two adverts of every other head node, including a leader that has not
+    # started its scheduler. Also the usual time between two reports of a changing lag to HAD.
     slow_beat_ms: Millis = Millis(1_000)
     silent_ms: Millis = SILENT_MS  # A peer that is silent for this long is out of reach.
-    patience_ms: Millis = Millis(2_000)  # How long a new leader waits for its peers' answers.
-    note_ms: Millis = Millis(10_000)  # The time between two notes for the next run.
+    # How long a Prepare normally waits for the peers' answers (`prepare.on_prepare`).
+    patience_ms: Millis = Millis(2_000)
+    note_ms: Millis = Millis(10_000)  # About the longest time between two notes (`reports.note`).
     # How long a daemon that has just started waits for its peers. The daemon also waits this long
     # for a HAD that is not connected, and for a new leader.
     young_ms: Millis = Millis(5_000)
-    soon_ms: Millis = Millis(10_000)  # The time from a scheduler's start to one full comparison.
-    retry_ms: Millis = Millis(500)  # The wait after a failure. Each further failure doubles it.
+    # A full comparison is due at most this long after the scheduler's first start in a term.
+    soon_ms: Millis = Millis(10_000)
+    retry_ms: Millis = Millis(500)  # The wait after the first failure in a row (`work.backoff`).
     retry_longest_ms: Millis = Millis(10_000)
 
     @cached_property
@@ -109,8 +115,8 @@ class Peer:
     owed: bool = False  # The peer must get an advert at once.
     avoid_until: Millis = LONG_AGO  # Nothing is fetched from the peer before this time.
     failures: int = 0  # How many fetches from the peer have failed in a row.
-    # The message of the last failure. A repeat of the same kind does not replace it, because its
-    # numbers differ, and each attempt would be a line of the log.
+    # Why the last fetch failed. A further failure of the same kind does not replace this message,
+    # because the numbers in it may differ each time, and every new text would be logged.
     because: str = ""
     failed_by: tuple[Failure, int | None] | None = None  # The last failure's kind and errno.
 
@@ -161,7 +167,7 @@ class Flushing:
     term: Term
     successor: Name | None
     since: Millis
-    # The id of the last work that began before the Flush. That work may lack the last write.
+    # The id of the last work that began before the Flush. That work may have missed the last write.
     before: int
     snapped: bool = False  # The last write is in `held`.
     patience_ms: Millis | None = None  # As in Flush.
@@ -196,9 +202,10 @@ class Job:
     unwanted: bool = False  # The work was cancelled.
     percent: int | None = None  # Set only during a long Fetch.
     serial: int = 0  # The id of the last work of this run.
-    again_at: Millis = LONG_AGO  # No work on our own files begins before this time.
-    failures: int = 0  # How many pieces of work have failed in a row.
-    trouble: str = ""  # Why the last piece of work failed.
+    # The end of the wait after a failure. Fetches, restores and the work for a Prepare do not wait.
+    again_at: Millis = LONG_AGO
+    failures: int = 0  # How many pieces of work other than fetches have failed in a row.
+    trouble: str = ""  # The message of the last of these failures.
     lacks_room: bool = False  # The last failed work had no room to save what it replaces.
     saved_at: tuple[Millis, ...] = ()  # When the last few installations made a saved copy.
     # The last version from before a deletion of the state. It is set only if the held version was
@@ -226,7 +233,8 @@ class Terms:
     # for that term. But HAD has been connected all the time, so we know that nothing was started.
     unstarted: Term = NO_TERM
     planned_end: Term = NO_TERM  # Our last term whose scheduler was stopped on purpose.
-    yielded: Term = NO_TERM  # Our last term that has ended because it met an older leader.
+    # Our last term in which another head node led at the same time, and then stayed the leader.
+    yielded: Term = NO_TERM
 
 
 @frozen_struct

@@ -36,7 +36,8 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
     unstarted = terms.unstarted
     if update.leads:
         unstarted = NO_TERM if update.started else update.term
-    # A successor has a higher term. So a leader without one has led beside us.
+    # A successor would have a higher term than our last scheduler. So a leader whose term is not
+    # higher has led at the same time as we did.
     yields = update.leader is not None and not update.leads and update.term <= state.provenance.term
     yielded = state.provenance.term if yields else terms.yielded
     planned_end = max(terms.planned_end, update.planned_end)

@@ -65,8 +65,10 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
         return NOT_YET
     lineage, holder = lineages.newest_reachable(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
+        # If no other head node has taken over and our copy is recent enough, a failing fetch is not
+        # reported as a problem. A problem would keep this head node from leading, too.
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return CopyVerdict(False, "" if lost else fetch_problem(state))  # Some head node must lead.
+        return CopyVerdict(False, "" if lost else fetch_problem(state))
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return CopyVerdict(may_start_without_copy(rules, state) and all_sure(rules, state))
     if lag.too_old(rules, state):

@@ -60,13 +60,13 @@ class BreakCause(Enum):
     """
 
     RESTORED = "restored"  # An operator ran `hadelect state restore`.
-    ADOPTED = "adopted"  # An operator ran `hadelect state adopt`.
+    ADOPTED = "adopted"  # Files became the state as they were, usually by `hadelect state adopt`.
     EMPTY_START = "empty-start"  # An operator ran `hadelect state accept --accept-empty-state`.
     # The files changed while no replication daemon watched them. The changes are probably the
     # scheduler's last writes.
     UNWATCHED = "unwatched"
     EDITED = "edited"  # The files changed while no scheduler ran.
-    VANISHED = "vanished"  # All files or nearly all were deleted.
+    VANISHED = "vanished"  # Much of the state was deleted or emptied (accidents.py).
     ROLLED_BACK = "rolled-back"  # Files were replaced by older ones.
     OTHER_DIRECTORY = "other-directory"  # A disk was mounted or unmounted under the scheduler.
     POWER_CUT = "power-cut"  # The files may lack what the scheduler had not synced.
@@ -99,8 +99,8 @@ class Origin:
     """
 
     state_id: str  # Empty only in a request for a new id (`continued`).
-    # The last term that was known when an operator adopted or restored this state. The operator has
-    # not chosen this state over what the leader of a later term wrote.
+    # An operator has adopted or restored this state in place of all that was written up to this
+    # term. NO_TERM if nobody has, or if a state mark records that choice (`work.restore`).
     replaces: Term = NO_TERM
 
 
@@ -160,7 +160,7 @@ class Replica:
     version: Version | None = None  # The held version, or None if the head node never had one.
     known: Version | None = None  # The newest version ever heard of, also in earlier runs.
     ready: bool = False  # A scheduler could start on the files now, as far as the head node knows.
-    lag_ms: Millis = Millis(0)  # A failover to this head node could lose the writes of this time.
+    lag_ms: Millis = Millis(0)  # How many milliseconds of writes a failover to here could lose.
     problem: str = ""  # Why no scheduler should start here, or "" if one may start.
     # The last term that HAD had reported to the daemon when the daemon made this report.
     led: Term = NO_TERM
@@ -179,10 +179,11 @@ class Replica:
     # --force. The head node is the last choice in an election, but leads if no other can.
     hindrance: str = ""
     state_id: str = ""  # The id of the held version's state. Only our own HAD needs it.
-    # The names (fault_names.py) for `problem` and each of `warnings`, but none before 0.5.0.
+    # The names (fault_names.py) of `problem` and of each warning. Releases before 0.5.0 send none.
     problem_name: str = ""
     warning_names: tuple[str, ...] = ()
-    # A start on this copy would be refused if the leader failed now. None before 0.5.0.
+    # A start on this copy would be refused if the leader failed now. None if the sender's release
+    # is older than 0.5.0.
     needs_consent: bool | None = None
     # A warning about links that lead out of the leader's state. It does not degrade the pool.
     link_warning: str = ""

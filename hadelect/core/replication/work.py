@@ -40,18 +40,20 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 # Builds a piece of work from the id that `begin` gives it.
 Make = Callable[[int], Work]
 
-# After this many saved copies in one REPLICATION_INTERVAL, a standby stops installing. Otherwise a
-# program that keeps writing to the standby's files would fill the disk.
+# Once this many installations have made a saved copy within REPLICATION_INTERVAL, a standby waits
+# before it replaces changed files again. Otherwise a program that keeps writing to the standby's
+# files would fill the disk.
 MOST_SAVES = 3
-# After this many failures in a row, work is reported as a problem. If the snapshot of the last
-# writes has failed this often, a newer version may replace the files, which are then saved.
+# After this many failures in a row, work is reported as a problem. A former leader then also gives
+# up the snapshot of its last writes, if a peer has a newer version. Its files first become a saved
+# copy, and then that version replaces them.
 TRIES = 3
 
 
 def begin(state: Draft, make: Make) -> None:
     number, live = state.job.serial + 1, state.live
     work = make(number)
-    # A write that has not settled may continue while the files are read.
+    # If the writes have not paused yet, they may continue while the files are read.
     touched = live.dirty and not live.due and not isinstance(work, Scan)
     due = live.due and not isinstance(work, Snapshot | Scan)
     state.live = replace(live, touched=touched, due=due)
@@ -244,7 +246,7 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
 
 
 def lacks_planned_end(state: State, lineage: Lineage) -> bool:
-    """Return whether `lineage` lacks held writes from our last term that had a planned stop."""
+    """Return whether `lineage` lacks writes that we hold from the term of our last planned stop."""
     held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
     term = state.terms.planned_end

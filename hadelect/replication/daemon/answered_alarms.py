@@ -1,4 +1,8 @@
-"""Ends the alarms that a restore on any head node has answered. The saved copies stay."""
+"""Ends the alarm of a saved copy once a restore on any head node has answered that alarm.
+
+A restore answers the alarm if it brings back that copy, or a version that the scheduler made from
+that copy (store/restorations.py). The saved copy itself stays.
+"""
 
 import asyncio
 from collections.abc import Callable

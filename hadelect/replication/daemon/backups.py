@@ -54,7 +54,7 @@ class Backups:
     # --- Making a backup ---
 
     async def send(self, context: Any) -> None:
-        """Answer the call Backup with the bytes of the file, and then with the result."""
+        """Answer the gRPC call Backup with the bytes of a backup file, and then with the result."""
         try:
             lag_ms = self._require_fresh_copy()
             result = await self._send(await self._newest(), context)
@@ -64,7 +64,7 @@ class Backups:
         await context.write(pb.BackupReply(result=result))
 
     def _require_fresh_copy(self) -> Millis:
-        """Return how much of the scheduler's writes the newest version may lack."""
+        """Return the lag of the local copy, or raise NoBackup if the copy is unfit for a backup."""
         replica, leads = self.driver.replica, self.local.update.leads
         if replica.version is None:
             raise NoBackup(f"{self.driver.rules.me} has no copy of the state yet")
@@ -80,9 +80,12 @@ class Backups:
                 f" and REPLICATION_MAX_LAG allows {self.driver.rules.max_lag_ms / 1000:g} s; see"
                 f" `{HADELECT} status`, or make the backup on another head node"
             )
-        if replica.problem:  # Asked second, because the advice for an old copy is about a start.
+        # The lag is checked first, because the `problem` of an old copy has advice for a start of
+        # the scheduler, which does not help with a backup.
+        if replica.problem:
             raise NoBackup(replica.problem)
-        if leads and replica.hindrance in replica.warnings:  # The scheduler uses other files.
+        # With such a warning, the scheduler may be writing to files that are not replicated.
+        if leads and replica.hindrance in replica.warnings:
             raise NoBackup(replica.hindrance)
         return lag_ms
 
@@ -98,7 +101,7 @@ class Backups:
         async with self.finder.exchange.opened(version) as items:
             manifest = await in_a_daemon_thread("backup", lambda: self._manifest_of(kept))
             pieces = archive(manifest, items)
-            # The standbys are served by the same thread, between two parts.
+            # The upload thread also serves the standbys, so it reads only one part at a time.
             while part := await self.deps.upload_worker.do(lambda: _next_part(pieces)):
                 await context.write(pb.BackupReply(content=part))
         warnings = self.driver.replica.warnings

@@ -40,7 +40,8 @@ class CopyFinder:
         self.exchange = exchange
         self._deps = deps
         self._rules = rules
-        self.one_at_a_time = asyncio.Lock()  # All arriving copies use one directory.
+        # Only one copy may arrive at a time, because all are received into the same directory.
+        self.one_at_a_time = asyncio.Lock()
         self._pins: list[int] = []  # They protect the version to be restored from pruning.
         self._fetched = ""  # The saved copy that was downloaded for the next restore, or "".
         self._fetched_as = ""  # Its name on the head node that has sent it.

@@ -78,8 +78,9 @@ from hadelect.web.server import HttpServer, HttpView
 # --- The gRPC servers ---
 #
 # One server listens on the REPLICATION_LIST port, and another on the Unix socket, so that a flood
-# at the port cannot keep HAD and operators out. Both servers have all methods, and each call checks
-# where it came in. Calls of other services are counted and dropped (net/transport.py).
+# at the port cannot keep HAD and operators out. Both servers have all methods, so the methods for
+# HAD and operators check that a call came through the socket. Calls of other services are counted
+# and dropped (net/transport.py).
 
 MAX_REQUEST = 128 << 10  # In bytes, for each received message.
 CALLS = 32  # The most calls that one connection has at a time.
@@ -529,7 +530,9 @@ class Daemon:
     def _alarm(self, warned: Warned) -> None:
         self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
         self.driver.submit(warned)
-        if self.peers.restores.newest:  # A slow head node may save a copy that is restored already.
+        # This head node may have made a saved copy only after the pool restored its content. So
+        # AnsweredAlarms must check the alarms against the known restores again.
+        if self.peers.restores.newest:
             self.peers.restores.changed.set()
 
     def _roots(self) -> str:

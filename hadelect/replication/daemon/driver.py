@@ -26,8 +26,6 @@ from hadelect.replication.network.peers import Peers
 from hadelect.replication.store.json_files import NoteFile
 from hadelect.system.clock import boottime_ms
 
-# Nothing else touches the policy's state.
-#
 # Events are handled in the order in which they came. The effects of one event are carried out
 # before the next event is handled.
 

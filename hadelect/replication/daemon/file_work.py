@@ -44,9 +44,9 @@ from hadelect.replication.store.snapshot import LineageOf
 from hadelect.replication.store.version_store import Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 
-# 1. Every error is answered as a Failure, with its cause as text.
-# 2. Only a transfer can be cancelled. Other work is finished once it has begun, so an answer
-#    always matches the disk.
+# 1. An error that FAILURES lists is answered with Failed. Any other error ends the process.
+# 2. The policy cancels only a Fetch. Other work is finished once it has begun, so an answer always
+#    matches the disk.
 
 Result = TypeVar("Result")
 PROGRESS_SECONDS = 1.0
@@ -234,7 +234,7 @@ class FileWork:
         try:
             in_use, lineage = await tools.worker.do(snapshot)
         finally:
-            if not effect.full:  # Full snapshots are rare and need no pause.
+            if not effect.full:  # Full snapshots are rare, so the next snapshot need not wait.
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
         self._show_not_copied(tools.store.not_copied)

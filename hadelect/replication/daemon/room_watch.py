@@ -23,7 +23,7 @@ class RoomDeps:
     worker: Worker
     submit: Callable[[Event], None]
     warn: Callable[[str], None]
-    changed: Callable[[], None]  # Something was deleted, or the second copy may be made again.
+    changed: Callable[[], None]  # Called after a deletion, and when the warnings have changed.
     restart: Callable[[], None]
 
 

@@ -10,8 +10,9 @@ from typing import IO
 
 from hadelect.core.vocabulary import Term
 
-# The command runs only while the scheduler may run, and for at most COMMAND_TIMEOUT. Then its
-# process group is killed. While the scheduler may run, any exit code but 0 postpones the snapshot.
+# The command runs only while the scheduler may run, and for at most COMMAND_TIMEOUT. Its process
+# group is killed afterwards, also after a success. While the scheduler may run, any exit code but 0
+# postpones the snapshot.
 
 COMMAND_TIMEOUT = 60.0  # In seconds.
 POLL_SECONDS = 0.1  # How often we check whether the scheduler may still run.
@@ -71,7 +72,7 @@ class SnapshotCommand:
             raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
 
     async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
-        """Wait until the command or the scheduler ends. A planned stop must not wait any longer."""
+        """Wait until the command or the scheduler ends, so that no planned stop is delayed."""
         while self._wanted():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):

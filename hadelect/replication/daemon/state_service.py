@@ -50,8 +50,6 @@ class PeerView:
 
 @frozen_struct
 class StateSources:
-    """The parts of the daemon that the `hadelect state` commands use."""
-
     pool: str
     me: Name
     roots: Sequence[Path]
@@ -61,7 +59,7 @@ class StateSources:
     downloads: Downloads
     replica: Callable[[], Replica]
     peers: Callable[[], Sequence[PeerView]]
-    alarm: Callable[[Warned], None]  # Called whenever the warnings about the store change.
+    alarm: Callable[[Warned], None]  # Gets each warning that `StateView.raise_alarms` has changed.
     finder: CopyFinder
     answered: AnsweredAlarms
     backups: Backups
@@ -117,7 +115,7 @@ class StateView:
                 self.warnings = (str(error),)
                 continue
             versions, self.asides = found
-            # A repair stores its version a second time.
+            # After a repair, the store has the same version twice. It is listed only once.
             self._versions = list({kept.lineage.version: kept for kept in versions}.values())
             self.warnings = store.warnings
             self.raise_alarms()
@@ -279,8 +277,8 @@ def put_peer(view: PeerView) -> pb.PeerState:
 #
 # Anyone who may write to the socket may give commands. Each is logged with author and reason.
 
-FOLLOW_SECONDS = 1.0  # A follower gets a reply after this time without a change.
-REST_SECONDS = 0.2  # The shortest time between two replies to a follower.
+FOLLOW_SECONDS = 1.0  # Follow waits at most this long for a change before it replies again.
+REST_SECONDS = 0.2  # The shortest time between two replies of Follow.
 # A restore waits this long for HAD's news that the scheduler has ended, and checks this often.
 TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01
 PAGE_BYTES = 256 * 1024

@@ -97,7 +97,7 @@ class ViewWatch:
         # The files that could not be saved yet. Only the store's thread changes the list.
         self._unsaved: list[Detached] = []
         self._retry_at = math.inf
-        # The faults that the last search found, by mount point.
+        # The warning about each bind mount that the last search found, by mount point.
         self._mounts: dict[Path, str] = {}
         self._mounts_at = -math.inf
         self._warned: dict[str, Warned] = {}
@@ -182,7 +182,8 @@ class ViewWatch:
         timing = self.timing
         for file in found:
             self._sightings.setdefault(file.inode, Sighting(file, now, now)).last = now
-        if not self._deps.local.update.leaving:  # A scheduler that stops closes its files early.
+        # A stopping scheduler may close its files well before it ends, so they are kept meanwhile.
+        if not self._deps.local.update.leaving:
             self._drop([one for one in self._sightings.values() if now - one.last > timing.keep])
         present = [one for one in self._sightings.values() if one.last == now]
         longest = max(present, key=lambda one: one.lasted, default=None)
@@ -281,7 +282,7 @@ class ViewWatch:
             return
         self._mounts_at, roots = time.monotonic(), self._roots
         found = await in_a_daemon_thread("view", lambda: _bind_mounts(roots))
-        # Nothing is installed on a leader, so there a mount of the live files stays right.
+        # Nothing is installed on a leader, so there a mount of the live files goes on showing them.
         leads, before = self._deps.local.update.leads, self._mounts
         self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
         lasting = tuple(text for point, text in self._mounts.items() if point in before)

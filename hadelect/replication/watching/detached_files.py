@@ -40,7 +40,7 @@ class FormerPath:
 
 
 class Detached:
-    """Has a detached file open until the object is garbage-collected.
+    """Keeps a detached file open until the object is garbage-collected.
 
     So the file stays readable, even after the scheduler has exited.
     """
@@ -74,21 +74,20 @@ def _lstat(path: str) -> os.stat_result | None:
 # --- Where the scheduler's files were ---
 #
 # After `mv state state.old`, nothing in /proc says that an open file was once part of the state. So
-# this is recorded. The record is a file, because the replication daemon may be restarted while the
-# scheduler runs.
+# the paths of the open files are recorded. The record is a file, because the replication daemon may
+# be restarted while the scheduler runs.
 
 # The file is in HAD_STATE_DIR, and is valid for one run of the scheduler.
 FILE = "replication.open"
 FORMAT = 1
 ROOT = "root"  # This label stands for a directory that was an entry of STATE_FILE itself.
 
-Origins = dict[
-    tuple[str, Inode], FormerPath
-]  # The key is the label of a handle, and the file's inode.
+# The key is the label of a handle, and the file's inode.
+Origins = dict[tuple[str, Inode], FormerPath]
 
 
 class OriginsFile:
-    """Stores the origins on disk. An error is ignored; the daemon then finds fewer files."""
+    """Stores the former paths on disk. Errors are ignored, so a detached file may be missed."""
 
     def __init__(self, state_dir: Path, run: SchedulerRun, roots: Sequence[Path]) -> None:
         self._path = state_dir / FILE
@@ -107,7 +106,7 @@ class OriginsFile:
         return {}
 
     def keep(self, origins: Origins) -> None:
-        """Write the origins to disk, unless only their times have changed."""
+        """Write the former paths to disk, unless only their `seen_at` times have changed."""
         # An outdated time is safe: it only makes more writes look as if they went to a detached
         # file.
         places = {(*key, origin.path) for key, origin in origins.items()}

@@ -25,11 +25,11 @@ from hadelect.system.clock import boottime_ms
 
 # --- When a snapshot is due ---
 #
-# A snapshot is due after REPLICATION_SETTLE without a write, or a while after the first write. It
-# is never due during the pause after the last snapshot (PAUSE_FACTOR).
+# A snapshot is due after REPLICATION_SETTLE without a write. Under steady writes, MAX_SETTLES and
+# MAX_DELAY limit the wait. No snapshot is due during the pause after the last one (PAUSE_FACTOR).
 #
-# The first write after a comparison or a snapshot began is reported at once, because from then on a
-# crash loses something. The store's own installation of a version is not reported as a write.
+# The first write after a comparison or a snapshot began is reported at once, because the held
+# version may lack that write. The store's own installation of a version is not reported as a write.
 #
 # A line in a journal does not wait for REPLICATION_SETTLE, and its pause is shorter, because the
 # scheduler has told a user that this line is safe.
@@ -40,13 +40,14 @@ from hadelect.system.clock import boottime_ms
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
 GROUP_SECONDS_WITH_JOBS = 0.2
 # Under steady writes, a snapshot waits at most MAX_SETTLES times REPLICATION_SETTLE, and at most
-# MAX_DELAY seconds.
+# MAX_DELAY seconds, unless the pause after the last snapshot lasts longer.
 MAX_SETTLES = 5
 MAX_DELAY = 1.0
 PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the snapshot took.
 # The pause is limited to so many seconds, because small snapshots usually follow a large one.
 MAX_PAUSE = 5.0
-# A snapshot of new jobs takes as long as there are new jobs, so a longer pause would save no work.
+# Replaces MAX_PAUSE if the scheduler has directories of jobs, and inotify watches both copies. A
+# snapshot's work then grows with the number of new jobs, so a longer pause would save no work.
 MAX_PAUSE_WITH_JOBS = 0.9
 # After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
 # line waits as long as the snapshot took.
@@ -56,14 +57,15 @@ STANDBY_CHECK_SECONDS = 1.0
 # Checks take at most this share of one processor. Costly checks are made more rarely, and the lag
 # shows that.
 CHECK_SHARE = 0.05
-# The CPU time that the kernel reports for a running process may be so old (open_files.py).
+# The CPU time that the kernel reports for a running process may be out of date by this much. So a
+# check may miss the writes of its last TICK_MS (open_files.py).
 TICK_MS = 10
 
 
 @frozen_struct
 class Watched:
     roots: Sequence[Path]
-    # The store's own watches, so its next snapshot reads what they and a check have found.
+    # Shared with the store, so that its next snapshot reads the paths that were found written.
     watches: Watches
     # Returns whether a scheduler may be running on the roots.
     may_run: Callable[[], bool]
@@ -114,7 +116,7 @@ class SnapshotTrigger:
         self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """Pause after a snapshot that took `seconds`, so that there is time for other work."""
+        """Delay the next snapshot after one that took `seconds`, to leave time for other work."""
         reads_only_jobs = self._watched.job_directories and self._watched.watches.are_complete
         longest = MAX_PAUSE_WITH_JOBS if reads_only_jobs else MAX_PAUSE
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, longest)
@@ -255,7 +257,8 @@ class LiveWatch:
         self._identities = list(map(_identity_of_parent, roots))
         self._check_error = ""
         self._was_complete = False
-        # The end of a pipe whose closing stops the thread. Whoever pops the descriptor closes it.
+        # The write end of a pipe whose closing stops the inotify thread. Whoever pops the
+        # descriptor closes it.
         self._closing: list[int] = []
 
     @property
@@ -283,7 +286,8 @@ class LiveWatch:
         with contextlib.suppress(ValueError):  # The store is closed already.
             waiting.register(self._watches.ready.fileno(), select.POLLIN)
         while stop not in dict(waiting.poll()):
-            if self._watches.journals.names:  # The first line does not wait for further ones.
+            # A journal's first new line is reported at once, not grouped with later writes.
+            if self._watches.journals.names:
                 self._watches.read()
             time.sleep(GROUP_SECONDS_WITH_JOBS if self._job_directories else GROUP_SECONDS)
             self._watches.read()

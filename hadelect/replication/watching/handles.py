@@ -16,7 +16,7 @@ from hadelect.config.bind_mounts import Alias, StatePaths
 from hadelect.core.frozen import frozen_struct
 from hadelect.system.mounts import mounts
 
-DELETED = " (deleted)"  # The kernel appends this to the last name of a file that has none now.
+DELETED = " (deleted)"  # In /proc, the kernel appends this to the path of a deleted file.
 
 
 class Way(enum.Enum):

@@ -73,7 +73,8 @@ class Processes:
     def _is_in_a_users_container(self, pid: int) -> bool:
         """Return whether an ordinary user may have mounted other files at the paths of the state.
 
-        We would read our own files of those names again at each check.
+        Such a process is ignored. Otherwise a file that it has mapped would be mistaken for the
+        live file with the same path, and each check would read that live file.
         """
         if _user_namespace(pid) == self._namespace:
             return False

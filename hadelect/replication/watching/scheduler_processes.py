@@ -64,7 +64,7 @@ def processes_of(run: SchedulerRun, cgroup: str) -> list[int]:
 def without_jobs(pids: Sequence[int], roots: Sequence[Path]) -> list[int]:
     """Leave out the processes of ordinary users, such as the DAGMan jobs that a schedd runs.
 
-    The user of the first process is the scheduler's, and so are the owners of the state `roots`.
+    A process stays if it runs as the same user as the first process, or as one of `users_of_state`.
     """
     uids = [real_uid(Path(f"/proc/{pid}")) for pid in pids]
     users = {*users_of_state(roots), *uids[:1]}

@@ -182,8 +182,8 @@ class Poll:
 
 # --- The files that can change without an event ---
 
-# A new hard link from outside the state causes no event either. So each check looks at the next
-# SWEEP entries for one.
+# A new hard link from outside the state causes no event either. So each check searches the next
+# SWEEP entries of the state for files with several links.
 SWEEP = 64
 READ_BYTES = 1 << 18
 

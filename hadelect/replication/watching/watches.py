@@ -37,11 +37,12 @@ from hadelect.replication.watching.unseen_writes import UnseenPaths
 
 Paths = set[EntryPath] | None  # A set of entries, or EVERYWHERE if any entry may be meant.
 EVERYWHERE: None = None
-LeftOut = Callable[[bytes], bool] | None  # Whether new directories in this one get no watch.
-# After the watches have run out, the next attempt waits so long. An attempt takes all watches that
-# other programs have left.
+# Takes the path of a directory, and returns whether its new subdirectories get no watch.
+LeftOut = Callable[[bytes], bool] | None
+# After the inotify watches have run out, the next attempt to set them waits so long, because each
+# failing attempt briefly uses up all watches that other programs could get.
 RETRY_SECONDS = 60.0
-# A state of up to so many entries is always scanned whole, which covers mmap and hard links.
+# A state of up to so many entries is always scanned whole, whatever inotify reports.
 FEW = 1000
 MANY_PATHS = 200  # To scan so many paths takes about 10 ms.
 
@@ -183,7 +184,8 @@ class Side:
             if mask & inotify.IGNORED:
                 self._places.remove(watch)
             root_is_gone = mask & inotify.IGNORED and directory is not None and not directory[1]
-            if mask & inotify.OVERFLOW or root_is_gone:  # A new root may have the same inode.
+            # A new root may get the inode of a deleted one, so read() would not see the change.
+            if mask & inotify.OVERFLOW or root_is_gone:
                 events.lost = True
                 return
             # An event without a name is about a directory itself. Its parent reports that too.
@@ -194,7 +196,7 @@ class Side:
             if mask & inotify.IS_DIRECTORY and mask & inotify.MOVED_FROM:
                 self._unwatch_all(entry)
                 place_of.cache_clear()
-            # After an exchange, another directory has the name that one was moved from.
+            # MOVED_FROM counts too, because after an exchange another directory has the old name.
             if mask & inotify.IS_DIRECTORY and mask & (inotify.CREATE | inotify.MOVED):
                 if left_out and left_out(directory[1]):
                     self.is_partial = True
@@ -213,7 +215,7 @@ class Side:
                 directory = trees[root].directory(path)
                 self._places.put(inotify.watch(self.fd, directory), (root, path))
                 waiting += [(root, below) for below in _subdirectories(directory, path)]
-            # An event reports that the directory is gone.
+            # The directory is gone, which an inotify event will report.
             except (FileNotFoundError, NotADirectoryError):
                 continue
             except PermissionError:
@@ -335,9 +337,10 @@ class Watches:
     def _report(self, events: Events) -> None:
         self._live.fresh = union(self._live.fresh, events.paths())
         self.gaps += events.lost
-        # A closed file may have been mapped. A scan by stat(), even EVERYWHERE, would not read it.
+        # A closed file may have been written through a mapping, which stat() may not show. So the
+        # next snapshot must read that file.
         self.unseen.add(events.closed)
-        if events and self.error is None:  # Without watches the listener scans.
+        if events and self.error is None:  # Without watches, LiveWatch finds the writes by scans.
             self.listener(events)
 
     def _read_live(self, *, own_moves: bool = False) -> Events:
@@ -350,7 +353,7 @@ class Watches:
                 self.ready.register(self._live.fd, select.EPOLLIN)
         except OSError as error:  # There are too many watches or inotify instances.
             self.restart()
-            if self._shadow.fd >= 0:  # The shadow copy's watches go first, as they only save time.
+            if self._shadow.fd >= 0:  # Give up the shadow's watches first. They only save time.
                 self._shadow.give_up()
                 return self._read_live()
             self.error = error
@@ -397,14 +400,17 @@ class Watches:
             self._shadow.fresh = union(self._shadow.fresh, {entry})
 
     def forget_in_shadow(self, entries: Iterable[EntryPath], left_out: LeftOut) -> None:
-        """Keep since_survey() from returning these paths for the writes so far."""
+        """Forget the past writes to these shadow paths, so that since_survey() omits them."""
         with self._lock:
             self._read_shadow(left_out)
             if self._shadow.fresh is not EVERYWHERE:
                 self._shadow.fresh.difference_update(entries)
 
     def watch_whole_shadow(self) -> None:
-        """Make up for the watches that were left out. The next survey then checks all paths."""
+        """If the shadow copy lacks some watches, make the next reading set all its watches anew.
+
+        since_survey() then returns EVERYWHERE.
+        """
         with self._lock:
             if self._shadow.is_partial:
                 self._shadow.close()
@@ -445,7 +451,7 @@ class Watches:
             try:
                 yield
             finally:
-                # If the exchange did not happen, the events of the roots report what did.
+                # If the exchange is incomplete, the next read() reports its renames as writes.
                 if _inodes_of(self._live_trees) == wanted:
                     self._swap_sides()
                     events = self._read_live(own_moves=True)
