@@ -48,9 +48,10 @@ class WebView:
 class HttpView:
     """One function for each page of the HTTP server. The server's threads call these functions."""
 
-    leads: Callable[[], bool]  # This member leads and its scheduler runs.
+    leads: Callable[[], bool]  # This member leads. HAD also requires that the scheduler runs.
     alive: Callable[[], bool]  # The event loop advances.
-    ready: Callable[[], bool]  # The member takes part in the election.
+    # HAD takes part in the election. For the replication daemon: a scheduler could start here.
+    ready: Callable[[], bool]
     status: Callable[[], dict[str, Any]]
     page: Callable[[], str]
     metrics: Callable[[], bytes]
@@ -133,8 +134,8 @@ class Pages(BaseHTTPRequestHandler):
     server: WebServer
     timeout = TIMEOUT_SECONDS
     protocol_version = "HTTP/1.1"
-    # Headers and body leave together and at once. Otherwise, on a kept connection, the body would
-    # wait for the client's delayed acknowledgement of the headers: 40 ms.
+    # Buffer the headers and the body, and send them without delay. Otherwise, on a keep-alive
+    # connection, the body would wait 40 ms for the client's delayed acknowledgement of the headers.
     wbufsize = -1
     disable_nagle_algorithm = True
 
@@ -274,14 +275,14 @@ def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpSer
 # --- The web page (web_page.html): one file with its style and script, which asks /status.json ---
 #
 # The Content-Security-Policy names the style and the script of that file by their hashes. So the
-# browser runs nothing else, whatever text of users is in the page.
+# browser runs nothing else, even if text from users, such as a reason, contains markup.
 
 TEMPLATE = Path(__file__).with_name("web_page.html").read_text(encoding="utf-8")
 TEXT = "{{text}}"  # The status in plain text replaces this, for browsers without scripts.
 
 
 def _digest(tag: str) -> str:
-    """Return the policy's directive that allows only the page's own "style" or "script"."""
+    """Return the directive of POLICY that allows only the page's own <style> or <script>."""
     found = re.search(f"<{tag}>(.*?)</{tag}>", TEMPLATE, re.DOTALL)
     assert found is not None
     digest = base64.b64encode(hashlib.sha256(found[1].encode()).digest()).decode()

@@ -221,7 +221,7 @@ def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
 #    have grown by more than MAX_WASTE bytes, and by more than their size after the last cleanup.
 
 MAX_WASTE = 16 << 20
-DISK_PAGE = 4096  # A block and its file take at least so many bytes on a disk.
+DISK_PAGE = 4096  # The assumed unit in which a file system allocates space.
 
 # The unneeded ranges (offset, length) of each pack. An empty list means the whole pack.
 Waste = dict[int, list[tuple[int, int]]]
@@ -263,9 +263,10 @@ class Packs:
             self._writing = None
 
     def has(self, digest: bytes, since: int) -> bool:
-        """Return whether a pack that serves version `since` has this block.
+        """Return whether a pack with a higher number than `since` has this block.
 
-        A pack that serves only older versions is not enough, because it is deleted with them.
+        The other packs are not enough for version `since`, because they are deleted with the
+        versions before it.
         """
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
@@ -286,10 +287,11 @@ class Packs:
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
         """Open or create a pack. Return its number, its descriptor, and the offset to append at."""
-        # The file may exist already, because a version may be written to each side in turn.
+        # The pack may exist already. A version is written to the shadow copy when it is received,
+        # and again after it was installed.
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
-        # The file may have been deleted for lack of room.
+        # The catalog may list a pack whose file was deleted for lack of room.
         if end is not None and number in self._numbers():
             return number, os.open(b"%d" % number, disk.WRITE, dir_fd=self.directory), end
         self.drop(number)
@@ -557,7 +559,7 @@ def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> Non
 # kept open, which is enough if the scheduler replaces it by another file.
 
 MAX_CACHED_BLOCKS = 100_000
-MAX_CACHED_BYTES = 256 << 20  # Only the last IN_MEMORY bytes are in memory.
+MAX_CACHED_BYTES = 256 << 20  # Beyond IN_MEMORY bytes, the blocks go to a temporary file.
 IN_MEMORY = 1 << 20
 MAX_OPEN_FILES = 64
 

@@ -1,6 +1,7 @@
 """Computes the digest of a bucket of entries without reading all of its entries again.
 
-A version with a few hundred changes touches every bucket, so its cost would grow with the state.
+A version with a few hundred changes touches most buckets. If each of these buckets were read from
+the catalog again, the cost of such a version would grow with the size of the state.
 """
 
 from bisect import bisect_left, insort
@@ -8,9 +9,10 @@ from collections.abc import Callable
 
 from hadelect.replication.files.manifest import bucket_digest
 
-MOST_CHANGES = 256  # A bucket with more changes is read again, so its changes need no memory.
+# A bucket with so many changes is read from the catalog again, so further changes are not recorded.
+MOST_CHANGES = 256
 
-Changes = list[tuple[bytes, bool]]  # An entry's digest, and whether it was added or removed.
+Changes = list[tuple[bytes, bool]]  # An entry's digest, and True if added or False if removed.
 
 
 class Buckets:
@@ -24,7 +26,8 @@ class Buckets:
     ) -> bytes:
         """Return the digest after `changes` to a bucket whose digest was `before`.
 
-        `read` supplies the sorted entries if the remembered ones do not fit, as after a rollback.
+        `read` returns the bucket's sorted digests from the catalog. It is called if there are too
+        many changes, or if the remembered digests do not match `before`, as after a rollback.
         """
         digest, entries = self._known.pop(bucket, (b"", []))
         if digest == before and len(changes) < MOST_CHANGES:

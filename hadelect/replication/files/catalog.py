@@ -7,8 +7,9 @@ to, not including, version `died`. So a new version touches only the rows that c
 Each block has two hashes. Its digest (BLAKE3) identifies the content on all head nodes. Its
 checksum, or sum, is quicker to compute, and only shows locally that the block has not changed.
 
-The catalog also says which version the live files and the shadow copy have, and which entries of
-the shadow copy may be damaged (`doubtful`).
+The two sides, 0 and 1, are the two copies of the state on this disk. One side is the live files,
+and the other is the shadow copy. An installation exchanges their roles. The catalog says which
+version each side has, and which entries of the shadow copy may be damaged (`doubtful`).
 
 1. A committed transaction is on disk (synchronous=FULL). Any other transaction leaves no trace.
 2. Only the newest version, which is called the head, may end the validity of a row.
@@ -52,10 +53,10 @@ from hadelect.replication.files.small_files import SmallFiles
 ALIVE = 1 << 62  # The value of `died` in a row that is still valid.
 DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
 NOTHING = 0  # The number of an imaginary version that has no entries.
-# Covers the catalog, its packs and the digests in it (manifest.py). A change of any of them
+# The format of the catalog, its packs and the digests in it (manifest.py). A change of any of them
 # needs the next number, a migration from the last format in `_open`, a sample in tests/formats and
 # a line in docs/reference/compatibility.md. The column `state.format` must never move, because
-# every release looks there.
+# every release reads the number from that column.
 FORMAT = 3
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
@@ -106,7 +107,7 @@ class Row(NamedTuple):  # A tuple, because there are very many rows.
     file: int
     born: int
     died: int
-    # The entry's signatures on the two sides, or None if not known.
+    # The entry's signatures (file_tree.signature()) on sides 0 and 1, or None if not known.
     sign0: bytes | None
     sign1: bytes | None
 
@@ -138,7 +139,8 @@ class Catalog:
         try:
             self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             self._open(roots)
-            self.last_with_empty_file = self.head()  # No later version has added an empty file.
+            # No version with a higher number than this has added an empty file.
+            self.last_with_empty_file = self.head()
         except StoreError:
             self.db.close()
             raise
@@ -454,10 +456,10 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
 
 # --- Rows of entries and blocks: of one version, or the difference of two ---
 #
-# All queries read in pages, so that rows may be written meanwhile and memory is bounded.
+# Long results are read in pages, so that rows may be written meanwhile and memory is bounded.
 
 PAGE = 1000
-CHUNK = 1024  # The blocks of a file whose hashes are in one row.
+CHUNK = 1024  # The number of blocks whose hashes share one row of the table `chunks`.
 
 
 class Rows:
@@ -682,9 +684,9 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
 
 
 def _same_beginning(want: bytes, have: bytes) -> int:
-    """Return how many blocks at the start of a file need no comparison, because it has only grown.
+    """Return how many leading blocks `want` and `have` share, to skip them in a file that grew.
 
-    The last block of `have` is always compared. If an earlier block differs, return 0.
+    The last block of `have` is never counted. If any earlier block differs, return 0.
     """
     count = max(0, len(have) // DIGEST - 1)
     return count if want.startswith(have[: count * DIGEST]) else 0
@@ -727,7 +729,7 @@ class PendingVersion:
         return self._cached_row
 
     def remember(self, root: int, path: bytes, row: Row | None) -> None:
-        """Spare at() the query for an entry that the caller has looked up since its last change."""
+        """Cache `row` for at(). The entry must not have changed since the caller looked it up."""
         self._cached_key, self._cached_row = (root, path), row
 
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
@@ -996,7 +998,6 @@ class PendingFile:
 
 
 def change_of(row: Row) -> EntryChange:
-    """Return the entry's metadata, without block digests."""
     return EntryChange(
         row.root,
         row.path,

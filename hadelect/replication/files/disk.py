@@ -2,8 +2,8 @@
 
 It also has the thread for disk work (Worker), and StoreError with its subclasses.
 
-1. The store changes files only through these functions. Each of them first calls the function in
-   the variable `before`, which tests replace to kill the process at every step.
+1. The store changes files only through these functions. Those that change a file of the state first
+   call the hook `before`, which tests replace to kill the process at every step.
 2. No symbolic link within the state is followed. The functions take an open directory and one name,
    and file_tree.py opens the components of a path one by one.
 """
@@ -32,7 +32,7 @@ _NO_CLONES = {errno.EOPNOTSUPP, errno.ENOTTY, errno.EXDEV, errno.EINVAL, errno.E
 _NOT_OUR_OWNER = {errno.EPERM, errno.EINVAL}  # EINVAL means that our user namespace has no such id.
 _LABEL = "security.selinux"
 _PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE.
-ZEROS = bytes(1 << 20)  # As long as the longest write.
+ZEROS = bytes(1 << 20)  # At least as long as any data that fill() gets.
 _WRITE_OUT = 2  # SYNC_FILE_RANGE_WRITE, which begins to write and does not wait.
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -50,7 +50,6 @@ before: Callable[[str], None] = _nothing  # Only tests replace this.
 
 
 def step(name: str) -> None:
-    """Call the test hook `before` with the name of the disk operation that comes next."""
     before(name)
 
 
@@ -184,7 +183,7 @@ def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
             if error.errno not in _NOT_OUR_OWNER:
                 raise
             mode &= 0o1777
-        if found.st_mode & (stat.S_ISUID | stat.S_ISGID):  # chown clears these.
+        if found.st_mode & (stat.S_ISUID | stat.S_ISGID):  # chown clears these bits.
             found = os.fstat(fd)
     if stat.S_IMODE(found.st_mode) != mode:
         os.fchmod(fd, mode)
@@ -209,7 +208,7 @@ def add_permissions(directory: int, name: bytes, bits: int) -> None:
     try:
         mode = os.fstat(fd).st_mode
         if not stat.S_ISLNK(mode):
-            # The caller's next step fails, and reports the error.
+            # If chmod is denied, the caller's next access fails and reports the error.
             with contextlib.suppress(PermissionError):
                 Path(f"/proc/self/fd/{fd}").chmod(stat.S_IMODE(mode) | bits)
     finally:
@@ -268,7 +267,7 @@ def _empty_directory(directory: int, name: bytes) -> None:
     This uses no recursion and only two descriptors, because directories may be nested to any depth.
     """
     fd = _open_to_empty(directory, name)
-    # Each directory above the open one, with its subdirectories that are left.
+    # Each directory above the open one, with its subdirectories that are not removed yet.
     above: list[tuple[os.stat_result, list[bytes]]] = []
     try:
         left = _unlink_files(fd)

@@ -18,7 +18,7 @@ from hadelect.replication.files.manifest import MAX_NAME, MAX_PATH, EntryKind
 # The kernel stamps files with a clock that may tick only every 10 ms. So a file that was changed
 # less than RECENT_NS ago may change again without getting another time.
 RECENT_NS = 20_000_000
-# A change time that is farther in the future is from before the clock was set back.
+# If a change time is farther in the future than this, the clock was set back after the change.
 AHEAD_NS = 2_000_000_000
 
 _GROUP = 4  # ACL_GROUP_OBJ
@@ -86,7 +86,7 @@ def recent(found: os.stat_result) -> bool:
 # Paths are opened name by name; no symbolic link is followed.
 
 EntryPath = tuple[int, bytes]  # The index of a root, and a path below that root.
-MAX_OPEN = 16  # The open directories of one Tree.
+MAX_OPEN = 16  # The most directories that one Tree keeps open.
 
 
 @frozen_struct
@@ -155,7 +155,7 @@ class Tree:
         return NameInDirectory(self.directory(parent), name)
 
     def place_to_change(self, path: bytes) -> NameInDirectory:
-        """Return place(), and make the parent directory writable. Use only on the shadow copy."""
+        """Like place(), but also make the parent directory writable. Only for the shadow copy."""
         place = self.place(path)
         if path and not disk.has_access(place.directory, b".", os.W_OK):
             self.unlocked.add(parent_of(path))

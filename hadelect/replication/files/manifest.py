@@ -31,11 +31,11 @@ MAX_NAME = 255
 MAX_TARGET = 4095
 MAX_SIZE = 1 << 47  # 128 TiB
 MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # The years 1677 and 2262.
-MAX_ID = (1 << 32) - 2  # The highest uid or gid. To chown, the next value means "unchanged".
+MAX_ID = (1 << 32) - 2  # The highest uid or gid. chown takes MAX_ID + 1 as "do not change".
 
 
 class InvalidFromPeer(Exception):
-    """A peer sent an invalid entry or block. Nothing of it was installed."""
+    """A peer or a backup supplied an invalid entry or block, which was not installed."""
 
 
 class EntryKind(IntEnum):
@@ -82,7 +82,6 @@ class BlockRef:
 
 
 def blocks_of(size: int) -> int:
-    """Return how many blocks a file of this size has."""
     return -(-size // BLOCK)
 
 
@@ -105,7 +104,7 @@ ZERO_DIGEST = digest_of(ZERO_BLOCK)
 
 
 def digests_of(data: bytes | memoryview) -> bytes:
-    """Return the concatenated digests of the blocks in `data`, which must begin with a block."""
+    """Return the concatenated digests of the blocks in `data`, which starts at a block boundary."""
     view = memoryview(data)
     return b"".join(
         [blake3(view[at : at + BLOCK]).digest() for at in range(0, len(view), BLOCK)],

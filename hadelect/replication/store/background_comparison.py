@@ -68,7 +68,7 @@ class BackgroundComparison:
         self._parts.reader.forget()
         return Compared(is_done, self._has_found)
 
-    # --- Entries. After each yield, the sides may have changed places and versions. ---
+    # --- Entries. During each yield, the sides may be exchanged, or get other versions. ---
 
     def _tree(self, side: int, root: int) -> Tree:
         both = self._parts.roots[root]
@@ -117,7 +117,8 @@ class BackgroundComparison:
 
         `is_rot` means that the content differs although stat() shows no change.
         """
-        # The sides may be exchanged before the report is used, so it is also noted for its side.
+        # The sides may be exchanged before the report is used. RotCheck remembers the entry by its
+        # side, and repairs it once that side is the shadow copy.
         if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
@@ -139,7 +140,8 @@ class BackgroundComparison:
         # The next snapshot reads a changed file anyway, but only the end of an append-only file.
         if self._is_used_by_scheduler(side):
             return is_same or self._journals.is_declared(entry)
-        # A received version that only appends does not check the state for damage (shadow.py).
+        # With journals, read the content here, because receiving a version in which only journals
+        # grow skips the check for rot (shadow.py).
         return is_same and bool(self._journals.names)
 
     def _read(self, side: int, first_row: Row) -> Iterator[None]:

@@ -4,7 +4,7 @@
     0.slurmctld/…            the first path in STATE_FILE, named as in a saved copy
     hadelect-backup.blake3   the hash of all bytes before this member
 
-Both directions are streams, so the memory hardly depends on the size of the state.
+Writing and reading both use streams, so the memory needed hardly depends on the size of the state.
 """
 
 import contextlib
@@ -115,7 +115,7 @@ def _header(manifest: Manifest, top: str, entry: EntryChange) -> bytes:
     info.mode = 0o777 if entry.kind is EntryKind.SYMLINK else entry.mode
     info.uid, info.uname = entry.uid, _name_of(entry.uid, manifest.users)
     info.gid, info.gname = entry.gid, _name_of(entry.gid, manifest.groups)
-    # A fraction of a second would cost each file another KiB.
+    # Whole seconds only. A fraction needs an extended header, which takes 1 KiB for each file.
     info.mtime = entry.mtime_ns // NANOSECONDS if entry.kind is EntryKind.FILE else manifest.made_at
     return info.tobuf(tarfile.PAX_FORMAT, "utf-8")
 
@@ -173,9 +173,8 @@ class _Input:
         return data
 
     def seek(self, _position: int) -> None:
-        raise InvalidFromPeer(
-            DAMAGED
-        )  # We read every byte of a sound archive, so tarfile skips none.
+        # tarfile seeks only to skip unread bytes, and we read every byte of an intact archive.
+        raise InvalidFromPeer(DAMAGED)
 
 
 @contextlib.contextmanager
@@ -203,7 +202,7 @@ class Backup:
         self.manifest = _manifest_in(self._input.padded(first.size))
 
     def items(self) -> Iterator[Item]:
-        """Yield the entries and their content. Only the end shows that they were all intact."""
+        """Yield the entries and their content. The checksum is verified only after the last one."""
         tops = self.manifest.tops
         for _ in range(self.manifest.entries):
             with _malformed_as(DAMAGED):

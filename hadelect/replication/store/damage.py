@@ -49,8 +49,9 @@ def _visible(tree: Tree) -> Iterator[os.stat_result]:
 
 # --- After a power cut ---
 
-# A file has this mode bit until its content is whole and on disk. Otherwise a daemon that is killed
-# meanwhile would leave half a file, and the next one would take that for the scheduler's.
+# A file that is being refilled has this mode bit until its content is whole and on disk. If the
+# daemon is killed meanwhile, the bit shows the next daemon that the scheduler did not write the
+# partial content.
 UNFINISHED = stat.S_ISVTX
 
 

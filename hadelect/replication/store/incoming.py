@@ -35,11 +35,11 @@ from hadelect.replication.store.store_parts import StoreParts
 
 # --- Blocks of the new version that the live files have already ---
 
-# To search for the blocks of a file with fewer bytes costs more than to fetch them.
+# A new file with fewer bytes is fetched, because that is cheaper than a local search for blocks.
 LARGE = 1 << 20
 
-# A filter with so many slots is asked before the index of local blocks. The more digests share
-# these slots, the more needless queries there are.
+# The size of LocalBlocks._filter, which spares the query for most digests that no live file has.
+# With fewer slots, more digests share a slot, and more queries are needless.
 FILTER_SLOTS = 1 << 20
 
 
@@ -58,7 +58,7 @@ class LocalBlocks:
         self._parts = parts
         self._rows = parts.reader.rows
         self._number = parts.catalog.live_number
-        # Has a 1 in the slot of each digest that may be in the index of local blocks.
+        # Has a 1 in the slot of each digest in the temporary table `local`.
         self._filter = bytearray()
         self._of: tuple[int, bytes] | None = None
         self._row: Row | None = None
@@ -145,7 +145,7 @@ class IncomingVersion:
         """
         self.lineage = lineage
         self._on_complete = on_complete
-        self.bytes_missing = 0  # Valid only after missing().
+        self.bytes_missing = 0  # Valid only once the iteration of missing() has begun.
         self._parts = parts
         self._relative = base is not None
         self._db = parts.catalog.db
@@ -324,7 +324,6 @@ class IncomingVersion:
     # --- Blocks ---
 
     def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
-        """Call block() for each of several ranges."""
         with self._parts.catalog.reading():
             for ref, data in runs:
                 self.block(ref, data)

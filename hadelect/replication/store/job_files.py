@@ -1,8 +1,9 @@
 """Lets a snapshot end although the running scheduler never stops writing the files of new jobs.
 
-Only the other files, such as Slurm's job_state, must stand still for an instant. The jobs' files
-that were written until then are read afterwards, so each job that the version names has its files.
-A job's files that have vanished by then stay in the version, because it may still name that job.
+Only the other files, such as Slurm's job_state, must be unchanged for an instant. The jobs' files
+that were written until that instant are read afterwards. So the version has the files of each job
+that its job_state names. If a job's files have vanished by then, they stay in the version, because
+its job_state may still name that job.
 """
 
 import os
@@ -14,7 +15,7 @@ from hadelect.schedulers.habits import Habits
 
 
 class JobFiles:
-    """What one snapshot postpones or leaves out. Without habits, that is nothing."""
+    """The entries that one snapshot postpones or leaves out. With NO_HABITS, there are none."""
 
     def __init__(self, habits: Habits) -> None:
         self.directories = frozenset(map(os.fsencode, habits.job_directories))
@@ -35,7 +36,10 @@ class JobFiles:
         return every - jobs
 
     def without_draft(self, found: ScannedEntry, tree: Tree) -> ScannedEntry:
-        """Present a draft as missing, so that a large file is not copied under two names."""
+        """Return a draft, such as job_state.new, as missing if the file without the suffix exists.
+
+        So a large file is not copied under two names. Other entries are returned unchanged.
+        """
         if found.stat is None or not self._suffix or not found.path.endswith(self._suffix):
             return found
         if tree.stat(found.path.removesuffix(self._suffix)) is None:

@@ -35,8 +35,8 @@ from hadelect.system.files import write_whole
 # 3. A file that a newer release wrote is never overwritten.
 
 
-# For both files. A file without `format` has format 1. Later formats are objects with that key.
-# New keys need no new number, because readers ignore unknown keys.
+# The format of both files. A file without the key `format` has format 1. A file of a later format
+# must be a JSON object with that key. New keys need no new number, as readers ignore unknown keys.
 FORMAT = 1
 
 T = TypeVar("T")
@@ -54,7 +54,7 @@ class JsonFile:
         self._failure = ""
 
     def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
-        """Return `parse` of the file's JSON content, or None if the file is missing or unreadable.
+        """Pass the file's JSON to `parse`. Return None if the file is missing or unreadable.
 
         An unreadable file causes a warning, unless `quietly` is true. Raises NewerError if a newer
         release wrote the file.
@@ -193,7 +193,8 @@ class UnsentMessages:
         except NewerError as error:
             found, aside = None, path.with_name(f"{UNSENT_FILE}.newer")
             warn(f"{error}; until then it is kept as {aside}")
-            with contextlib.suppress(OSError):  # Then we cannot overwrite it either.
+            # A file that cannot be renamed cannot be replaced either, so it stays safe.
+            with contextlib.suppress(OSError):
                 path.replace(aside)
         self._messages = deque(found or (), MAX_UNSENT)
 

@@ -7,12 +7,13 @@ files of 10,000 jobs would take seconds. So the snapshot reads only these files:
   open or mapped for writing.
 - Those with several hard links, because they may have been written under another name.
 - Append-only files, because earlier snapshots have read only their ends.
-- Those whose stat() has changed. They are searched just before the scheduler is stopped.
+- Those whose stat() has changed. compare() finds them just before the scheduler is stopped.
 
 If inotify events were lost, or if the state is small, all files are read.
 
-If the scheduler's module names the directories of jobs, only the reported files are read there,
-because nobody changes them. All other files are read, and nothing is searched in advance.
+If the scheduler's module names the directories of jobs, compare() does nothing. In those
+directories, only the reported files are read, because nobody changes a job's files. All files
+outside those directories are read.
 """
 
 import math
@@ -51,7 +52,7 @@ class LastWrites:
     def compare(self) -> None:
         """Compare all live entries by stat(), and make the next snapshot read those that differ.
 
-        Do nothing if the next snapshot must read all files anyway.
+        Do nothing if the scheduler has directories of jobs, or if all files must be read anyway.
         """
         if self._job_directories or self._must_read_all():
             return

@@ -29,8 +29,8 @@ from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 SECOND_NS = 1_000_000_000
 COMPRESSED = (b".gz", b".bz2", b".xz", b".zst", b".lz4")
-SAME_DELETION_SECONDS = 5.0  # A deletion that goes on is seen again within this time.
-MOST_COMPARED = 20  # A file that has shrunk is compared with so many files with a longer name.
+SAME_DELETION_SECONDS = 5.0  # Losses of files at most so far apart count as one deletion.
+MOST_COMPARED = 20  # The most files that _is_rotated() examines for one file that has shrunk.
 
 
 def recent_versions(parts: StoreParts) -> list[VersionRow]:
@@ -38,7 +38,7 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
 
     The list ends early at a version that no scheduler made, such as a restored one.
     """
-    # A loss is measured against several versions, because one `rm -rf` may last for many.
+    # One `rm -rf` may span many versions, so a loss is measured against several of them.
     held = parts.catalog.live_number
     recent: list[VersionRow] = []
     for version in parts.catalog.versions():
@@ -189,8 +189,8 @@ class LossFinder:
         older = self._changed("new.digest != old.digest AND new.mtime_ns < old.mtime_ns")
         for old in older:
             found = self._parts.roots[old.root].live.stat(old.path)
-            # A write after the clock was set back sets both times alike. After a rename that
-            # follows such a write, the change time is still before the former modification time.
+            # A write after the clock was set back gives the file equal modification and change
+            # times. If the file is then renamed, its change time is still before `old.mtime_ns`.
             if found and found.st_ctime_ns >= max(old.mtime_ns, found.st_mtime_ns + SECOND_NS):
                 return True
         return False
@@ -270,7 +270,7 @@ class LossFinder:
 
     @cached_property
     def _written(self) -> list[Row]:
-        """Return the pending version's recently written, non-empty files, sorted by last name."""
+        """Return the pending version's recently written, non-empty files, sorted by base name."""
         rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)
 

@@ -150,7 +150,7 @@ class Delivery:
     name: str  # The name that the saved copy gets on this member.
     because: str
     content: Content  # As the peer has announced it in an authenticated message.
-    taken_at: float = 0.0  # As in CopySource.
+    taken_at: float = 0.0  # In seconds since 1970. With 0, the copy gets the time of its saving.
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:

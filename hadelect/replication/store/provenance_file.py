@@ -39,7 +39,7 @@ SIZE = 512
 
 ATTRIBUTE = "user.hadelect.directory"
 MARK_FILE = ".hadelect-directory"
-UNMARKED = "unmarked"  # This id differs from that of every directory that has a mark.
+UNMARKED = "unmarked"  # The id if one of the directories has no mark and cannot get one.
 
 
 def identity_of(roots: Sequence[Root]) -> str:
@@ -76,7 +76,7 @@ def _overwrite(path: Path, content: bytes) -> None:
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         disk.write(fd, content, 0)
-        if os.fstat(fd).st_size > len(content):  # A longer file was damaged.
+        if os.fstat(fd).st_size > len(content):  # Only a damaged file is longer.
             disk.truncate(fd, len(content))
         disk.sync(fd)
     finally:
@@ -98,13 +98,13 @@ class Stored:
     at: float = 0.0  # The time.time() at which they were written.
     held_term: int = NO_TERM  # The term of the version that was held then.
     directory: str = ""  # The id of the directory that has the held version.
-    # The id of the directory that the operator means. That is the first directory, or the last one
-    # that the operator has accepted or adopted.
+    # The id of the directory in which the state belongs: the first one that had a held version, or
+    # the last one that an operator has accepted or adopted. Any other directory causes a warning.
     home: str = ""
 
 
 class ProvenanceFile:
-    """Its methods raise OSError. What could not be written is tried again by the next call."""
+    """Keeps provenance.json. Its methods raise OSError. The next call repeats a failed write."""
 
     def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
         """Read provenance.json in `directory`. Raises NewerError if a newer release wrote it."""
@@ -144,7 +144,6 @@ class ProvenanceFile:
 
     @property
     def is_away_from_home(self) -> bool:
-        """Return whether STATE_FILE now leads into another directory than Stored.home."""
         return self.stored.home not in {"", self._here}
 
     def keep(self, record: Provenance, held: Lineage | None) -> None:
@@ -166,7 +165,7 @@ class ProvenanceFile:
         """
         self._mark_again()
         home = self._here if for_good else self.stored.home or self._here
-        # Once it gets a mark, an unmarked directory would look like another directory.
+        # Do not make UNMARKED the home, because the directory's id changes once it gets a mark.
         if home == UNMARKED and not for_good:
             home = ""
         self.stored = replace(self.stored, directory=self._here, home=home)

@@ -95,7 +95,8 @@ class ReadOnlyStore:
         self.keeps_files_open: Callable[[], bool] = lambda: False
         self._open: dict[int, dict[EntryPath, int]] = {}  # The open files of pinned versions.
         self._small_files = small_files
-        # The keys in `_small_files` for the last list of changes, by version and block.
+        # The key in `_small_files` of each small file that the last changes() has listed, by the
+        # version's number and the file's only block.
         self._listed: dict[tuple[int, BlockRef], bytes] = {}
 
     def close(self) -> None:
@@ -124,9 +125,10 @@ class ReadOnlyStore:
         return number
 
     def _open_top_files(self, number: int) -> Iterator[tuple[EntryPath, int]]:
-        """Open the uppermost live files of a version that the shadow copy lacks.
+        """Open the live files that are roots or lie directly in a root, such as job_state.
 
-        The scheduler replaces these files every few seconds, so a long transfer would never end.
+        This is for a version that the shadow copy lacks. The scheduler replaces these files every
+        few seconds. If they were not kept open, a long transfer could never be completed.
         """
         for index, root in enumerate(self._roots):
             root.forget()

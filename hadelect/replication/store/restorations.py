@@ -1,7 +1,7 @@
-"""Says which alarms a successful `hadelect state restore` answers.
+"""The records that decide which alarms a successful `hadelect state restore` ends.
 
-An alarm asks whether the state lacks what a saved copy holds. A restore of that copy answers the
-question, and so does a restore of a version that the scheduler had made from that copy.
+An alarm warns that the state may lack what a saved copy has. A restore of that copy ends the alarm.
+So does a restore of a later version that the scheduler had made from the copy's version.
 """
 
 from hadelect.core.frozen import frozen_struct
@@ -20,7 +20,8 @@ class Position:
     def is_part_of(self, later: "Position") -> bool:
         """Return whether the scheduler has made `later` from this version, without a loss.
 
-        The first versions of an `rm -rf` are no break yet, but they have fewer entries.
+        The numbers of entries are compared too, because the first versions during an `rm -rf` have
+        lost files, but are not marked as a break yet.
         """
         is_related = bool(self.stretch) and self.stretch == later.stretch
         return is_related and self.sequence <= later.sequence and self.entries <= later.entries
@@ -37,5 +38,7 @@ class Restoration:
     """A restore that has succeeded on some head node."""
 
     result: Version  # Its digest is that of the restored content.
-    name: str  # Content alone is not enough, because a later accident may save the same content.
+    # The name that was restored. The digest alone does not identify a saved copy, because a later
+    # accident may save the same content again.
+    name: str
     position: Position = Position()

@@ -78,11 +78,12 @@ class Room:
         self.pins: Collection[int] = ()  # Peers are reading these versions.
         self.spared_versions: set[int] = set()  # The running work needs these versions.
         self.spared_copies: set[str] = set()  # The running work needs these saved copies.
-        self.is_shadow_stopped = False  # Snapshots leave the shadow copy as it is.
-        # The versions that were taken meanwhile. Each is whole only until the scheduler writes.
+        self.is_shadow_stopped = False  # For lack of room, snapshots do not update the shadow copy.
+        # The versions whose content is only in the live files, because the shadow copy was stopped.
+        # Each is whole only until the scheduler writes again.
         self.live_only: set[int] = set()
 
-    # --- Before something is written ---
+    # --- Making room before a write ---
 
     def for_pack(self, size: int) -> bool:
         """Return whether `size` bytes of overwritten content may be stored for the older versions.
@@ -103,8 +104,8 @@ class Room:
     def _for_copy(self, source: CopySource) -> None:
         """Make room for a saved copy of `source`, or raise NoRoomToSaveError.
 
-        Nothing is deleted if deleting cannot free enough, because the old versions may be the only
-        way back.
+        Nothing is deleted if deleting cannot free enough bytes, because the old versions may be the
+        only means to restore the state.
         """
 
         def lacking(found: Disk) -> int:
@@ -158,7 +159,7 @@ class Room:
     def _free_for_shadow(
         self, growth: int, entries: int, fits: Callable[[Disk], bool], needed: int
     ) -> None:
-        """Delete old versions and saved copies, if that lets the shadow copy grow by so much.
+        """Delete old versions and saved copies, if the shadow copy's growth `fits` afterwards.
 
         Versions from number `needed` on stay, and so do saved copies with an alarm.
         """
@@ -203,7 +204,7 @@ class Room:
         self.is_shadow_stopped = True
         self.live_only.add(held := self._catalog.live_number)
         self._drop_before(held)
-        # The files go first, because a full disk takes no transaction.
+        # Delete the files first, because a transaction would fail on a full disk.
         for root in self._roots:
             root.shadow.remove(b"")
         with self._catalog.transaction():
@@ -217,7 +218,7 @@ class Room:
         if has := catalog.version(catalog.shadow_number):
             entries, size = max(0, entries - has.entries), max(0, size - has.size)
         size += entries * DISK_PAGE
-        # A copy of sparse files needs no more than all that is on their disk.
+        # `size` counts the holes of sparse files, so limit it to the bytes in use on the disk.
         return all(
             room.is_ample(
                 found, min(size, found.size - found.free) + room.LEAST_AFTER_COPY, entries
@@ -225,7 +226,7 @@ class Room:
             for found in (self._measure(root.parent) for root in self._roots)
         )
 
-    # --- From time to time: others fill the disk, too ---
+    # --- The periodic check, because other programs fill the disk too ---
 
     def check(self) -> RoomReport:
         """Free space if the disk of HAD_STATE_DIR has too little, and return a report."""
@@ -293,15 +294,15 @@ class Room:
     def _deletable(self) -> list[SavedCopy]:
         """Return the saved copies that may be deleted to make room, in the order of deletion.
 
-        These are the copies without an alarm, oldest first. The copies that hadelect makes
-        routinely come before those that an operator has caused.
+        These are the copies without an alarm that the running work does not need. Routine copies
+        (those of a Series) come before the others. Within each group, the oldest comes first.
         """
         copies = [one for one in self._copies.all() if not one.alarms]
         copies = [one for one in copies if one.name not in self.spared_copies]
         return sorted(copies, key=lambda copy: copy.series is None)
 
     def _after_all_deletions(self, found: Disk, needed: int) -> Disk:
-        """Return the disk without the deletable copies, and the versions before `needed`."""
+        """Return `found` as if the deletable copies and the versions before `needed` were gone."""
         copies = list(map(self._copies.room_taken, self._deletable()))
         free = found.free + sum(size for size, _ in copies) + self._packs.bytes_before(needed)
         inodes = found.free_inodes + sum(count for _, count in copies)
@@ -313,7 +314,7 @@ class Room:
         device = _device(fd)
         sizes = zip(self._roots, self._largest_files(), strict=True)
         largest = max((size for root, size in sizes if _device(root.parent) == device), default=0)
-        # With paths on several disks, each of these disks is reckoned with the whole state.
+        # If the roots are on several disks, assume that each of these disks has the whole state.
         has_state = any(_device(root.parent) == device for root in self._roots)
         _, entries, size = self._newest() if has_state else (NOTHING, 0, 0)
         return replace(
@@ -345,11 +346,12 @@ class Room:
         return number, entries, size
 
     def _largest_file(self, number: int, root: int) -> int:
-        """Read the older rows only if no file is as large as the largest one of the last search."""
+        """Return the disk space of the largest file below `root` in version `number`."""
         rows, (since, path, size) = Rows(self._catalog), self._searched.get(root, (NOTHING, b"", 0))
         known = rows.at(number, root, path), rows.largest(number, root, since)
         row = max(filter(None, known), key=attrgetter("size"), default=None)
-        # An abandoned version may have lacked a larger file.
+        # Search all rows if the last largest file has shrunk or gone, and no new file is as large.
+        # Also do so if version `since` is gone: if abandoned, it may have lacked a larger file.
         if row is None or row.size < size or self._catalog.version(since) is None:
             row = rows.largest(number, root, NOTHING)
         if row is None:
@@ -369,7 +371,7 @@ def _statvfs(fd: int) -> Disk:
     size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
     if not size:  # The file system has no limit, or does not tell it.
         size = free = 1 << 62
-    has_limit = 0 <= found.f_favail <= found.f_files  # CephFS has none.
+    has_limit = 0 <= found.f_favail <= found.f_files  # CephFS has no limit of inodes.
     return Disk(size, free, 0, found.f_files * has_limit, found.f_favail)
 
 

@@ -61,9 +61,10 @@ class SavedCopy:
     concern: Concern = Concern.KEPT  # Earlier releases did not record it.
     digest: str = ""  # The version's digest if the copy is of a version, or else empty.
     size: int = 0  # About the disk space in bytes. Earlier releases did not record it.
-    # Why the state that replaced this one did not continue it, if that is known.
+    # The cause of the break that replaced the saved state, if that is known.
     cause: BreakCause | None = None
-    position: Position = field(default_factory=Position)  # Known for a version, since 0.5.0.
+    # Known only for a copy of a version that was made by release 0.5.0 or later.
+    position: Position = field(default_factory=Position)
 
     @property
     def alarms(self) -> bool:
@@ -86,8 +87,6 @@ Fill = Callable[[int], None]  # Writes a file's content to an open descriptor.
 
 @dataclass(frozen=True, slots=True)
 class CopySource:
-    """The input from which SavedCopies.save() writes a saved copy."""
-
     name: str
     size: int  # About how many bytes the saved copy will take.
     entries: Iterable[tuple[EntryChange, Fill]]  # Each directory comes before its content.
@@ -325,7 +324,8 @@ class SavedCopies:
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
                 directories += [entry] if entry.kind is EntryKind.DIRECTORY else []
-            for entry in reversed(directories):  # This comes last, because a mode may lock us out.
+            # Set the modes of directories last, because a mode may forbid us to write there.
+            for entry in reversed(directories):
                 fd = trees[entry.root].directory(entry.path)
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
             taken_at = source.taken_at or time.time()
@@ -358,7 +358,7 @@ class SavedCopies:
     def end_alarm(self, copy: SavedCopy, because: str) -> bool:
         """Keep the copy without its alarm, and return whether this was done. Raises OSError.
 
-        Nothing is done if another copy has the name by now, or if a later release has saved it.
+        Nothing is done if the copy is gone or has changed, or if a newer release has saved it.
         """
         if copy not in self.all():
             return False
@@ -370,7 +370,7 @@ class SavedCopies:
         except NewerError:
             return False
         except (FileNotFoundError, ValueError, TypeError):
-            pass  # The unreadable file is what has raised the alarm.
+            pass  # An unreadable why.json has caused the alarm, so the file is replaced.
         ended = {"concern": Concern.KEPT.value, "because": f"{copy.because}; {because}"}
         json_files.write(copy.path / WHY, why | ended)
         return True

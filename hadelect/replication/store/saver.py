@@ -48,11 +48,11 @@ class Saver:
         self._made: list[SavedCopy] = []  # By the current or last operation.
         self._waived = False
         self._inodes = Inodes(parts)
-        # The fingerprints of the changed files that this operation has dealt with.
+        # The fingerprints of the changed live files at the time when live() examined them.
         self._compared: frozenset[int] = frozenset()
         # The copies of what the operation replaces, including copies that existed before.
         self.saved: list[SavedCopy] = []
-        self.lost = ""  # A warning from save_late_writes().
+        self.lost = ""  # The warning if save_late_writes() could not save the writes.
 
     @contextlib.contextmanager
     def piece_of_work(self, *, waived: bool) -> Iterator[None]:
@@ -75,7 +75,7 @@ class Saver:
             raise
         finally:
             self._room.spared_copies = set()
-        # After a failure, the versions stay spared for the next attempt.
+        # A failure skips this line, so that the next attempt still finds the spared versions.
         self._room.spared_versions = set()
         if self._made:
             with contextlib.suppress(OSError):  # The next operation tries again.
@@ -83,7 +83,7 @@ class Saver:
 
     def _forget_made(self) -> None:
         for copy in self._made:
-            with contextlib.suppress(OSError, StoreError):  # The first error says more.
+            with contextlib.suppress(OSError, StoreError):  # Do not hide the original error.
                 self._copies.forget(copy.name)
         self._made, self.saved = [], []
 
@@ -191,9 +191,9 @@ class Saver:
     def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
         """Return whether the lost files that `finder` lists belong to a known mass deletion.
 
-        One `rm -rf` may last for many versions, and should raise only one alarm. It is known if the
-        lineage of the version `held` records a deletion, and the newest saved copy with an alarm
-        has all the lost files.
+        One `rm -rf` may span many versions, and should raise only one alarm. The deletion is known
+        if the last break of the version `held` is a deletion, and the newest saved copy with an
+        alarm has all the lost files.
         """
         last, rows = held.lineage.last_break, self._parts.reader.rows
         # A saved copy that is younger than `held` comes from an attempt that failed, so no other

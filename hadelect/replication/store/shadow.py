@@ -46,7 +46,7 @@ from hadelect.replication.watching.watches import Paths
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
 FEW = 64  # Up to so many files are synced one by one. With more, the whole file system is synced.
-REMEMBERED = 5000  # If an update writes fewer rows than this, it loads them only once.
+REMEMBERED = 5000  # An update with fewer entries to write keeps their rows in memory.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
@@ -78,13 +78,14 @@ class Shadow:
         self._live = [root.live for root in roots]
         self.parents = [root.parent for root in roots]
         self._intact = array("q")  # The ids of doubtful rows that proved intact.
-        # The whole file system will be synced, so no file is opened to sync it.
+        # The update writes more than FEW entries, so finish() syncs the whole file system.
         self.is_many = False
         # The ids of the rows whose metadata is set already, and their signatures in the same order.
         self._made = array("q")
         self._signatures = bytearray()
         self._new_directory: EntryPath | None = None  # The last directory that this update made.
-        self._wanted: list[Row] = []  # The result of wanted() once the patch has begun, if short.
+        # The result of wanted() once the patch has begun, if it has fewer than REMEMBERED rows.
+        self._wanted: list[Row] = []
 
     def survey(self, paths: Paths) -> None:
         """Mark the entries at `paths` as doubtful if their stat() differs from the catalog.
@@ -277,7 +278,8 @@ class Shadow:
         self._new_directory = row.root, row.path
         if not row.path:
             self._label(row.root, tree.directory(b""))
-        # The mode can be set now, if it neither passes a group on to the files nor locks us out.
+        # The mode can be set now if it gives the owner all permissions and has no setgid bit. With
+        # that bit, new files would inherit the directory's group.
         elif self.is_many and row.mode & (stat.S_ISGID | stat.S_IRWXU) == stat.S_IRWXU:
             self._complete(row, tree.directory(row.path))
 
@@ -364,7 +366,6 @@ class Shadow:
         That function takes the index of a chunk, and returns its digests. They come from the old
         row `known`. If that row is None or the file is doubtful, the file is hashed instead. Call
         this with `yield from`, because it yields after each PIECE.
-        this with `yield from`, because it yields after each 4 MiB.
         """
         if known is not None and not self.doubted(row.root, row.path):
             return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
@@ -395,7 +396,7 @@ class Shadow:
                         fds.append(fd)
                     self._set(row, fd)
             is_locked = self._lock_directories()
-            # An intact file may be one that our scheduler wrote and never synced.
+            # Our scheduler may have written a file in `_intact`, and never synced it.
             is_many = self.is_many or names + sum(1 for _ in self.unwanted()) > FEW
             if is_locked or self._intact or is_many:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
@@ -495,9 +496,9 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
 #
 # Before a received version is written to the shadow copy, the next AT_ONCE bytes of the shadow copy
-# are verified. A smaller state is verified completely. So in a state of n times AT_ONCE bytes, rot
-# can go live for at most n versions. Rot is never sent to a peer, because files/blocks.py checks
-# each block.
+# are verified. A smaller state is verified completely. So in a state of n times AT_ONCE bytes, a
+# damaged file can be installed as a live file in at most n versions. Rot is never sent to a peer,
+# because files/blocks.py checks each block.
 #
 # A version in which only journals grow verifies nothing. The periodic comparison reads both copies
 # instead (background_comparison.py).
@@ -522,10 +523,10 @@ class RotCheck:
         return bool(self._added[side])
 
     def doubt_added(self, shadow: Shadow) -> None:
-        """Make the update `shadow` repair the shadow copy's files that add() has noted as changed.
+        """Make the update `shadow` repair the files that add() has recorded for its side.
 
-        A file that was reported only for its stat() is skipped if that matches the catalog again.
-        Call this within a transaction.
+        A file without rot is skipped if its stat() matches the catalog again. Call this within a
+        transaction.
         """
         added = self._added[shadow.side]
         rotten = sorted(entry for entry, is_rot in added.items() if is_rot)

@@ -5,7 +5,8 @@ entries into the pending version, which is the next version in the catalog. Then
 entries that were written meanwhile (watching/watches.py), until a round finds no change. So if a
 scheduler writes one file and then another, no version has the second write without the first. Files
 that only grow need not stop growing. They are taken at the length that they had at that instant.
-Nor need the files of single jobs stand still, if the scheduler's module names them (job_files.py).
+The files of single jobs may keep changing too, if the scheduler's module names their directories
+(job_files.py).
 
 Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
 new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
@@ -111,8 +112,7 @@ class Collector:
         self.unproven: set[EntryPath] = set()
         # The entries that were not copied, each with the reason.
         self.unreadable: dict[EntryPath, str] = {}
-        # Until the first round is over, the rows of the pending version may be from earlier
-        # readings.
+        # While this is false, a file that has grown is read again, and is not added to `growing`.
         self.first_round_is_over = False
         self._fresh = fresh
         # With None, files are only compared, and not copied.
@@ -260,7 +260,7 @@ class Collector:
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
-        """Return the hashes that the pending version already has for a file (Row.file)."""
+        """Return the hashes that the pending version already has for the Row.file `file`."""
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
@@ -396,7 +396,7 @@ def _stat_before_growth(found: ScannedEntry, now: os.stat_result) -> os.stat_res
 # SETTLE_CPU_SECONDS of CPU time. It counts CPU time because the machine may be busy.
 ROUNDS = 5
 SETTLE_CPU_SECONDS = 1.0
-ATTEMPTS = 3  # A snapshot is tried again if blocks change between hashing and copying.
+ATTEMPTS = 3  # The most attempts of a snapshot whose blocks change between hashing and copying.
 
 MAX_WARNINGS = 20  # For each kind of warning about entries.
 
@@ -459,16 +459,19 @@ class SnapshotTaker:
         self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
-        self._linked = False  # A hard-linked file was written. inotify reports only one name.
+        # The last round has read a file with several hard links. inotify reports only one of its
+        # names, so the next round checks all paths.
+        self._linked = False
         # The files that have grown since the instant of the snapshot.
         self.growing: frozenset[EntryPath] = frozenset()
         self._jobs = JobFiles(NO_HABITS)
-        self._vanished: set[EntryPath] = set()  # Jobs' files that were deleted after that instant.
+        # The jobs' files that _add_jobs() found deleted. The next snapshot removes them.
+        self._vanished: set[EntryPath] = set()
 
     def prepare_copy(self, habits: Habits) -> None:
-        """Make this the snapshot of a version that will be copied, and not a mere comparison.
+        """Prepare for a snapshot whose version will be copied, unlike that of a mere comparison.
 
-        It may then read only the end of a journal. watching/journals.py lists the conditions.
+        Such a snapshot may skip the middle of a journal. watching/journals.py lists the conditions.
         """
         self._collector.watches = self.parts.watches
         self._collector.keep_open = self.parts.block_cache.keep_open
@@ -505,8 +508,8 @@ class SnapshotTaker:
         jobs' files. The first round checks `to_check`, and each later round checks what was written
         meanwhile.
 
-        Return False if the first round found no change, and otherwise True. Raises UnstableError if
-        the files do not stop changing.
+        Return False if the first round found no change, not even of a modification time. Raises
+        UnstableError if the files do not stop changing.
         """
         healed = to_check.paths is EVERYWHERE and self._collector.drop_orphans()
         if not self.collect(to_check) and not self.pending.retimed and not healed:
@@ -544,7 +547,7 @@ class SnapshotTaker:
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
 
     def _add_jobs(self) -> None:
-        """Read the jobs' files that were postponed, now that the other files have stood still."""
+        """Read the jobs' files that were postponed, once a round has found no other change."""
         postponed = self._jobs.postponed
         paths = EVERYWHERE if postponed is EVERYWHERE else tuple(postponed)
         self._collector.first_round_is_over = False  # A file that has grown is read to its end.
@@ -650,7 +653,7 @@ class _BlockChanged(Exception):
 class SnapshotResult:
     lineage: Lineage | None  # None if nothing has changed.
     warnings: tuple[str, ...]
-    not_copied: tuple[str, ...]  # The warnings that mean a loss at a failover.
+    not_copied: tuple[str, ...]  # The warnings about entries that could not be read.
     # The entries that the next snapshot must read, because they have grown since, could not be
     # read, or were left out.
     again: frozenset[EntryPath]
@@ -659,8 +662,6 @@ class SnapshotResult:
 
 @frozen_struct
 class Order:
-    """The options for taking one snapshot."""
-
     # Returns the lineage of the new version. It is called when the pending version is stable, and
     # before the shadow copy changes.
     name: Callable[[PendingVersion], Lineage]
@@ -723,7 +724,7 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
 
 
 def _finish_without_shadow(parts: StoreParts) -> None:
-    """Complete the pending version. Peers get its content from the live files, while that lasts."""
+    """Complete the pending version, whose content is only in the live files until they change."""
     for root in parts.roots:
         disk.sync_all(root.parent)
     with parts.catalog.transaction():
@@ -772,8 +773,9 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
 def _blocks(parts: StoreParts, missed: set[EntryPath] | None) -> Fill:
     """Return a function that supplies the content which a snapshot writes to the shadow copy.
 
-    The function takes each block from the snapshot's cache, or else from the live file. If
-    that file has changed since it was hashed, the function supplies zeros and adds the file to
+    The function takes each block from the snapshot's cache, from the live file, or from the file
+    that was kept open. If the live file may not be read, it takes the held version's block. If the
+    live file has changed since it was hashed, the function supplies zeros and adds the file to
     `missed`. If `missed` is None, it raises _BlockChanged instead.
     """
 

@@ -37,12 +37,12 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
         return {number for number, _ in taken[:keep]}
     kept = [(number, max(SHORT, now - at)) for number, at in taken]
     while len(kept) > keep:
-        # Once the oldest version is a day old, protect the next one, which will take its place.
+        # Once the oldest version is a day old, keep the second oldest too, which will replace it.
         successor = kept[-1][1] >= LONG
         between = range(1, len(kept) - 1 - successor)
         if kept[-2][1] >= LONG or not between:
             kept.pop()
-        # The search below would choose this version too, but takes longer.
+        # A shortcut: the search below would also choose kept[1].
         elif kept[2][1] == SHORT:
             kept.pop(1)
         else:
@@ -70,17 +70,16 @@ def _is_restore(version: VersionRow) -> bool:
 
 # --- The parts ---
 
-MIN_KEPT_SECONDS = 10.0  # A version is kept for at least so long after the next one was made.
-# A standby keeps a version only so long if the next version has merely appended to journals. Each
-# such version takes up to 48 KiB in the catalog. SQLite must copy these pages, unless it can reuse
-# them.
+# Unless room is short, a version is kept for at least so long after the next one was made.
+MIN_KEPT_SECONDS = 10.0
+# Replaces MIN_KEPT_SECONDS if the next version was received and has only appended to journals. Each
+# such version takes up to 48 KiB in the catalog. If it is deleted soon, SQLite can reuse its pages
+# instead of copying them.
 EXTENDED_KEPT_SECONDS = 1.0
 
 
 @frozen_struct
 class StoreParts:
-    """The objects that an open store works with."""
-
     catalog: Catalog
     roots: list[Root]
     packs: Packs
@@ -115,10 +114,11 @@ class StoreParts:
     def finish(self, shadow: Shadow, sides: tuple[int, ...], unwatched: LeftOut = None) -> None:
         """End an update of the shadow copy, and record that `sides` have its version.
 
-        The next survey skips what a large update has written, because that would cost nearly as
-        much as the update. A stranger's write during that update waits for the periodic
-        comparison. A new directory gets no watch if `unwatched` accepts its parent, so a later
-        write in that directory waits too. Call this within a transaction.
+        The next survey skips the entries that a large update has written, because checking them
+        would cost nearly as much as the update. So only the periodic comparison finds a write of
+        another process to these entries during the update. The same holds for later writes in a
+        new directory if `unwatched` returns True for its parent, because such a directory gets no
+        inotify watch. Call this within a transaction.
         """
         shadow.finish()
         if shadow.is_many:
@@ -170,7 +170,8 @@ class StoreParts:
         # version before an accident (losses.py).
         young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
-        # Even without its blocks, a version spares a peer that has it the list of all entries.
+        # A version whose blocks are gone is still useful as a base: a peer that has this version
+        # needs only the changed entries.
         wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned, *sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
@@ -235,12 +236,13 @@ class CatchUp:
     """
 
     def __init__(self, parts: StoreParts) -> None:
-        """Record the beginning in the catalog. Raises OSError."""
+        """Record in the catalog that the catch-up has begun. Raises OSError."""
         catalog = parts.catalog
         self._parts = parts
         self.number = catalog.live_number
         with catalog.transaction():
-            # Our scheduler may have changed these files after its last version.
+            # With doubtful entries, check all paths. The shadow copy may be the former live files,
+            # which our scheduler may have changed after its last version.
             self._shadow = parts.survey(self.number, everywhere=catalog.has_doubtful())
             self._shadow.preserve(parts.packs, parts.room.for_pack)
             catalog.put("catching_up", self.number)

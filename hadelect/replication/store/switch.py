@@ -294,7 +294,7 @@ def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
     parts.room.for_patch(shadow, Patch.RESTORE)
     shadow.patch(fill)
     switch = Switch(parts)
-    # With one transaction, a crash leaves the version either planned for a switch or abandoned.
+    # Use one transaction, so that no crash leaves a complete version without a planned switch.
     with parts.catalog.transaction():
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))

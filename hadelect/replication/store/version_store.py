@@ -89,7 +89,7 @@ from hadelect.supervisor import state_lock
 
 @frozen_struct
 class Options:
-    lock: Path  # $(HAD_STATE_DIR)/state.lock. It has a shared lock while a scheduler runs.
+    lock: Path  # $(HAD_STATE_DIR)/state.lock, which is locked while a scheduler runs.
     keep: int = 10  # REPLICATION_KEEP: the versions that can be restored, including the newest.
     habits: Habits = NO_HABITS
 
@@ -214,7 +214,8 @@ class ExpectedFiles:
     def waive(self) -> None:
         """Allow the scheduler to start although the state is missing or empty.
 
-        The next version brings the list back. Any thread may call this method. Raises OSError.
+        This removes state.expected until the next write(). Any thread may call this method. Raises
+        OSError.
         """
         state_lock.write_precheck(self._path, [], [], content=False)
 
@@ -239,9 +240,9 @@ class Store:
     # The warnings about the entries that the last snapshot could not read.
     not_copied: tuple[str, ...] = ()
     was_deleted: bool = False  # Somebody has deleted a part of the store. Open the store again.
-    watches: Watches  # Any thread may use them.
+    watches: Watches  # Any thread may use this object.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
-    keep: int  # As in Options. It may be set at any time, and applies from the next version on.
+    keep: int  # Set by REPLICATION_KEEP. A change applies from the next version on.
     # Returns why nothing may be written now, with the path and the remedy, or "" if nothing is in
     # the way. Its argument is True for work that serves to replace the live files, and False for
     # work that takes a version of them.
@@ -479,7 +480,7 @@ class Store:
 
         - `exact` asks to read all files, even those that look unchanged.
         - `gap` names an event other than the scheduler's writes that has changed the files, such as
-          an edit or a power cut. The held version then becomes a saved copy first.
+          an edit or a power cut. A held version with other content then becomes a saved copy first.
         - `unsaved` allows the new version even if there is no room for that saved copy. Otherwise
           NoRoomToSaveError is raised.
         - `accept_empty` allows a missing or empty state. Otherwise EmptyStateError is raised.
@@ -545,7 +546,7 @@ class Store:
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
         lineage = self.snapshot(lineage_of, exact=exact, unsaved=unsaved)
-        # All entries are compared once more before they are replaced.
+        # Count all live paths as written, so that all of them are compared before a replacement.
         self.watches.narrow(EVERYWHERE)
         return lineage
 
@@ -556,7 +557,8 @@ class Store:
             self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
-        if not order.always and self._is_shadow_in_the_way():  # adopt() has the lock itself.
+        # Only adopt() sets `always`. It holds state.lock, which would look like a scheduler's lock.
+        if not order.always and self._is_shadow_in_the_way():
             self._give_up_shadow()
         return taken.lineage
 
@@ -596,7 +598,7 @@ class Store:
         is_lost = self._lost == self._parts.catalog.live_number
         if not behind or is_lost or self._parts.room.is_shadow_stopped:
             return False
-        if self.why_unsafe(True):  # This raises no error, because a new leader's mark() must go on.
+        if self.why_unsafe(True):  # Raise no error here, because a new leader's mark() must go on.
             return False
         more = False
         try:
@@ -759,7 +761,7 @@ class Store:
                 self._last_writes.mark_content_known(self._last_writes.gaps())
                 self.watches.journals.forget()
                 self._saver.save_late_writes()
-            self.expected_files.write()  # This must be done before the lock allows a start.
+            self.expected_files.write()  # Before state.lock is released and a scheduler can start.
         self._parts.reader.forget()
         self._after_new_version()
 
@@ -866,7 +868,7 @@ class Store:
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: CopySource, how: Save) -> SavedCopy:
-        """Make a saved copy of the files of `source`. Raises NoRoomToSaveError and OSError."""
+        """Raises NoRoomToSaveError and OSError."""
         return self._copies.save(source, how)
 
     @property
