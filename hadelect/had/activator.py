@@ -1,4 +1,4 @@
-"""Lets a running member follow `activate` and `deactivate`."""
+"""Carries out `hadelect activate` and `hadelect deactivate` on a running member."""
 
 import asyncio
 from pathlib import Path
@@ -11,8 +11,6 @@ from hadelect.system.threads import in_a_daemon_thread
 
 
 class Activator:
-    """Carries out `hadelect activate` and `hadelect deactivate` on a running member."""
-
     def __init__(self, driver: Driver, state_dir: Path, found: Activation) -> None:
         self._driver, self._state_dir = driver, state_dir
         self.current = found

@@ -1,6 +1,6 @@
 """The configuration that a running member uses, and how a reload replaces it.
 
-reload.py reads and checks the files for both daemons. Only HAD's own part of a reload is here.
+startup/reload.py reads and checks the files, for HAD and for the replication daemon.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ class ConfigInForce:
         self.facts = Facts(prepared.rules, version, config.digest, file_of(config))
         # Taken from the disk or from the file. This list is in force until the pool agrees on one.
         self.voters_at_start = prepared.membership.voters
-        # About the file as it was last read, including the changes that need a restart of HAD.
+        # The warnings about hadelect.conf as last read, including changes that need HAD's restart.
         self.file_warnings = config.warnings
         # Why the last reload was refused, or "" if it succeeded.
         self.refused_reload = ""
@@ -131,8 +131,6 @@ def same_run(one: Controllee, other: Controllee) -> bool:
 
 @frozen_struct
 class ReloadTargets:
-    """The objects that get new settings at a reload, or report its result."""
-
     driver: Driver
     wire: Wire
     peers: Peers
@@ -198,7 +196,7 @@ class ReloadHandler:
         in_force.facts = replace(in_force.facts, file=file_of(found.config))
         targets.wire.tell_of_file(in_force.file_difference())
         kept = in_force.warning_about_file()
-        if in_force.file_has_lists_in_force():  # So a change of the lists is in force already.
+        if in_force.file_has_lists_in_force():  # Then a changed list needs no further action.
             in_force.config = with_agreed_lists(config, found.config)
             outcome = outcome.with_agreed_lists()
         in_force.facts = replace(in_force.facts, config_digest=config.digest)

@@ -51,8 +51,6 @@ class Core(Protocol):
 
 
 class PeerPort(Protocol):
-    """Sends the core's messages to peers, and can replace the connection to a peer."""
-
     def send(self, to: Name, message: Message) -> None: ...
     def refresh(self, name: Name) -> None: ...
 
@@ -125,8 +123,6 @@ class Observer:
 
 @frozen_struct
 class World:
-    """The objects with which the driver carries out the core's effects."""
-
     peers: PeerPort
     datagrams: DatagramPort
     store: StorePort
@@ -160,8 +156,8 @@ class Driver:
         `crashed` is called when a step or an effect has raised an exception.
         It must exit the process.
         """
-        # The rules from this member's file alone are in `own`. `rules` is `own` with the lists and
-        # the lease that the pool has agreed on.
+        # `own` has the rules from this member's hadelect.conf. `rules` is `own` with the lists of
+        # members and the lease that the pool has agreed on.
         self.own = self.rules = rules
         # Called when `rules` change.
         self.follow: Callable[[Rules], None] | None = None
@@ -174,8 +170,8 @@ class Driver:
         self._state: State | None = None
         self._world: World  # Set by `boot`.
         self._timer: asyncio.TimerHandle | None = None
-        # The last answer of `wake_at`, and when the timer is due. The timer is due later than asked
-        # if that answer lay in the past.
+        # The time that `wake_at` last returned, and when the timer is due. They differ only if
+        # that time had already passed when the timer was set.
         self._asked = self._due = Millis(0)
         self._reading_first = False
         self._sends_after_write: dict[int, tuple[effects.Send, ...]] = {}
@@ -437,12 +433,12 @@ class Driver:
 
 # --- The pulse: regular checks, which also prove that the event loop runs ---
 #
-# The checks run when the core is woken anyway, because waking an idle machine costs more than the
-# checks do. The pulse needs its own timer only if the core sleeps for longer.
+# The checks run when the core's timer fires, because waking an idle machine costs more than the
+# checks do. The pulse's own timer fires only if the core sleeps for too long.
 
 SECONDS = 1.0
 DEAD_AFTER = 3.0  # After so many seconds without a pulse, the event loop is taken to be stuck.
-# The pulse's own timer fires after so many intervals without a wake-up of the core.
+# The pulse's own timer fires this many intervals after the last checks.
 PATIENCE = 1.25
 
 
@@ -467,7 +463,7 @@ class Pulse(Observer):
 
     @property
     def beats(self) -> bool:
-        """Return whether the event loop has run in the last DEAD_AFTER seconds, from any thread."""
+        """Return whether the last pulse was within DEAD_AFTER seconds. Any thread may call this."""
         return self._loop.time() - self._at < DEAD_AFTER
 
     def beat(self) -> None:

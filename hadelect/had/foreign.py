@@ -126,8 +126,8 @@ class ProcessMatcher:
     def _has_script(self, process: SchedulerProcess) -> bool:
         """Return whether the process runs the scheduler's script, and not another one of that name.
 
-        A shell keeps its script open, so this works even after the script has
-        changed its directory.
+        A shell keeps its script open, so this works even after the script has changed its
+        directory.
         """
         named = (
             os.path.realpath(directory / word)
@@ -193,12 +193,12 @@ def _is_below(pid: int, ancestor: int) -> bool:
 
 # --- The regular search ---
 #
-# 1. A process is reported only after two searches have found it. A short command such as `slurmctld
-#    -V` has exited by then.
+# 1. A process is reported only after two searches in a row have found it. A short command such as
+#    `slurmctld -V` has exited by then.
 # 2. The search runs in a thread that nobody waits for, because reading /proc may hang.
 
 LOOK_MS = 5_000
-CONFIRM_MS = 1_000  # After a search with a new result, the next search comes sooner.
+CONFIRM_MS = 1_000  # Used instead of LOOK_MS after a search whose result differs from the last.
 
 
 class ForeignWatch:
@@ -265,7 +265,7 @@ class RivalWarner(Observer):
     def __init__(
         self, found: Callable[[], Mapping[Name, str]], warn: Callable[[str], None]
     ) -> None:
-        """Take `found`, which returns a warning for each peer at whose port a rival answers."""
+        """`found` returns a warning for each peer at whose port a rival answers."""
         self._found = found
         self._warn = warn
 

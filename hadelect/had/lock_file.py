@@ -56,8 +56,8 @@ from hadelect.system.files import unique_beside, write_whole
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
 FORMAT = 2  # The format of the files list-….json.
-# The directory is listed up to so many times, because during a rename a listing may lack both
-# names.
+# How often the directory is listed in search of the lock. During a rename, a listing may show
+# neither the old nor the new name.
 TRIES = 5
 NAME = re.compile(r"lock-(\d+)_term-(\d+)_lease-(\d+)_list-(\d+)\.(\d+)_(.+)")
 MARK = re.compile(r"mark-(\d+)\.(\d+)_by-(\d+)_([0-9a-f]{16}|)")
@@ -120,7 +120,7 @@ class LockDirectory:
     def remember(self, lock: str) -> None:
         """Store `lock` as the id of the pool's lock, on this member's own disk."""
         if lock != self.known():
-            # `hadelect lock create` and the daemon that sees the new lock may write at once.
+            # `hadelect lock create` and the daemon may write this file at the same time.
             write_whole(self._known, f"{lock}\n", new=unique_beside(self._known))
 
     def names(self) -> list[str]:
@@ -245,7 +245,8 @@ class LockFiles:
 
         If STATE_FILE is not set, only the file system of the lock is checked.
         """
-        # The result keeps a scheduler from starting even when this member needs no lock.
+        # The holder of a pause or disable needs no lock, so only this result keeps it from starting
+        # a scheduler without the shared disk.
         places = self._config.state_files
         try:
             for place in places or (self._lock_file,):
@@ -363,14 +364,13 @@ class LockFiles:
             with contextlib.suppress(FileNotFoundError):
                 (self.directory / mark_name_of(old)).rename(self.directory / mark_name_of(new))
                 return
-        # Only a member that can still get the lock creates the file. This raises if the lock has
-        # changed.
+        # Create the file only if the lock still has its old name. Otherwise `lstat` raises.
         (self.directory / name_of(old)).lstat()
         try:
             (self.directory / mark_name_of(new)).touch()
         except OSError as error:
-            # Without a mark, the members assume that every holder of the lock has started a
-            # scheduler.
+            # A full disk is tolerated: without a mark, the members assume that every holder of the
+            # lock has started a scheduler.
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
 

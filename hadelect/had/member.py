@@ -1,7 +1,7 @@
 """Builds the parts of one running member, connects them, and starts and stops them in order.
 
-This file never touches the process itself: signals and exit codes belong to daemon.py. So several
-members can run in one process, as they do in tests.
+Signals and the process's exit belong to hadelect/daemon.py. So several members can run in one
+process, as they do in tests.
 """
 
 import asyncio
@@ -115,8 +115,8 @@ class PeersAndLock:
 class Member:
     """Owns and connects all parts of one running HAD.
 
-    Create it inside a running event loop. Then call `start`, `boot`, `run` and `stop`,
-    in this order.
+    Create it inside a running event loop. Then call `start`, `boot`, `run` and `stop`, in this
+    order.
     """
 
     def __init__(self, prepared: Prepared, around: MemberDeps) -> None:
@@ -406,8 +406,8 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The event that a hook has ended is held back while a built-in step for this scheduler
-        (HAD_SCHEDULER) runs after the hook.
+        The end of a hook is held back if a step of the scheduler's module must follow that hook
+        (`ServiceActions.takes`).
         """
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
@@ -482,7 +482,7 @@ class Member:
         former: tuple[Name, ...] = ()
         if rules.identity.arbitration is Arbitration.NONE:
             # During a network split, both sides may have removed each other from the pool. So a
-            # removed member is still called, or two leaders would never find each other.
+            # removed member is still dialled, or two leaders would never find each other.
             own = self.driver.own
             former = tuple([name for name in own.others if name not in rules.others])
         self.book.know(rules.others + former)

@@ -31,8 +31,8 @@ UNKNOWN = "its first check is under way"
 # The pauses until the next check, for each result of the last check.
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
 LEADER_SECONDS = 3.0
-START_SECONDS = 5.0  # The pause between two checks of what a failover needs.
-DISK_SECONDS = 10.0  # A disk that is silent for so long is reported.
+START_SECONDS = 5.0  # The pause between two checks in `_keep_checking`.
+DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does not answer.
 
 # Gets the reason why this member is not ready, or "" if it is ready.
 Tell = Callable[[str], None]
@@ -108,13 +108,13 @@ async def keep_asking(
 async def keep_checking_start(
     config: Callable[[], Config], state: Callable[[], State], tell: Tell
 ) -> None:
-    """Tell again and again what this standby lacks for a start, until the task is cancelled."""
+    """Keep reporting why no scheduler could start on this standby, until the task is cancelled."""
     if_silent = "the disk with its programs does not answer"
     await _keep_checking(lambda: why_no_start(config()), if_silent, state, tell)
 
 
 async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
-    """Tell again and again why this member could not store a vote, until the task is cancelled.
+    """Keep reporting why this member could not store a vote, until the task is cancelled.
 
     A follower writes nothing for months, so it would learn of a failed disk only in the election.
     """
@@ -129,9 +129,12 @@ async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tel
 async def _keep_checking(
     check: Callable[[], str], if_silent: str, state: Callable[[], State], tell: Tell
 ) -> None:
-    """A leader checks nothing, as a thread that waits for a disk would delay the daemon's death."""
+    """Keep reporting the result of `check`, or `if_silent` while `check` hangs.
+
+    A leader checks nothing, because a thread that waits for a disk would delay the daemon's death.
+    """
     while True:
-        await asyncio.sleep(START_SECONDS)  # The daemon's start was the first check.
+        await asyncio.sleep(START_SECONDS)  # The daemon has made the same check at its start.
         if state().leading:
             tell("")
             continue

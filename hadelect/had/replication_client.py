@@ -9,10 +9,9 @@
 4. The daemon's messages are checked like those from the network. An invalid message ends the
    stream, but not this process.
 5. The daemon copies to the head nodes that the pool has agreed on. Each head node announces the
-   address of its own replication daemon. Until it has done so,
-   its address in REPLICATION_LIST is used.
-6. If no replication daemon answers when the leader leaves,
-   a temporary one is started (stand_in.py).
+   address of its own replication daemon. Until then, its address in REPLICATION_LIST is used.
+6. If no replication daemon answers when the leader resigns, a temporary one is started
+   (stand_in.py).
 """
 
 import asyncio
@@ -55,8 +54,8 @@ FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
 OVERDUE_SECONDS = 1.2
 SILENT_SECONDS = 3.0
-# A planned stop waits at most this long for the comparison of the files. Replication daemons of
-# release 0.2.0 never answer that request.
+# A planned stop waits this long for the replication daemon to compare the files. Replication
+# daemons of release 0.2.0 never answer that request.
 COMPARE_SECONDS = 5.0
 # A planned stop waits this much longer for a temporary replication daemon. The scheduler serves
 # users meanwhile.
@@ -76,8 +75,6 @@ class Counting(Protocol):
 
 @frozen_struct
 class ClientDeps:
-    """What HAD needs for talking to its replication daemon."""
-
     rules: Callable[[], Rules]
     socket: Path
     flush_seconds: float
@@ -207,7 +204,8 @@ class ReplicationClient(Observer):
         The comparison only makes the later copy quicker, so the stop goes on without it.
         """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
-        # If a temporary daemon missed the scheduler's exit, it would have to make a saved copy.
+        # Wait longer for a temporary daemon. If it missed the scheduler's exit, it could not tell
+        # that the last writes are the scheduler's, and would have to make a saved copy.
         if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
             self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
         else:
@@ -250,7 +248,7 @@ class ReplicationClient(Observer):
         Raises Unanswered if the stream fails before the daemon has sent a message.
         """
         task = asyncio.current_task()
-        # gRPC swallows a cancel that comes during a call.
+        # gRPC swallows the task's cancellation if it comes during a call, so raise it here.
         if task is not None and task.cancelling():
             raise asyncio.CancelledError
         options = [("grpc.use_local_subchannel_pool", 1)]
@@ -312,7 +310,7 @@ class ReplicationClient(Observer):
         """Pass a message to the core or the metrics. Raises ProtocolError if it is invalid."""
         if message.HasField("replica"):
             self._reported = take_replica(message.replica)
-        self._changed(self._reported)  # Any message renews the last report.
+        self._changed(self._reported)  # After any message, the last report is trusted again.
         match message.WhichOneof("message"):
             case "done":
                 because = words(message.done.because, "because")
@@ -327,7 +325,7 @@ class ReplicationClient(Observer):
                     ReplicationLogged(words(message.said.because, "said"), message.said.warning)
                 )
             case _:
-                pass  # The report, or a message of a later release.
+                pass  # "replica" was handled above. Other kinds come from a later release.
 
     def _changed(self, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:

@@ -48,12 +48,13 @@ LATE_MS = 600
 RENEW_SECONDS = 0.2
 # The leader reads its network device again this often, and before each announcement.
 READ_PLACE_MS = 1000
-# The address is announced several times, because Linux ignores a change within a second of the last
-# one.
+# The address is announced several times, because a Linux neighbour ignores a change of its entry
+# for an address within a second of the last change.
 ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)
-# The network device and the other machines on the network are checked this often.
+# The pause between two checks of the network device, and of which machines have the address.
 LOOK_SECONDS = 5.0
-WAIT_HEARTBEATS = 0.5  # The event loop waits this long for the address to be added or removed.
+# How many heartbeat intervals the event loop waits at most for the address to be added or removed.
+WAIT_HEARTBEATS = 0.5
 STUCK_MS = 2000  # If the kernel keeps the thread waiting for longer, the status says so.
 
 
@@ -189,7 +190,7 @@ class AddressHolder:
     """
 
     def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
-        """Take `owner`, which names another member whose host has the same IP address.
+        """`owner` returns the name of another member whose host has the same IP address.
 
         The address is added only when it is known that there is no such member.
         """
@@ -300,8 +301,6 @@ class AddressCheck:
 
 @frozen_struct
 class AddressKeeperDeps:
-    """What AddressKeeper needs from the rest of HAD."""
-
     driver: Driver
     # Gets the reason why this member cannot take the address, or "" if it can.
     unready: Callable[[str], None]
@@ -342,8 +341,8 @@ class AddressKeeper(Observer):
     def decided(self, event: Event, decision: Decision) -> None:
         """Take the address when a leadership begins, and release it after the scheduler's end.
 
-        This runs before the core's effects. So it comes before the scheduler is started, and before
-        the other members are told of a resignation.
+        This runs before the core's effects. So the address is taken before the scheduler starts,
+        and released before the other members are told of a resignation.
         """
         state, holder, rules = decision.state, self._holder, self._deps.driver.rules
         wait_seconds = WAIT_HEARTBEATS * rules.heartbeat_ms / 1000

@@ -1,4 +1,4 @@
-"""Runs a stand-in, which is a temporary replication daemon, for a leaving leader's last copy.
+"""Runs a stand-in: a temporary replication daemon that copies a resigning leader's last writes.
 
 A stand-in is started only if no replication daemon answers. Without it, a restart of both units
 could lose the scheduler's last writes. systemd may stop the replication daemon first, and starts
@@ -27,7 +27,7 @@ from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 from hadelect.system.exits import CONFIGURATION
 from hadelect.system.threads import in_a_daemon_thread
 
-ATTEMPTS = 3  # So many stand-ins in a row may exit without having answered.
+ATTEMPTS = 3  # No further stand-in is started after so many in a row have exited without an answer.
 LINGER_SECONDS = 5.0
 LINGERS = "only a temporary replication daemon runs here, and that ends soon"
 STOP_SECONDS = 2.0  # A stand-in that was asked to exit is killed after this time.
@@ -49,7 +49,7 @@ class StandIn:
         self._note = note
         self._unready = unready
         self._loop = asyncio.get_running_loop()
-        # True while the leader is leaving and its last copy is not finished.
+        # True while this leader resigns after it has started a scheduler.
         self._needed = False
         self._answers = False  # True while some replication daemon answers HAD.
         self._attempts_left = ATTEMPTS

@@ -23,10 +23,9 @@ class VoterAddresses:
         replication_hosts: Mapping[str, str],
         look: Lookup = lookup,
     ) -> None:
-        """Create the table, which `refresh` fills.
+        """`replication_hosts` maps a member to its host in REPLICATION_LIST.
 
-        `replication_hosts` maps a member to its host in REPLICATION_LIST, whose addresses are added
-        to that member's.
+        The addresses of that host count as addresses of the member.
         """
         self._voters = voters
         self._replication_hosts = replication_hosts

@@ -80,21 +80,21 @@ from hadelect.status.reply import leads_or_follows
 from hadelect.system.text import printable
 
 OPERATE = "/hadelect.v1.Election/Operate"
-FORWARD_SLACK = 1.0  # A forwarded command may take so many seconds longer than a local command.
+# Seconds to look up another member's address, and extra seconds for its reply to a command.
+FORWARD_SLACK = 1.0
 LONGEST_NAME = 100  # An operator's name is cut to this length.
 MAX_WAIT = 3600.0
-RESTART_SECONDS = 5.0  # A planned move waits this long for a replication daemon that restarts.
+RESTART_SECONDS = 5.0  # The longest wait before a planned move for a replication daemon's restart.
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
-# This wait is long, because standbys report to each other only three times per lease.
+# Long enough for each peer to report its state. Standbys report to each other only three times per
+# lease.
 REPORT_SECONDS = 6.0
 HOLD_SECONDS = 1.0  # The holder checks this often whether the time limit of its hold has passed.
 
 
 @frozen_struct
 class CommandDeps:
-    """What the operators' commands need from the rest of HAD."""
-
     driver: Driver
     config: Callable[[], Config]
     wire: Wire
@@ -127,7 +127,7 @@ class CommandDeps:
 class Leases:
     """The lease's duration in this member's hadelect.conf, and in the pool."""
 
-    # As this member would use it: a lease that is too long is shortened.
+    # The value that this member proposes: a lease that is too long is shortened.
     file: Millis
     pool: Millis
 
@@ -285,7 +285,7 @@ class Commands:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
     def is_member(self, sender: str, context: Any) -> bool:
-        """Return whether a caller over TCP has what it takes to forward commands to this member.
+        """Return whether a caller over TCP is taken for a member of this pool.
 
         With TLS, that is a member's certificate. Without TLS, nothing can be proved, and the name
         `sender` is believed.
@@ -318,7 +318,7 @@ class Commands:
         return reply
 
     async def _with_outcome(self, command: Awaitable[CommandReply]) -> CommandReply:
-        """Carry out a command that may stop the scheduler, and say if that has ended in a kill."""
+        """Await `command`. If our scheduler was killed at a stop meanwhile, say so in the reply."""
         before = self._driver.state.killed_stop
         reply = await command
         stop = self._driver.state.killed_stop
@@ -537,7 +537,7 @@ class Commands:
             return self._late(patience)
         if not answer.ok or lost or request.dry_run:
             return self._answered(answer)
-        # After the end of a hold, a member can lead only once it knows of that end.
+        # A member can lead again only after it has learned that the hold has ended.
         await self._wait_until_all_know(AGREE_SECONDS)
         silent = self._unreached_members()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
@@ -561,7 +561,7 @@ class Commands:
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """Keep watching for a hold whose time is over, and end it if we are its holder and lead."""
+        """Keep ending holds whose time limit has passed, if this leader is their holder."""
         while True:
             await asyncio.sleep(HOLD_SECONDS)
             hold = self._rules.hold

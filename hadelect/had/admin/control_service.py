@@ -4,7 +4,7 @@
 2. A command for another member is forwarded to that member, once (commands.py).
 3. A reply with the history takes memory until the caller has read it. So only a few such replies
    are sent over TCP at a time.
-4. The owners and directories of lost jobs are sent only to a caller that could also give commands.
+4. The owners and directories of lost jobs are sent only through the Unix socket, or to a member.
 """
 
 import asyncio
@@ -115,7 +115,7 @@ class ControlService(ControlServicer):
         )
 
     def _count_history(self, context: Any) -> None:
-        """Count this call until it ends. Raises HistoryBusy if too many histories are sent."""
+        """Count a call over TCP until it ends. Raises HistoryBusy if there are too many calls."""
         if is_local(context):
             return
         address = transport.caller(context)
@@ -124,7 +124,7 @@ class ControlService(ControlServicer):
         self._histories[address] += 1
 
         def over(_: object) -> None:
-            self._histories -= Counter([address])  # This also removes an address without replies.
+            self._histories -= Counter([address])  # `-=` also drops an address whose count is 0.
 
         context.add_done_callback(over)
 

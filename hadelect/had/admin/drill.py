@@ -28,7 +28,7 @@ from hadelect.had.state_copy import save_before_drill
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.state_dir.drill_results import DrillResults
 
-LONGEST_SECONDS = 3600.0  # No step may ask for a longer time than this.
+LONGEST_SECONDS = 3600.0  # The time that a step asks for is cut to this limit.
 # After an interrupted drill, the head node that led before tries this long to get the scheduler
 # back.
 RETURN_SECONDS = 120.0
@@ -37,8 +37,6 @@ RETRY_SECONDS = 1.0
 
 @frozen_struct
 class DrillDeps:
-    """What a member's part in a drill needs from the rest of HAD."""
-
     driver: Driver
     config: Callable[[], Config]
     drill_results: DrillResults
@@ -55,12 +53,12 @@ class Drill(Observer):
         self._deps = deps
         self._driver = deps.driver
         self._drill = ""  # The id of the running drill, or "" if none runs.
-        # The id of the previous drill. A late renewal must not begin that drill again.
+        # The id of the previous drill. A JOIN that arrives late must not begin that drill again.
         self._last = ""
         self._expiry: asyncio.Task[None] | None = None
         # How the scheduler has exited by itself during this drill, if it has.
         self._ended = ""
-        # The fault of this member because of which it has last resigned, if any.
+        # The fault that made this member resign, or "" if its last resignation had another cause.
         self._left = ""
 
     def decided(self, event: Event, decision: Decision) -> None:
@@ -123,7 +121,7 @@ class Drill(Observer):
     async def _expire(self, home: str, seconds: float) -> None:
         """End the drill here after `seconds`, because `hadelect drill` seems to have died.
 
-        Each renewal of the drill cancels this task. If this member is `home`, it then tries to get
+        Each JOIN cancels this task. If the time runs out and this member is `home`, it tries to get
         the scheduler back.
         """
         await asyncio.sleep(seconds)
@@ -195,7 +193,7 @@ class Drill(Observer):
         return CommandReply(ok=True) if reply is None else reply
 
     async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
-        """Wait until `is_done`, an early end or the end of `seconds`, and return the state then."""
+        """Return the state when `is_done` holds, `_early_end` has a reply, or the time is over."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 return await self._driver.until(

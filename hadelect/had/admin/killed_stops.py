@@ -18,16 +18,16 @@ def in_words(rules: Rules, stop: KilledStop) -> str:
 
 
 def notes(rules: Rules, stop: KilledStop | None, now: float) -> list[str]:
-    """Return the note for `status` about a killed stop of the last day, if there was one."""
+    """Return the note for `status` about `stop`, unless it is older than NOTED_SECONDS."""
     if stop is None or now - (seconds_of(stop.at) or 0) > NOTED_SECONDS:
         return []
     return [f"at {stop.at} on {stop.member}, {in_words(rules, stop)}"]
 
 
 async def last_in(archive: HistoryReader, rules: Rules) -> KilledStop | None:
-    """Return the last killed stop of the last day in this member's history.
+    """Return the last stop in this member's history that ended in a kill, within NOTED_SECONDS.
 
-    No member remembers it after the whole pool was stopped.
+    After a restart of the whole pool, only the history knows of that stop.
     """
     found, cursor, more = None, "", True
     since = stamp_at(time.time() - NOTED_SECONDS)

@@ -1,7 +1,7 @@
 """Collects what a running member reports about itself: its status, its metrics, its HTTP answers.
 
-status.py has the pure functions that build the replies. They are fed here with the present values
-of the member's parts. None of these parts is changed, except the metrics.
+The package hadelect/status has the pure functions that build the replies. They are fed here with
+the present values of the member's parts. None of these parts is changed, except the metrics.
 """
 
 import asyncio
@@ -54,8 +54,6 @@ from hadelect.web.server import HttpView, WebView
 
 @frozen_struct
 class StatusSources:
-    """The objects from which a member's reply to `hadelect status` is made."""
-
     driver: Driver
     in_force: ConfigInForce
     peers: Peers
@@ -119,7 +117,7 @@ class StatusReporter:
                 FaultName.DRILL_FAILED, sources.drill_results.warnings([head]), head
             )
         for peer in self._driver.state.peers:
-            # A refusal is in the status already, with its reason.
+            # The status already shows a refused peer, with the reason for the refusal.
             if not peer.refused_because and peer.name != LOCK:
                 yield from sources.peers.link(peer.name).warnings()
 
@@ -150,8 +148,6 @@ class StatusReporter:
 
 @frozen_struct
 class HttpSources:
-    """The objects from which a member's HTTP pages are made."""
-
     driver: Driver
     in_force: ConfigInForce
     status: Callable[[], StatusReply]

@@ -51,11 +51,9 @@ ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
 
 @frozen_struct
 class RestoreResult:
-    """The result of a restore, with the text for the operator."""
-
     ok: bool
     text: str
-    late: bool = False  # The command has failed after a part of it was done.
+    late: bool = False  # The command has failed, but some of its steps have taken effect.
     needs_consent: bool = False
 
 
@@ -78,7 +76,7 @@ class StepFailed(Exception):
 
 
 def is_unknown_call(error: BaseException | None) -> bool:
-    """Return whether a gRPC call has failed as it does at a daemon too old to know the call."""
+    """Return whether a gRPC call seems to have failed because the daemon lacks that method."""
     unknown = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
     return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
 
@@ -99,8 +97,8 @@ class Restorer:
     ) -> None:
         """Read from the disk whether an earlier restore is unfinished.
 
-        `unready` gets the text of `unfinished`. `patience` returns how many seconds a stop or a
-        start of the scheduler may take.
+        `unready` is called with `self.unfinished`, to report this member as not ready. `patience`
+        returns how many seconds a stop or a start of the scheduler may take.
         """
         self._driver = driver
         self._config = config
@@ -129,7 +127,10 @@ class Restorer:
     async def obey(
         self, request: RestoreStateRequest, because: str, hold: ChangeHold, ledger: Ledger | None
     ) -> RestoreResult:
-        """Restore the state, or give up an unfinished restore. Cancelling this stops no work."""
+        """Restore the state, or give up an unfinished restore.
+
+        The work goes on even if this call is cancelled.
+        """
         if self._config.replication is None:
             return RestoreResult(
                 False, "this pool does not replicate its state, so it has no copies"
@@ -273,7 +274,10 @@ class Restorer:
             raise StepFailed(answer.text)
 
     async def _wait(self, condition: Callable[[State], bool], late: str) -> None:
-        """Wait for `condition`. Fail if this member stops leading, or with `late` on a timeout."""
+        """Wait for `condition`. Raises StepFailed if this member stops leading, or on a timeout.
+
+        `late` is the beginning of the message for a timeout.
+        """
 
         def has_left(state: State) -> bool:
             return state.leading is None or state.leaving is not None

@@ -2,7 +2,8 @@
 
 Every start skips the ids that the members have recorded (state_dir/ledger.py). A pool that
 was set up anew has no record of the ids that were given after the backup, so the operator must name
-them. A pool cannot tell whether it has made the backup itself, so it always gives that advice.
+them. A pool cannot tell whether it has made the backup itself, so every restore of a backup
+without --next-job-id advises the operator to use that option.
 """
 
 from hadelect.config.model import Config

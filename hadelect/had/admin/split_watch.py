@@ -1,7 +1,7 @@
-"""Finds the last split brain of the day, for the note in `status`.
+"""Finds the last split brain of the past 24 hours, for the note in `status`.
 
-The members' histories are the only record of a split, so the note survives a restart. They are read
-only after the leader has changed, or a peer has returned.
+A split is found in the members' histories, so the note survives a restart. The histories are read
+only after the leader or the term has changed, or after a peer has returned or restarted.
 """
 
 import asyncio
@@ -21,15 +21,16 @@ from hadelect.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_of
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
-# Long enough for a failover to end, and for each member to write its lines, before the read.
+# The wait before the histories are read, so that a failover can end and be written into them.
 SETTLE_SECONDS = CLOCK_SLACK + 1
-RETRY_SECONDS = (10.0, 60.0, 600.0)  # If a reachable member has not sent its history.
+# The pauses before further reads, while a reachable member has not sent its history.
+RETRY_SECONDS = (10.0, 60.0, 600.0)
 
 
 @frozen_struct
 class CurrentLeader:
     name: Name
-    runs_since: float | None  # When its scheduler started, on its own clock.
+    runs_since: float | None  # When its scheduler started, on its own clock. None if none runs.
 
 
 def last_split(
@@ -41,8 +42,8 @@ def last_split(
     if leader.name in answered and leader.runs_since is not None:
         active[str(leader.name)] = leader.runs_since - known[leader.name].ahead
     ordered = milestones_of_the_day(known, now)
-    # Only the leader's run can still last. Another run lacks an end only if its member's disk has
-    # not stored that line.
+    # Only the leader's scheduler can still be running. If another member's history shows no end of
+    # its scheduler, its disk has not stored that line.
     runs = scheduler_runs(ordered, Answers(now, answered & {leader.name}, active))
     ended = (split for split in splits(runs, ordered, answered) if not split.lasts)
     return max(ended, key=lambda split: split.end, default=None)

@@ -1,7 +1,7 @@
 """Makes /timeline.json for the web page: who led in the last day, why, and what else happened.
 
 1. The timeline is made from the histories of all members that answer, and only while somebody asks
-   for it. What the other members wrote also shows when a dead member led.
+   for it. The histories of the other members also show when a dead member led.
 2. The reply stays small, however much has happened. It has only the newest MOST leaders and the
    newest MOST changes.
 """
@@ -43,8 +43,8 @@ MOST = 100  # One reply has at most this many leaders, and this many other chang
 MOST_LINES = 1000  # Only this many of the newest lines of each member's history are cached.
 LONGEST_TEXT = 300
 
-# These events are no changes of their own. The list of leaders already shows each move, and a
-# reload that changes nothing is no news. The page has no password, so it lists no lost job.
+# The timeline does not list these events as changes. The list of leaders already shows each move,
+# and a reload that changes nothing is no news. The page has no password, so it lists no lost job.
 ROUTINE = {
     *(Kind.RESIGNS, Kind.RESIGNS_TO, Kind.STATE_HANDED_OVER),
     *(Kind.START_WAITS, Kind.STATE_READY, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.SERVES),
@@ -66,8 +66,6 @@ class ReadHistory:
 
 @frozen_struct
 class SilentPeer:
-    """An unreachable member."""
-
     member: str
     # The time of its last message, in seconds since 1970. If none has arrived, the time at which
     # this member started.
@@ -96,8 +94,8 @@ def timeline_dict(
     entries = sorted(_of_the_day(known, now), key=lambda one: one[0])
     found = (milestone_of(entry, source) for _, entry, source in entries)
     answered = frozenset(name for name, one in known.items() if not one.trouble)
-    # Only a candidate writes that it has lost its leader. A witness or a drained head node does
-    # not, so a dead leader's time ends with its last message.
+    # Only a candidate writes into its history that it has lost its leader. A witness or a drained
+    # head node does not, so a dead leader's leadership is taken to end with its last message.
     last_seen = {peer.member: peer.since for peer in silent if peer.member != leader}
     spans = leaderships(in_order(filter(None, found)), Answers(now, answered, {}, last_seen))
     if not (spans or leader):  # The last leader may have been elected before this day.
@@ -105,7 +103,7 @@ def timeline_dict(
         spans = [Span(peer.member, 0, -inf, peer.since, exact=False) for peer in led]
     if leader and not any(span.member == leader and span.end >= now for span in spans):
         since = max((span.end for span in spans if span.end < now), default=-inf)
-        spans.append(Span(leader, 0, since, now))  # Nothing is known of its beginning.
+        spans.append(Span(leader, 0, since, now))  # No history shows this leadership's beginning.
     changes = [one for one in entries if _is_shown(one[1])]
     return {
         "from": stamp_at(now - DAY),
@@ -181,7 +179,7 @@ def _reason_dict(because: str, operator: str) -> dict[str, str | None]:
 # --- Reading the histories ---
 #
 # 1. A member is asked only for what is new, at most every FRESH_SECONDS, however many clients ask.
-# 2. A member that does not answer in time delays nobody. Its old lines stay.
+# 2. A member that does not answer within ANSWER_SECONDS is shown with its cached lines.
 
 FRESH_SECONDS = 2.0
 ANSWER_SECONDS = 1.5

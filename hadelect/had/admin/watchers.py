@@ -130,5 +130,5 @@ def _shown_of_member(report: PeerState | None) -> object:
 
 
 def _shown_of_copy(replica: Replica | None) -> object:
-    """Leave out the lag, because it changes all the time."""
+    """Return the values of the copy to compare, without the lag, which changes all the time."""
     return replica and (replica.version, replica.ready, replica.problem, replica.warnings)

@@ -24,9 +24,8 @@ KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}
 
 
 class Datagrams(asyncio.DatagramProtocol):
-    """The server of a member's UDP port.
+    """Sends and receives the Probes that ask a silent leader whether it lives, and their replies.
 
-    It sends and receives the Probes that ask a silent leader whether it lives, and their replies.
     It also receives the death notices that prove the end of a leader's scheduler.
     """
 

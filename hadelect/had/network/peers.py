@@ -37,7 +37,7 @@ from hadelect.pb.control_pb2 import Notice
 from hadelect.schedulers.table import rival_at
 from hadelect.system.threads import in_a_daemon_thread
 
-# `Link` has the life of a connection, from top to bottom: dial (or accept, in `Peers.accept`),
+# The methods of `Link` follow the life of a connection: dial (or accept, in `Peers.accept`),
 # exchange Hello messages, serve the stream, notice silence, and begin again. Each piece of state
 # has one owner:
 #
@@ -71,11 +71,11 @@ from hadelect.system.threads import in_a_daemon_thread
 
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # A caller must send its Hello within this time.
-# The limit for the check for a foreign failover daemon at a peer's port. Also the usual limit for a
-# connection that is tried beside a silent stream.
+# The time limit of the check for a foreign failover daemon at a peer's port. `_attempt_timeout`
+# also uses it for a connection that is tried beside a silent stream.
 QUICK_SECONDS = 0.25
-# Two attempts to connect are at most this many seconds apart. A member that knows no peers becomes
-# the leader if nobody calls it for CALL_MS, so we must call sooner than that.
+# The longest pause between two dials, unless the peer was refused or this member was removed. A
+# member that knows no peers leads if nobody calls it for CALL_MS, so we must call sooner than that.
 LONGEST_PAUSE = CALL_MS / 2000
 FRESH_SECONDS = 0.5  # A Probe does not replace a connection younger than this.
 STEADY_SECONDS = 1.0  # A stream that ends sooner than this is treated as a failed attempt.
@@ -83,8 +83,8 @@ STEADY_SECONDS = 1.0  # A stream that ends sooner than this is treated as a fail
 OLD_STREAM_SECONDS = 0.25
 # A leader treats a stream as silent if its Alive has no answer for this many heartbeat intervals.
 UNANSWERED_HEARTBEATS = 0.75
-# A follower treats a stream as silent if no Alive arrives for this many heartbeat intervals. The
-# number is higher than UNANSWERED_HEARTBEATS, so that the leader notices the silence first.
+# A stream is treated as silent if the peer's next Alive or AliveAck is missing for this many
+# heartbeat intervals. It is above UNANSWERED_HEARTBEATS, so that the leader notices silence first.
 MISSED_HEARTBEATS = 3.5
 RECHECK_HEARTBEATS = 0.1  # Silence is checked again after this many heartbeat intervals.
 KNOCK_SECONDS = 1.0
@@ -157,7 +157,7 @@ class Link:
         self._was_silent = False  # The last call of `look` found the stream silent for a lease.
         # The next fields serve the log and `status`.
         self.trouble: Trouble | None = None  # This kind of problem was logged last.
-        # The time until which the last knock's result is reused, and that result.
+        # Until when `_knock_after_tls_failure` may reuse its last result, and that result.
         self._last_knock = (0.0, "")
         self.because = ""  # Why the last stream ended, or the last dial failed.
         self._note = RateLimited[tuple[str, bool]](
@@ -314,8 +314,8 @@ class Link:
         return "". The result of an earlier call may be reused for KNOCK_AGAIN_SECONDS.
         """
         local, now = self._local, asyncio.get_running_loop().time()
-        # A member that has never been part of the pool checks after every failed handshake, because
-        # the result may keep it from standing for election. Other members only report the result.
+        # A member without an agreed configuration checks after every failed handshake, because the
+        # result may keep it from becoming a candidate. Other members only report the result.
         if local.hello().config is not None and now < self._last_knock[0]:
             return self._last_knock[1]
         self._last_knock = (now + KNOCK_AGAIN_SECONDS, "")
@@ -471,7 +471,7 @@ class Link:
         self._was_silent = silence >= patience
 
     def refresh(self) -> None:
-        """Close the stream and dial again at once, unless it is younger than FRESH_SECONDS."""
+        """Close the stream and dial again at once. A stream younger than FRESH_SECONDS stays."""
         if self.session is None:
             self._hurry.set()
         elif self.session.age > FRESH_SECONDS:

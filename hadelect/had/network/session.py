@@ -85,7 +85,7 @@ class Handshake:
 
     def __init__(self, local: LocalMember) -> None:
         self._local = local
-        self._callers: set[Name] = set()  # These refused callers are not in HAD_LIST.
+        self._callers: set[Name] = set()  # The names of refused callers that HAD_LIST lacks.
         # The reason that was reported last for each name that HAD_LIST lacks.
         self._reported: dict[Name, str] = {}
         self._report_seldom = RateLimited(self._report_unlisted)
@@ -166,7 +166,7 @@ class Handshake:
     def _report(self, error: HandshakeRefused) -> None:
         self._local.metrics.message("Hello", "in", "refused")
         if error.sender in self._local.rules.others:
-            # Tell the core each time: mode none must know that a peer is reachable but refused.
+            # Tell the core each time: in mode none, it must know that a refused peer is still up.
             is_twin = isinstance(error, TwinRefused)
             refused = PeerRefused(error.sender, error.because, error.hello, is_twin=is_twin)
             self._local.listener.hear(refused)

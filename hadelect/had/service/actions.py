@@ -36,15 +36,14 @@ SHUT_DOWN_SECONDS = 10.0  # SIGTERM follows after this time, if the scheduler ha
 RETRY_SECONDS = 0.3  # Two attempts to shut the scheduler down are this far apart.
 CRASHES = (Cause.SILENCE, Cause.NOTICE)
 FILE_TIME_SLACK = 0.05  # A file's time comes from a clock that may be one tick behind.
-ENDING_SECONDS = 3.0  # A scheduler that shuts down exits this soon after its last save.
+# If hadelect did not stop the scheduler, a save counts only within this time before the exit.
+ENDING_SECONDS = 3.0
 # A scheduler that exits within this time, and has never answered us, has failed to start. A
 # scheduler that ran longer may have served users, although it never answered us.
 FAILED_START_SECONDS = 5.0
 
 
 class Supervisor(Protocol):
-    """The part of HAD's supervisor that ServiceActions uses."""
-
     prelude: tuple[str, ...]  # The next start runs this command first.
     has_exited_cleanly: bool  # The last scheduler has exited by itself, with exit code 0.
 
@@ -78,8 +77,6 @@ def sync_files(paths: Sequence[Path]) -> None:
 
 @frozen_struct
 class ActionDeps:
-    """The parts of the daemon that ServiceActions uses."""
-
     service: Service
     ledger: Ledger
     hear: Callable[[Event], None]
@@ -101,7 +98,7 @@ class ServiceActions:
         self._supervisor = supervisor
         # The running hooks that a step of the module will follow, by their id.
         self._in_hook: dict[int, Run] = {}
-        self._starting = 0  # The id of the last HAD_PRE_START, unless that was cancelled.
+        self._starting = 0  # The id of the last successful HAD_PRE_START, or 0 after a cancel.
         self._tasks: set[asyncio.Task[None]] = set()
         # When the present planned stop began, or None if no such stop is under way.
         self._stopped_at: float | None = None
@@ -110,7 +107,7 @@ class ServiceActions:
         self._started_at = 0.0  # The time of our last start, on the monotonic clock.
         # The serial of the ledger's entry for our last start, or 0 once the scheduler has answered.
         self.unanswered = 0
-        # A warning if the repair for our last start has failed, or else "".
+        # A warning if our last start followed a crash and its repair could not be planned, or "".
         self.unrepaired = ""
 
     def run(self, effect: Run) -> None:
@@ -214,7 +211,7 @@ class ServiceActions:
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
         was_short = time.monotonic() - self._started_at < FAILED_START_SECONDS
         self._has_ended.set()
-        # The last attempt to shut down must not reach the next scheduler.
+        # Wait for the last shutdown command to end, so that it cannot hit the next scheduler.
         if self._shutting_down is not None:
             await asyncio.wait([self._shutting_down])
         await self._step("the step after a stop", service.after_stop)
@@ -249,7 +246,7 @@ class ServiceActions:
         ledger, self._has_ended = self._deps.ledger, asyncio.Event()
         if saved := await self._deps.before_conversion():
             self._log(Kind.SERVICE_WARNING, because=saved)
-        if run.id != self._starting:  # The leadership has ended during the copy.
+        if run.id != self._starting:  # The start was cancelled while the copy was saved.
             self._deps.hear(ran)
             return
         known = ledger.newest

@@ -1,8 +1,9 @@
 """Cleans up after a loss, on the leader, and records what became of the jobs.
 
-The work goes on for RECENT_SECONDS, and for up to MENTIONED_SECONDS while something is left to do
-or to find out. Each new scheduler looks once more, because an earlier leader may have left
-something.
+A loss is a start of the scheduler on a state that lacks the last changes. The work goes on for
+RECENT_SECONDS, and for up to MENTIONED_SECONDS while something is left to do or to find out. After
+each start of a scheduler, the losses are examined again, because an earlier leader may not have
+finished.
 """
 
 import asyncio
@@ -21,7 +22,7 @@ from hadelect.schedulers.service import Loss, Service
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
 
 RECENT_SECONDS = 600  # The harm of a loss may show this late.
-REST = 10  # A survey of a long queue is followed by a pause that is so many times as long.
+REST = 10  # A pause lasts at least this many times as long as the work before it.
 NEEDS_COMMANDS = (
     "a loss has left stuck jobs or wrong records; `{} lost` prints the commands to type"
 )
@@ -41,11 +42,11 @@ class AfterLoss:
 
     @property
     def left_over(self) -> tuple[str, str]:
-        """Return two warnings for the administrator. Each may be empty."""
+        """Return warnings for a failed clean-up, and for commands to type. Each may be ""."""
         return self._not_cleaned, NEEDS_COMMANDS.format(HADELECT) * bool(self._needing_commands)
 
     def hear(self, ids: JobIds) -> None:
-        """Remember the last loss, because the members' record forgets it at the next one."""
+        """Remember the loss in `ids`, because the ledger has only the newest loss."""
         if ids.lost_at:
             self._logged.setdefault(Loss(ids.lost_at, ids.first_void, ids.last_void), set())
 
@@ -54,7 +55,7 @@ class AfterLoss:
         self._summaries.clear()  # Another leader may have written a later summary.
 
     async def keep(self, is_served: Callable[[], bool]) -> None:
-        """Work while this member's scheduler answers, until cancelled."""
+        """Survey and clean up whenever this member's scheduler answers, until cancelled."""
         while True:
             began = time.monotonic()
             if was_served := is_served():
@@ -78,7 +79,7 @@ class AfterLoss:
         self._not_cleaned = not_cleaned
 
     async def _survey(self, loss: Loss) -> bool:
-        """Write what is new into the history. Return whether nothing is left to find out."""
+        """Log new facts about the jobs of `loss`. Return whether nothing is left to do or learn."""
         survey = await call(partial(self._service.survey, loss), seconds=None)
         if survey is None or isinstance(survey, Exception):
             return survey is None

@@ -7,7 +7,7 @@ this member's set-up differs from the leader's. The time is always an argument, 
    restart of munge, or a slurm.conf that is being distributed, alarms nobody.
 2. On a member that has just started, a difference from the leader is confirmed at once. That
    machine may have been off while the files were distributed.
-3. A finding that no scheduler could start here is confirmed at once: it does not pass by itself.
+3. A finding that no scheduler could start here is confirmed at once: it does not end by itself.
 """
 
 from collections.abc import Mapping, Sequence
@@ -33,14 +33,16 @@ class CheckTiming:
     obstacle: float = 9.0  # An obstacle that would move the scheduler must last this long.
     # A difference from the leader's set-up must last this long.
     difference: float = 45.0
-    # The leader must get answers for this long while two other members get none, before it believes
-    # them. After a stall of the scheduler, all members get their answers within this time.
+    # The leader blames itself only after it has had answers for this long while two other members
+    # had none. After a stall of the scheduler, all members get their answers within this time.
     disagreement: float = 14.0
-    # A scheduler is taken for hung only after this long without an answer, or after its `patience`.
+    # The shortest silence after which a scheduler counts as hung. `Service.patience` may raise it.
     hung: float = 180.0
-    relapse: float = 600.0  # A hang this soon after a start shows that the last remedy has failed.
+    # The count of remedies against a hang is reset if the scheduler answers this long after its
+    # start.
+    relapse: float = 600.0
     tend: float = 20.0  # The regular work of the scheduler's module runs at this interval.
-    clean_up: float = 20.0  # After a loss, the scheduler is repaired at this interval.
+    clean_up: float = 20.0  # The shortest pause between two clean-ups after a loss.
 
 
 class SetupMatch(Enum):
@@ -109,7 +111,7 @@ class Findings:
     ) -> ConfirmedFindings:
         """Record the problems found at `now`, and return the problems that have lasted long enough.
 
-        `others` is true if two other members get no answer, and no other member gets one.
+        `others` is true if at least two other members get no answer, and no other member gets one.
         """
         timing = self._timing
         self._has_fitted |= self._was_served and comparison.match is SetupMatch.SAME

@@ -1,12 +1,13 @@
 """Decides what the leader does about a scheduler that does not answer.
 
-1. A query that times out may only depend on something else. So a remedy needs a sign from the
-   process itself (stuck.py), and no member may have had an answer for `patience` seconds.
+1. A query can also time out because the scheduler waits for something else. So a remedy needs a
+   sign of a hang in the process's threads (stuck.py). Also, no member may have had an answer for
+   `CheckTiming.hung` seconds, or for `Service.patience` if that is longer.
 2. The first remedy is a restart. If the scheduler hangs again soon, it moves to one other head
    node. After that, hadelect only reports.
 3. A scheduler that has not answered since its start may be loading its queue. It is left alone,
    unless hadelect has just restarted it as hung, and it does no work.
-4. A stop signal proves by itself that nobody is answered, so such a scheduler is always restarted.
+4. A scheduler that is stopped by a signal, such as SIGSTOP, cannot answer. It is always restarted.
 """
 
 import asyncio
@@ -72,11 +73,13 @@ class HangWatch:
         self, service: Service, driver: Driver, config: Callable[[], Config], timing: CheckTiming
     ) -> None:
         self._service, self._driver, self._config, self._timing = service, driver, config, timing
-        self.remedies = 0  # A standby copies this count from its leader.
+        # How many restarts and moves were tried against this hang. A standby copies the leader's
+        # count.
+        self.remedies = 0
         self.obstacle: Obstacle | None = None
         self._threads = ThreadWatch(0)
         self._killing: asyncio.Task[None] | None = None
-        # The silence begins at the last answer to any member, or at the start of the process.
+        # When the scheduler started, and when its present silence began, on the monotonic clock.
         self._began_at = self._silent_since = 0.0
 
     def begin_run(self) -> None:
@@ -88,7 +91,7 @@ class HangWatch:
             self._killing.cancel()
 
     async def note(self, answer: QueryResult) -> None:
-        """Take the result of the leader's own query. Only FAILED is silence."""
+        """Record the result of the leader's own query. Each outcome but FAILED ends the silence."""
         if answer.outcome is not Outcome.FAILED:
             self._end_silence()
         if answer.outcome is Outcome.DONE:

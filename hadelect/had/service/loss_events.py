@@ -8,7 +8,7 @@ from hadelect.system.clock import stamp_at
 from hadelect.system.text import printable
 
 LONGEST_TEXT = 300  # The limit for a text that a user has chosen, such as a job's name.
-MOST_SURVEYED = 1_000  # The history has room for this many jobs of one loss.
+MOST_SURVEYED = 1_000  # At most this many jobs of one loss are written into the history.
 TOO_MANY = "{count} jobs are harmed, and only the first {most} are listed"
 
 

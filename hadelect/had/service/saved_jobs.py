@@ -10,7 +10,7 @@ from pathlib import Path
 from hadelect.core.messages import JobIds
 from hadelect.schedulers.service import LostJob, Service
 
-MOST_NAMED = 500  # The history has room for this many lost jobs.
+MOST_NAMED = 500  # At most this many lost jobs of one saved copy are written into the history.
 
 
 class SavedJobs:
@@ -19,7 +19,7 @@ class SavedJobs:
     def __init__(self, service: Service, copies: Path) -> None:
         self._service = service
         self._copies = copies
-        # The name of each searched copy, with the first job id of the loss.
+        # The name of each searched copy, with the first job id that the loss has skipped.
         self._searched: set[tuple[str, int]] = set()
 
     def new_in(self, loss: JobIds) -> list[LostJob]:

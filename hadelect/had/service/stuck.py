@@ -14,7 +14,8 @@ from pathlib import Path
 
 from hadelect.system import proc
 
-STOPPED_SAMPLES, SAMPLES = 3, 12  # So many samples in a row show a stop signal, or another sign.
+# How many samples in a row are needed for Sign.STOPPED, and for each other sign.
+STOPPED_SAMPLES, SAMPLES = 3, 12
 # A scheduler that uses more processor time or reads more than this in SAMPLES samples is at work.
 # Timers and unanswered requests alone need less.
 BUSY_TICKS, BUSY_BYTES = os.sysconf("SC_CLK_TCK"), 2**20
@@ -24,8 +25,8 @@ PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # The timeout is this argument of the system call futex.
 
 # The kernel's function, the system call's first argument, the stack pointer and the instruction
-# pointer. Slurm's worker threads take turns at one task, and must not be told apart. So only the
-# offset within its memory page is used of the argument and of the stack pointer.
+# pointer. Of the argument and the stack pointer, only the offset within the memory page is used.
+# So Slurm's worker threads, which take turns at one task, all have the same place.
 Place = tuple[str | int, ...]
 
 
@@ -37,7 +38,7 @@ class Sign(Enum):
     DEADLOCKED = "its threads wait for each other"
     # Its only thread has not been at a usual place since the last answer, as in an endless loop.
     NEVER_BACK = "it has not waited for a request since its last answer"
-    # It has never answered, and does no work. That alone may also be a wait for a server.
+    # It has never answered, and does no work. It may also just be waiting for a server.
     NOT_LOADING = "it has not answered since its start, and does not load its queue"
 
 
@@ -88,7 +89,7 @@ class ThreadWatch:
         self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_SAMPLES)
         self._usual: set[Place] = set()
         self._has_one_thread = False
-        # These two are about the time since the scheduler last answered.
+        # The samples since the scheduler's last answer, and whether any had a usual place.
         self._samples: deque[Sample] = deque(maxlen=SAMPLES)
         self._was_back = False
 

@@ -9,7 +9,7 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
    gets no answer either, or if two members get none, the standby is judged by its local checks
    alone.
 3. The leader hands over if its own machine cannot serve users. It also hands over if only it
-   gets answers, and two other members get none. hangs.py is about a scheduler that answers nobody.
+   gets answers, and two other members get none. If no member gets an answer, hangs.py decides.
 4. A standby that has just started is not ready until it has had an answer, and its set-up equals
    the leader's. So a primary that returns with an old configuration does not take the scheduler
    back.
@@ -35,11 +35,13 @@ UNPROVED = Obstacle(
     "it has had no answer from the scheduler since its start",
     FaultName.NOT_CHECKED_YET,
 )
-# These two keep the primary from taking the scheduler back, and the leader from making way.
+# A standby reports these two because of a fault of the leader that makes a move harmful. While the
+# standby is not ready, the scheduler does not move there without an operator or a failure.
 START_WOULD_HANG = Obstacle(
     Severity.NOT_READY, "a new scheduler would wait for the accounting", FaultName.ACCOUNTING_HANGS
 )
-# A leader reports its disk as a fault of this name only while it stays because of unsaved jobs.
+# A leader lists DISK_FULL or DISK_READ_ONLY in `ServiceReport.fault_names` only while it stays the
+# leader because a stop would lose unsaved jobs.
 STOP_WOULD_LOSE = Obstacle(
     Severity.NOT_READY, "the leader has jobs that it cannot save", FaultName.MOVE_WOULD_LOSE
 )
@@ -92,7 +94,7 @@ def unserved_peers(rules: Rules, state: State) -> list[Name]:
 def served_peers(rules: Rules, state: State) -> list[Name]:
     """Return the other members that the scheduler may have answered lately."""
     reports = {name: report_of(rules, state, name) for name in rules.others}
-    # A head node of release 0.4.0 reports only that it gets no answer.
+    # A head node of release 0.4.0 never sets `is_served`. It only reports that it gets no answer.
     return [
         name
         for name, one in reports.items()
@@ -101,9 +103,9 @@ def served_peers(rules: Rules, state: State) -> list[Name]:
 
 
 def blames_leader(rules: Rules, state: State) -> bool:
-    """Return whether two other members get no answer, and no other member gets one.
+    """Return whether at least AGREEING other members get no answer, and no other member gets one.
 
-    If a third member gets an answer, the fault is something that those two members share.
+    If one of the other members gets an answer, the fault lies with those that get none.
     """
     return len(unserved_peers(rules, state)) >= AGREEING and not served_peers(rules, state)
 
@@ -126,7 +128,8 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
     if rules.never_leads:
         opinion = confirmed.unserved if confirmed.was_served else ""
         return Verdict(None, tuple(named(obstacles)), unserved=opinion)
-    # The commands of a newer release need not work with the leader's scheduler.
+    # Silence is no fault if this member has a newer release (`conversion`), because its commands
+    # may not work with the leader's scheduler.
     faults = (
         [_unserved(rules, state, confirmed)]
         if confirmed.unserved and not confirmed.conversion
@@ -147,7 +150,10 @@ def _gravity(obstacle: Obstacle) -> tuple[bool, bool, Severity]:
 
 
 def _unserved(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obstacle:
-    """Return the fault that this head node gets no answer. It is an outage if others agree."""
+    """Return the fault that this head node gets no answer.
+
+    The fault is an outage, unless the leader gets answers and no other member reports silence.
+    """
     leaders = report_of(rules, state, state.leader)
     if leaders and not leaders.unserved and not unserved_peers(rules, state):
         text = f"{rules.me} gets no answer from the scheduler: {confirmed.unserved}"

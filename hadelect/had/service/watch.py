@@ -50,7 +50,7 @@ from hadelect.had.state_copy import save_before_upgrade
 from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
 from hadelect.state_dir.ledger import MENTIONED_SECONDS, Ledger
 
-CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
+CHECK_SECONDS = 5.0  # The limit for a query or a check before a planned move or a start.
 
 
 @frozen_struct
@@ -66,8 +66,6 @@ class LocalCheck:
 
 @frozen_struct
 class WatchDeps:
-    """The parts of the daemon that ServiceWatch uses."""
-
     driver: Driver
     config: Callable[[], Config]
     readiness: Callable[[ReadinessChanged], None]
@@ -94,7 +92,7 @@ class ServiceWatch(Observer):
         self._driver, self._timing = deps.driver, deps.timing
         self.ledger = Ledger(deps.config().state_dir, deps.warn, service.advice_after_loss)
         self.actions: ServiceActions | None = None
-        self._runs_on: Name | None = None  # The scheduler runs on this member, as far as we know.
+        self._runs_on: Name | None = None  # Where the scheduler runs, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
         self._hangs = HangWatch(service, deps.driver, deps.config, deps.timing)
         self._after_loss = AfterLoss(service, deps.driver.hear, deps.timing)
@@ -126,7 +124,6 @@ class ServiceWatch(Observer):
         return self.actions
 
     async def keep(self) -> None:
-        """Do the watch's background work, until cancelled."""
         try:
             await asyncio.gather(
                 self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
@@ -335,7 +332,8 @@ class ServiceWatch(Observer):
     async def _make_way(self, obstacle: Obstacle, to: Name) -> bool:
         """Ask the core to hand over to the standby `to`, and return whether it has agreed.
 
-        Do nothing if the standby's set-up differs from the leader's.
+        Do nothing if the standby's set-up differs from the leader's. While any member gets answers,
+        also do nothing if a start on the standby would convert the state to a newer release.
         """
         rules, state = self._driver.rules, self._driver.state
         # The set-ups are compared here, too, because the standby may not have reported a new
@@ -416,7 +414,7 @@ class ServiceWatch(Observer):
         return next((one.text for one in obstacles if one.severity >= Severity.UNABLE), "")
 
     async def harm_of_restart(self) -> str:
-        """Return why a planned move to this leader itself would be refused, or "".
+        """Return why this leader's scheduler would not serve users well after a restart, or "".
 
         A check that fails is no reason to refuse. Nor is a fault of this machine if the scheduler
         is silent anyway, because a restart may be what helps.
@@ -444,7 +442,7 @@ class ServiceWatch(Observer):
             return harm
         if lacks or not unserved or len(unserved_peers(rules, state)) >= AGREEING:
             return lacks
-        if await self._converts_at(to):  # Newer commands need not work with our scheduler.
+        if await self._converts_at(to):  # Its newer commands may not work with our scheduler.
             return ""
         serves_here = (await self._ask(CHECK_SECONDS)).outcome is Outcome.DONE
         return cannot_reach(rules.me, unserved) if serves_here else ""
@@ -461,7 +459,7 @@ class ServiceWatch(Observer):
             if is_served:
                 agrees, known = await call(self._service.confirms_counter), self.ledger.newest
                 if isinstance(agrees, bool) and agrees is known.is_misread:
-                    # The ids that were read so far mean nothing.
+                    # `is_misread` changes, so the id that was recorded so far cannot be trusted.
                     self.ledger.add(replace(known, next_id=0, is_misread=not agrees))
                     self._publish()
                 await call(self._service.tend, seconds=None)

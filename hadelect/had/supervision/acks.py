@@ -10,8 +10,8 @@ from collections import deque
 from hadelect.config.model import Config
 from hadelect.supervisor.linux import boottime_ms
 
-# The init kills the scheduler at the deadline, and the supervisor does so 20 ms later. The daemon
-# waits for both.
+# How long after the deadline the daemon waits at most before it kills the scheduler itself. The
+# init kills at the deadline, and the supervisor shortly afterwards.
 SLACK_MS = 50
 
 

@@ -51,7 +51,8 @@ if TYPE_CHECKING:
     from hadelect.supervisor.spec import External
 
 LINES_SHOWN = 3  # The reason for the scheduler's exit quotes so many lines of its stderr.
-# If the daemon wakes up later than this, it gives the supervisor the same time to wake up.
+# If the timer for the supervisor's answer fires this much too late, the whole machine may have been
+# frozen. The supervisor then gets this much more time (`_on_due`).
 LATE_MS = 20
 # After the daemon has killed the scheduler, it waits this long for the supervisor to reveal the
 # term's secret.
@@ -140,13 +141,13 @@ class SupervisorClient:
         # supervisor answers a `stop`.
         self._in_doubt = False
         self._is_lost = False
-        # The last refusal of `extend`. It is logged once, and not at every heartbeat.
+        # The last refusal of `extend`, so that the same refusal is not logged at every heartbeat.
         self._refusal = ""
         # What the next start runs, if a reload has changed that.
         self._program: Body | None = None
         self._hash = ""  # The hash of the secret of the next term that this member leads.
         self._outputs: list[OutputReader] = []
-        # The daemon has asked for the scheduler's exit, so the scheduler's stderr explains nothing.
+        # The daemon has asked for the scheduler's exit, so the exit's reason does not quote stderr.
         self._was_ended = False
         # The last lines that the scheduler has written to stderr since its start.
         self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)
@@ -295,8 +296,9 @@ class SupervisorClient:
         """Kill the scheduler's process tree from here, and ask the supervisor to kill it too."""
         self._send(stop_body(self._term, because, kill=True))
         self._stop_watching()
-        if self._fence is None:  # What may run is unknown, so the daemon cannot kill it.
-            # The daemon exits now, and the process tree is killed at its deadline.
+        if self._fence is None:
+            # Without a fence, the daemon cannot find the scheduler's processes. So the daemon
+            # exits, and the process tree is killed at its deadline.
             self._is_lost = True
             self._loop.remove_reader(self._sock.fileno())
             self._on_lost()
@@ -310,7 +312,7 @@ class SupervisorClient:
         self._ending.check()
 
     def _on_killed(self, because: str) -> None:
-        """Go on after this daemon has killed the scheduler itself.
+        """Report the scheduler's death, after this daemon has killed the scheduler itself.
 
         Wait at most SECRET_WAIT_S for the supervisor to confirm the death, before the core is told
         of it. If the supervisor is gone, tell the core at once, and make the daemon exit.
@@ -449,7 +451,7 @@ class SupervisorClient:
             self._hash = over.next_secret_hash
             if term in self._terms_of_tree:
                 self._report_stopped(over)
-            else:  # A repeated answer about an earlier term. Another term may run by now.
+            else:  # A repeated answer about an earlier term. A newer scheduler may be running.
                 self._on_event(over)
             if self._in_doubt:
                 self._in_doubt = False

@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Sequence
 
 CHUNK_BYTES = 4096
-MOST_LEFT = 32  # This many chunks are twice what a pipe holds.
+MOST_LEFT = 32  # `read_rest` reads at most this many chunks, which is twice what a pipe holds.
 
 OnOutput = Callable[[str, str], None]
 

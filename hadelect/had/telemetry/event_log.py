@@ -23,8 +23,6 @@ from hadelect.system.text import printable
 
 @frozen_struct
 class EventReaders:
-    """The destinations to which a member reports its changes."""
-
     log: Log
     history: History
     metrics: Metrics
@@ -32,8 +30,6 @@ class EventReaders:
 
 
 class EventLog(Observer):
-    """Passes each change that the core reports to the EventReaders."""
-
     def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
         """`took_part` is called once, when the member begins to take part in elections."""
         self.rules = rules
@@ -42,9 +38,10 @@ class EventLog(Observer):
         self._took_part = took_part
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """Log the event and the core's decision, if HAD_DEBUG is D_FULLDEBUG."""
+        """Log the event and the core's decision, if HAD_DEBUG asks for details."""
         log = self._readers.log
-        # `emit` logs Emit effects and a module's events, without their private fields.
+        # Emit effects and ServiceLogged events are left out, because they may have private fields.
+        # `emit` logs them without those fields.
         if log.debugs and not isinstance(event, ServiceLogged):
             done = [line(effect) for effect in decision.effects if type(effect) is not Emit]
             log.debug("; ".join((happening(event), *done)))

@@ -76,8 +76,8 @@ class Metrics:
         )
         self.check_failures = counter("controllee_check_failures", "Failed health probes.")
         self.hook_failures = counter("hook_failures", "Hooks that failed.", "hook")
-        # Create these series with the value 0, because Prometheus sees an increase only from a
-        # first value.
+        # Create these series with the value 0. Otherwise Prometheus would miss their first
+        # increase.
         for hook in HOOKS:
             self.hook_failures.labels(hook)
         for end in ("exit", "check"):
@@ -340,7 +340,7 @@ class ReplicaMetrics:
             registry=registry,
         )
         for direction in ("in", "out"):
-            self._bytes.labels(direction)  # Begin with 0, because an alert needs a first value.
+            self._bytes.labels(direction)  # Begin with 0, so that the first increase is seen.
         self._counted = Counts()
 
     def count(self, counts: Counts) -> None:

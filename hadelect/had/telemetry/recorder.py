@@ -51,7 +51,8 @@ DIRECTORY = "flight"  # In HAD_STATE_DIR.
 ENDING = ".jsonl.gz"
 BLOCK_EVENTS = 256
 BLOCK_MS = 10_000
-# After a change of role, the block is written this much later, because the CPU is busy at first.
+# After a change of role, the block is finished after about this time. It is not finished at once,
+# because the CPU is busy then.
 AFTER_A_CHANGE_MS = 500
 # At most this many blocks wait for a slow disk. They cover a minute, or some megabytes in a flood
 # of events.
@@ -98,7 +99,8 @@ class FlightRecorder(Observer):
     def __init__(self, ring: "Ring") -> None:
         self._ring = ring
         self._block: Block | None = None
-        self._until = Millis(0)  # The present block goes to the thread at this time.
+        # The first event at or after this time finishes the present block.
+        self._until = Millis(0)
         self._role = Role.PRE  # The member had this role before the present event.
 
     def booted(
