@@ -26,19 +26,17 @@ class PlaceError(OSError):
 
 @frozen_struct
 class AddressPlace:
-    """The network device and the prefix length with which the service address is added."""
-
     device: netlink.Device
     # 32 or 128 if the device has an address in the subnet already. Otherwise the kernel could make
     # the service address the source of the machine's connections. It could also make it the primary
     # address, whose removal removes the other addresses too.
     prefix: int
-    # Somebody else has added the address, without one of hadelect's lifetimes.
+    # Somebody else has added the address: its lifetime exceeds netlink.LONGEST_SECONDS.
     is_fixed: bool = False
 
     @property
     def identity(self) -> tuple[int, bytes, bool]:
-        """Return the values after whose change the address must be added and announced again."""
+        """Return a key of this place. If the key changes, add and announce the address again."""
         return self.device.index, self.device.hardware, self.is_fixed
 
 
@@ -67,7 +65,8 @@ def place_of(
         raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
     if held is not None and held.device.name == device.name and not held.is_fixed:
         return AddressPlace(device, held.prefix)
-    # Another pool's service address is ignored, because it may leave and take the route along.
+    # Only fixed addresses count. Another pool's service address may move away at any time, and the
+    # route to the subnet would then disappear with it.
     fixed = [one for one in assigned if one.is_fixed and one.device == device.index]
     has_subnet = any(_is_in_subnet(address, one) for one in fixed)
     return AddressPlace(device, address.interface.max_prefixlen if has_subnet else address.prefix)

@@ -26,12 +26,11 @@ OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 
 
 class PortAnswer(Enum):
-    """What answers at a member's port."""
-
     NOBODY = auto()  # The port is closed or silent, or another program uses it.
     WITHOUT_TLS = auto()
     OUR_AUTHORITY = auto()
-    # Our authority did not sign the server's certificate, or the certificate has expired.
+    # The server uses TLS, but this member does not, or cannot verify the server's certificate. For
+    # example, another authority has signed that certificate, or the certificate has expired.
     OTHER_AUTHORITY = auto()
 
 

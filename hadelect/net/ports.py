@@ -40,8 +40,6 @@ class PortError(Exception):
 
 @frozen_struct
 class ListenAddress:
-    """An IP address and a port on which a daemon listens."""
-
     ip: str
     port: int
     variable: str = "HAD_LIST"  # Error messages name this variable as the source of the port.
@@ -115,8 +113,8 @@ def _somebody_listens(path: Path) -> bool:
 def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     """Return a socket that is bound to `place`, and retry for TRY_SECONDS while the port is in use.
 
-    Raises PortError if the socket cannot be bound. That error has a `__cause__` only if no server
-    listens on the port, which tells the caller that the problem may pass by itself.
+    Raises PortError if the socket cannot be bound. The OSError is its `__cause__` only if no server
+    listens on the port. From that cause, `is_passing` decides whether a later start may succeed.
     """
     deadline = time.monotonic() + TRY_SECONDS
     protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"

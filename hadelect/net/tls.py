@@ -156,7 +156,7 @@ def _configuration(pair: KeyPair) -> grpc.ServerCertificateConfiguration:
 
 
 def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Credentials | None:
-    """Return the result of `read_and_try` as Credentials, or None if TLS is off."""
+    """Read and check the key pair, or return None if TLS is off. Raises TlsError."""
     if tls is None:
         return None
 
@@ -211,9 +211,9 @@ def expecting(host: str) -> list[tuple[str, Any]]:
 
 # --- The test of a certificate: at the start, at a reload, and in `hadelect check config` ---
 #
-# 1. gRPC has the last word, because members talk through gRPC, and gRPC supports fewer kinds of
-#    keys than OpenSSL. The test is a real handshake through a Unix socket, with this certificate on
-#    both sides.
+# 1. The certificate must work with gRPC, because members talk through gRPC, and gRPC supports fewer
+#    kinds of keys than OpenSSL. The test is a real handshake through a Unix socket, with this
+#    certificate on both sides.
 # 2. OpenSSL is asked first, because it says precisely what is wrong. gRPC only closes the
 #    connection.
 # 3. A certificate is refused only for its own faults. If the machine is too busy for the test, or
@@ -374,7 +374,7 @@ def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) ->
         [
             *_expiry_times([shown]),
             *between,
-            # Only the last authority matters, because an old one may stay in HAD_TLS_CA.
+            # Only the authority that expires last matters. An old one may stay in HAD_TLS_CA.
             max(_expiry_times(client.get_ca_certs()), default=NEVER),
         ]
     )

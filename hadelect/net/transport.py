@@ -1,6 +1,7 @@
 """Resolves the names of members, and opens gRPC connections and servers.
 
-HAD and the replication daemon both use this code. The state of open connections is in peers.py.
+HAD and the replication daemon both use this code. Each keeps its open connections in its own
+network/peers.py.
 """
 
 import asyncio
@@ -44,8 +45,6 @@ class Unresolvable(Exception):
 
 @frozen_struct
 class Endpoint:
-    """The IP address and the port at which a peer listens."""
-
     ip: str
     port: int
 
@@ -203,15 +202,15 @@ class AddressBook:
 
 Options = list[tuple[str, Any]]
 
-# gRPC's keepalive pings are rare, because every ping wakes an idle machine and several of its gRPC
-# threads.
-CLEAN_UP_MS = 20_000  # They only end forgotten connections. Heartbeats detect a silent peer.
+# The interval of gRPC's keepalive pings. The pings only clean up dead connections, and heartbeats
+# detect a silent peer. The interval is long, because every ping wakes several of gRPC's threads.
+CLEAN_UP_MS = 20_000
 # This option controls the pings with which gRPC sizes its flow-control windows.
 PROBES = "grpc.http2.bdp_probe"
-# Anybody may connect to a port, and each connection takes a descriptor. So a port has a limited
-# number of connections, and a connection that is not used must give its place back.
+# Anybody may connect to a port, and each connection takes a file descriptor. So the number of
+# connections is limited, and a connection is closed if it is idle or its handshake takes too long.
 MOST_CONNECTIONS = 8192
-HANDSHAKE_MS = 5_000  # With TLS, a caller without a certificate never gets further.
+HANDSHAKE_MS = 5_000  # With TLS, a caller without a certificate never completes the handshake.
 IDLE_MS = 60_000
 
 
@@ -354,7 +353,7 @@ async def write(stream: Any, data: bytes) -> None:
 # --- A limit for callers that have not sent their Hello yet ---
 
 AT_ONCE = 64
-OF_ONE_ADDRESS = 16  # Twice what a whole pool on one host needs.
+OF_ONE_ADDRESS = 16  # Callers from one IP address: twice what a whole pool on one host needs.
 
 
 class HandshakeLimit:
@@ -410,8 +409,6 @@ def strict_server(options: Options, refused: Refused) -> grpc.aio.Server:
 
 
 class Strict(grpc.aio.ServerInterceptor):
-    """Rejects unknown methods and undecodable requests."""
-
     def __init__(self, refused: Refused) -> None:
         self._refused = refused
 

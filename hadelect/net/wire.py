@@ -51,13 +51,13 @@ from hadelect.pb import replication_pb2
 from hadelect.pb.control_pb2 import Hold as Held
 from hadelect.system.text import printable
 
-# PROTOCOL stays 1 as long as members of release 438c4c2 must be upgraded one by one, because that
-# release refuses any other number. That release ignores unknown fields and messages, and reads an
-# unknown enum value as the value that allows the least. The Hello is the exception: it comes first
-# on a stream, and keeps its fields. A feature that needs more from a peer is used only with peers
-# that announce the feature in a new field of their Hello.
+# PROTOCOL stays 1 as long as members that run commit 438c4c2 must be upgraded one by one, because
+# that release refuses any other number. That release ignores unknown fields and messages, and reads
+# an unknown enum value as the value that allows the least. But a stream must still begin with a
+# Hello, and the Hello must keep its fields. A feature that needs more from a peer is used only with
+# peers that announce the feature in a new field of their Hello.
 PROTOCOL = 1
-# One envelope may be this large. That is four times the room for 64 names of 255 characters.
+# The limit for one envelope: four times the room for 64 names of 255 characters.
 MAX_BYTES = 64 * 1024
 
 
@@ -264,7 +264,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
 
 
 def fit_names(names: Sequence[str]) -> tuple[str, ...]:
-    """Return the names for the result of `fit_warnings`, each printable and of a limited length."""
+    """Shorten the fault names of warnings, which are sent in a list beside the warnings."""
     return tuple([fit_name(name) for name in names[:MAX_WARNINGS]])
 
 
@@ -735,7 +735,7 @@ def take_hello(message: pb.Hello) -> core.Hello:
         arbitration=take_enum(ARBITRATIONS, message.identity.arbitration, "arbitration"),
         controllee=text(message.identity.controllee, "controllee", least=0),
     )
-    # A peer that does not say its role may be a candidate.
+    # If the role is missing or unknown, assume that the peer is a candidate.
     role = ROLES.get(message.role, Role.ELECTION)
     return core.Hello(
         identity,
@@ -751,7 +751,7 @@ def take_hello(message: pb.Hello) -> core.Hello:
 
 
 def take_machine(machine: str) -> str:
-    """Limit a peer's machine id, because it may go into our small record on disk."""
+    """Check a peer's machine id, which must be short because it may be stored in our record."""
     if not MACHINE.fullmatch(machine):
         raise ProtocolError("machine: at most 16 hexadecimal digits are allowed")
     return machine

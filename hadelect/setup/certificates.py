@@ -25,7 +25,7 @@ from hadelect.setup.files import content_of
 
 DAYS = 5 * 365
 AUTHORITY_DAYS = 30 * 365
-# A new certificate is valid from so long ago, because the machines' clocks may differ.
+# A new certificate is backdated by this time, because the machines' clocks may differ.
 CLOCKS_DIFFER = timedelta(days=1)
 LONGEST_COMMON_NAME = 64
 PEM = serialization.Encoding.PEM

@@ -33,8 +33,6 @@ CHOSEN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """What the administrator has asked of `hadelect init`."""
-
     scheduler: Recipe
     members: tuple[Address, ...]
     witnesses: tuple[Address, ...]
@@ -147,7 +145,7 @@ def text_of(request: InitRequest, choice: Choice) -> str:
 
 
 def require_as_meant(text: str, path: Path) -> None:
-    """Raise SetupError if a new hadelect.conf has a mistake, or would change a typed value.
+    """Raise SetupError if a new hadelect.conf has a mistake, or would alter an option's value.
 
     A value would change if it ends with a backslash, or if it refers to an undefined $(NAME).
     """
@@ -164,7 +162,7 @@ def require_as_meant(text: str, path: Path) -> None:
         raise SetupError("\n".join([head, *settings.errors]))
     macros = settings_with_config_d(text, path).macros
     for one in settings.macros.definitions():
-        # A line that cannot be expanded is unused. Otherwise the check above would have failed.
+        # If a line cannot be expanded here, nothing uses it, or `settings.errors` would list it.
         with contextlib.suppress(InvalidValue):
             for name in macros.undefined_in(one.text):
                 raise SetupError(

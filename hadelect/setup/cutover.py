@@ -4,7 +4,7 @@ In whatever order the administrator types these commands, they never cause two s
 replace a state without consent:
 
 1. A head node waits, and does not lead, unless it has seen an active head node. So no member leads
-   before the cut-over.
+   before the cut-over, in which hadelect takes the scheduler over from the scheduler's own service.
 2. The cut-over is allowed only if all other head nodes wait, and none of them runs the scheduler.
 3. The other head nodes stop waiting only when the cut-over has succeeded. So a failed cut-over can
    start the old scheduler again without causing a second one.
@@ -65,7 +65,7 @@ class Survey:
 
     @property
     def sent_elsewhere(self) -> list[Voter]:
-        """Return the other members at which `deactivate` gave the scheduler to another machine."""
+        """Return the other members that are deactivated with another machine as their `home`."""
         return [one for one in self.others if one.home not in {"", self.me.name}]
 
     @property
@@ -85,8 +85,6 @@ class Act(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The decision of `hadelect activate` for this machine."""
-
     act: Act
     note: str = ""  # With WAIT, what the administrator must do next, or "".
     doubt: str = ""  # Why the cut-over needs the administrator's consent, or "" if it needs none.

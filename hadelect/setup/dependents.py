@@ -51,7 +51,10 @@ def of_hadelect(unit: str, files: UnitFiles) -> Iterator[Advice]:
 
 
 def _advice(unit: str, files: UnitFiles, kinds: tuple[str, ...], harm: str) -> Iterator[Advice]:
-    """The step is required if systemd has loaded one of the units: it runs, or may be started."""
+    """Yield the step that removes the dependencies on `unit`, if other units have any.
+
+    The step is required if systemd has loaded a dependent unit, which then runs or may be started.
+    """
     names, loaded = files.names_of(unit), _loaded_dependents(unit, files)
     edits = {one: list(_edits(one, names, kinds, files)) for one in files.units() if one != unit}
     edits = {one: commands for one, commands in edits.items() if commands}
@@ -80,7 +83,7 @@ def _edits(unit: str, names: set[str], kinds: tuple[str, ...], files: UnitFiles)
         if setting.name in kinds and names.intersection(setting.value.split()):
             file = setting.file.resolve()
             if files.is_packaged(file) or file.is_relative_to(files.root / "run/systemd/generator"):
-                # An upgrade or a reload would undo an edit there.
+                # Edit a copy, because a package upgrade or a daemon-reload overwrites this file.
                 parent = setting.file.parent.name
                 copy = files.local / (parent if parent.endswith(".d") else "") / setting.file.name
                 yield from [shlex.join(("mkdir", "-p", str(copy.parent)))] * parent.endswith(".d")

@@ -48,8 +48,6 @@ class Change(Enum):
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file for `write_all` to write."""
-
     path: Path
     content: bytes
     mode: int = PUBLIC  # Only for a new file. A file that is replaced keeps its mode and its owner.
@@ -202,8 +200,8 @@ class _Switch:
 def _locked(home: Path) -> Iterator[_Switch]:
     """Lock the directory `home`, and yield its switch. Raises SetupError if it is locked already.
 
-    The lock keeps a second command from cleaning up temporary files that are still in use. It is a
-    file of its own, because every user could lock the directory itself.
+    The lock keeps a second command from cleaning up temporary files that are still in use. The lock
+    is on a separate file, because every user could lock the directory itself.
     """
     lock = home / LOCK
     with contextlib.ExitStack() as stack:
@@ -286,7 +284,8 @@ def _place_of(entry: Path) -> Path:
 
 def _remove_those_beside(place: Path) -> None:
     for path in (_beside(place, suffix) for suffix in (OLD, NEW, LINK)):
-        if os.path.lexists(path):  # On a read-only file system, even a missing file is an error.
+        # On a read-only file system, `unlink` fails with EROFS even if the file is missing.
+        if os.path.lexists(path):
             path.unlink()
 
 

@@ -1,7 +1,7 @@
 """Finds out which certificate a running daemon uses, by connecting to that daemon.
 
-The daemon's files prove nothing. The daemon may not have read them yet, and a carried file may
-never have arrived.
+The files on the daemon's machine do not tell this, because the daemon may not have read them yet.
+Neither do the issued certificates, because a carried file may never have arrived.
 
 In TLS 1.3, a server shows its certificate before it notices that the client has none, so this needs
 no key. Nothing is verified, because the administrator must see an expired or foreign certificate,

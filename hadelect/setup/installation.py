@@ -142,7 +142,7 @@ class Issuer:
         return self._authority is not None
 
     def has_missed(self, host: str) -> bool:
-        """Return whether this machine has the authority's key, but no record for `host`."""
+        """Return whether the authority's key is here, but no certificate was issued for `host`."""
         return self.has_key and not self._layout.record_of(host).exists()
 
     def key_file(self) -> File:
@@ -253,7 +253,8 @@ def _require_free_address(settings: Settings, me: Address) -> None:
     owner = owned_by(pool.address, machines)
     # Debian resolves a machine's own name to 127.0.1.1, so the interfaces must be checked, too.
     if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
-        # Among several addresses, one may be a service address that a script has moved so far.
+        # If the subnet has several fixed addresses here, one of them may be a service address that
+        # the site's own script has added. So only a single address counts as this machine's own.
         owner = me.host if _fixed_addresses_in_subnet(pool.address) == [pool.address.packed] else ""
     if owner:
         raise SetupError(

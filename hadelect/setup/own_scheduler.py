@@ -54,7 +54,10 @@ class OwnScheduler:
         self.recipe.unit = unit or self.recipe.unit
 
     def unnamed_units(self) -> list[str]:
-        """Return the units that start a program of the site's own, unless --unit has named one."""
+        """Return the units that start the scheduler's program, if that is the site's own program.
+
+        The list is empty on a witness, and if --unit has named the scheduler's unit.
+        """
         is_known = self._config.witness or self.recipe.unit or self.recipe.example
         return [] if is_known else units_that_start(self.recipe.program, UnitFiles())
 
@@ -117,7 +120,7 @@ class OwnScheduler:
         return self.recipe.stop(self.pool)
 
     def takeover(self) -> list[str]:
-        """Return the commands that keep the scheduler's own service from starting it again."""
+        """Return the commands that keep the scheduler from starting without hadelect."""
         return [*self.recipe.takeover(self.pool), FLUSH]
 
     def disable(self) -> list[str]:
@@ -163,7 +166,9 @@ class OwnScheduler:
         Each command has its own session, so that a signal from the terminal does not reach it.
         """
         environ = self.recipe.environ
-        if self._spec.user:  # That user may own the scheduler's programs and libraries.
+        # Use only the system's PATH, because the scheduler's user may own the scheduler's programs
+        # and libraries.
+        if self._spec.user:
             environ = {**os.environ, "PATH": f"{SYSTEM_PATH}:/sbin:/bin"}
         for command in commands:
             if not isinstance(command, CheckCommand):

@@ -33,7 +33,8 @@ def settings_with_config_d(text: str, path: Path) -> Settings:
 def with_value(text: str, path: Path, name: str, value: str) -> str:
     """Return `text`, the content of the file `path`, with one line that gives `name` this value.
 
-    The line takes the place of the old ones. If it would not win there, it is appended.
+    The new line replaces the old definitions. If there are none, or if the new line would have no
+    effect at their place, the line is appended to `text` instead.
     """
     line = f"{name} = {value}\n"
     old = rf"^[ \t]*{name}[ \t]*=(?:.*\\[ \t\r]*\n)*.*\n?"

@@ -3,9 +3,10 @@
 hadelect's unit also runs the supervisor and HAD, so it gets only settings that cannot harm them:
 
 - A unit that the scheduler needs becomes `Wants=`, so that its failure does not stop hadelect.
-- Some limits are copied. So is an EnvironmentFile=, because hadelect.conf can keep no secret.
+- The settings in LIMITS are copied. So is an EnvironmentFile=, because that file may contain
+  secrets, and every user may read hadelect.conf.
 - Other variables and the user go into hadelect's configuration, and reach only the scheduler.
-- Any other setting is only named. A comment in hadelect's unit records that it was left out.
+- Any other setting is only reported. A comment in hadelect's unit records that it was left out.
 """
 
 import re
@@ -72,7 +73,7 @@ class Lack:
 def advice_on_units(
     recipe: Recipe, spec: ControlleeSpec, conf: Path, files: UnitFiles, planned: Sequence[File] = ()
 ) -> list[Advice]:
-    """Return the steps for the units around the scheduler's unit, and for that unit's settings."""
+    """Return the steps that remove dependencies on the scheduler's unit and keep its settings."""
     advice = list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
     if recipe.former_unit:
         advice += SiteSettings(recipe, spec, files, planned).advice(conf)
@@ -134,7 +135,7 @@ class SiteSettings:
                     yield Lack(line, "[Unit]", line, kind == "Wants" and not self._starts(name))
 
     def _starts(self, unit: str) -> bool:
-        """Return whether the unit starts at a boot without the scheduler's unit."""
+        """Return whether a boot starts `unit` even if the scheduler's unit does not pull it in."""
         targets = (name for name in self._files.units() if name.endswith(".target"))
         links = (link for one in targets for link in self._files.links(one, "wants", "requires"))
         return unit.endswith(".target") or any(link.name == unit for link in links)
@@ -201,7 +202,7 @@ class SiteSettings:
 
     @property
     def _file_name(self) -> str:
-        """Return a name that systemd reads after the drop-ins which `init` writes."""
+        """Return a file name that sorts after the drop-ins of `init`, so that its settings win."""
         return f"unit-{self._unit.rpartition('.')[0]}.conf"
 
     def _for_conf(self, lacks: Sequence[Lack], conf: Path) -> Iterator[str]:
@@ -243,7 +244,7 @@ def _words(settings: Iterable[Setting], names: Sequence[str]) -> list[str]:
 
 def _appended(lines: Sequence[str], file: Path) -> Iterator[str]:
     lines = [""] * (text_of(file)[-1:] not in {"", "\n"}) + list(lines)
-    # The `echo` of some shells reads backslashes.
+    # In some shells, `echo` interprets backslashes.
     writes = (("printf", r"%s\n", one) if "\\" in one else ("echo", one) for one in lines)
     yield shlex.join(("mkdir", "-p", str(file.parent)))
     script = "; ".join(map(shlex.join, writes))

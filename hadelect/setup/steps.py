@@ -161,13 +161,13 @@ def _activation(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) ->
 
 
 def _activation_without_known_unit(me: Address, pool: Pool, scheduler: Recipe) -> list[Instruction]:
-    """Return the commands with the options that a new scheduler, or a site's program, needs."""
+    """Return the `activate` steps for a scheduler that may be new, or whose unit is not known."""
     pid, has_state = find_foreign(pool.controllee, pool.state, supervisor=0)[1], state_changed(pool)
     unit = unit_of(pid, scheduler.program) if pid else ""
     has_own_state = has_state and pool.replicates
     host = me.host if pid or has_own_state else pool.members[0].host
     activate = f"{HADELECT} activate"
-    # We see only this machine, and only a unit that runs.
+    # `init` finds only a unit that runs on this machine. For any other unit, it gives this hint.
     hint = (
         "" if scheduler.example else ". If the program has a systemd unit there, add `--unit NAME`"
     )

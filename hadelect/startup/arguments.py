@@ -45,6 +45,7 @@ def parse(argv: list[str]) -> Arguments:
     )
 
 
-# This environment variable gives a stand-in the pid of the HAD that has started it. The name must
-# not change, because after `git pull` a running HAD starts the code of a later release.
+# HAD may start a temporary replication daemon (had/stand_in.py), which finds HAD's pid in this
+# environment variable. The name must not change, because after `git pull` a running HAD starts the
+# code of a later release.
 HAD_PID = "HADELECT_STAND_IN_FOR"

@@ -6,9 +6,9 @@ earlier, when the files are loaded (config/checks.py).
 
 1. A check changes nothing, and takes no lock and no port, because it may run beside a running
    member. So only a real start finds a port that is in use.
-2. A check may prevent a start only if earlier releases did not start either. A new check prevents
-   only what would do harm, such as a planned move. The code for that move then calls the check's
-   function too, and repeats the call while the daemon runs.
+2. An upgrade must not keep a member from starting. So a new check prevents only the action that
+   would do harm, such as a planned move. The running daemon then repeats that check, and refuses
+   the action while the check fails.
 """
 
 import errno
@@ -111,7 +111,7 @@ class ConfigCheck:
 
 @frozen_struct
 class CheckFinding:
-    error: Exception  # The cause of `error` tells whether the problem is temporary.
+    error: Exception  # From its `__cause__`, `is_passing` tells whether the problem is temporary.
     refusal: Refusal | None  # None for a warning.
 
 
@@ -270,8 +270,8 @@ def one_member_twice(subject: Subject) -> Iterator[str]:
 def unknown_names(subject: Subject) -> Iterator[str]:
     """Yield a warning for each other member whose host name does not resolve on this machine.
 
-    A starting member takes such a peer to be down. But the cause is more often a typing error,
-    which would then stay in the list of members in force.
+    A starting member treats such a peer as down. But the cause is more often a typing error, and
+    the wrong name would then stay in the list of members in force.
     """
     config = subject.config
     names = {entry.host for entry in config.voters if not is_literal(entry.host)}
@@ -394,10 +394,10 @@ CHECKS = (
     ConfigCheck(_if_replicated(replication_key), Refusal.REPLICATION_START),
     ConfigCheck(_if_replicated(replication_http_address), Refusal.REPLICATION_START),
     ConfigCheck(one_member_twice, Refusal.SECOND_VOTE),
-    ConfigCheck(address_of_a_member, Refusal.SERVICE_ADDRESS),  # See service_address.py.
-    ConfigCheck(
-        _if_replicated(state_paths), Refusal.REPLICATION
-    ),  # See the replication's SetupWatch.
+    # A running HAD repeats this check in had/service_address.py.
+    ConfigCheck(address_of_a_member, Refusal.SERVICE_ADDRESS),
+    # A running replication daemon repeats this check in SetupWatch.
+    ConfigCheck(_if_replicated(state_paths), Refusal.REPLICATION),
     ConfigCheck(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
     ConfigCheck(certificate_warnings),
     ConfigCheck(unknown_names),
@@ -414,8 +414,8 @@ CHECKS = (
     ConfigCheck(_if_replicated(links_out_of_state)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
-# `init` and `activate` leave out two checks. The steps that `init` prints remove those obstacles,
-# such as the scheduler's own unit.
+# `init` and `activate` leave out the checks for problems that the set-up has yet to remove. For
+# example, the scheduler's own unit may still be enabled at that time.
 INIT_CHECKS = tuple(
     check for check in CHECKS if check.find not in {obstacles_to_serving, conflicts_of_scheduler}
 )

@@ -1,8 +1,8 @@
 """Reads the configuration again for a reload, and decides which changes a running daemon can use.
 
 1. The files are read in a thread, so that a file server that hangs delays no heartbeat.
-2. One reload runs at a time. All requests that arrive during a reload share the next reload. So a
-   storm of signals causes only two reloads.
+2. One reload runs at a time. All requests that arrive during a reload, however many, cause only one
+   further reload.
 3. A reload is applied completely or not at all. If something cannot be used, the old configuration
    stays in force, and the reason is reported. Examples are a mistake in the file, an expired
    certificate, and a log that cannot be opened.
@@ -49,7 +49,7 @@ class Difference:
 
 
 def outcome(change: Change) -> str:
-    """Return, in words, what a reload did with a changed variable."""
+    """Return, in words, what a reload does with a variable that has this kind of change."""
     match change:
         case Change.LIVE:
             return "applied"
@@ -102,7 +102,8 @@ def differences(old: Config, new: Config) -> tuple[Difference, ...]:
         }
     if (old.tls is None) != (new.tls is None):  # The ports would change between TLS and plain text.
         changes |= dict.fromkeys(_TLS, Change.NEVER)
-    if _own_daemon(old) != _own_daemon(new):  # Other members announce their own addresses.
+    # Only this member's own entry needs a restart. The other members announce their addresses.
+    if _own_daemon(old) != _own_daemon(new):
         changes["REPLICATION_LIST"] = Change.RESTART
     private = {row.name.replace("<X>", old.controllee.name) for row in VARIABLES if row.private}
     after = dict(new.values)
@@ -199,8 +200,8 @@ def _replication(old: Config, new: Config) -> ReplicationSpec | None:
 
 # --- Reading and applying ---
 
-# If reading takes longer, the reload is reported as refused. It is still applied when the reading
-# ends.
+# If reading the files takes longer than this, the reload is reported as refused. But the reading
+# goes on, and a valid configuration is still applied when the reading ends.
 PATIENCE_SECONDS = 10.0
 NOT_READ_YET = (
     f"the files were not read within {PATIENCE_SECONDS:g} s, perhaps because a file server hangs;"
@@ -232,7 +233,7 @@ class ReloadResult:
     """The result of a reload: the changed variables, or why it was refused."""
 
     differences: tuple[Difference, ...] = ()
-    # If there are any, the reload was refused, and the old configuration stays in force.
+    # If this is not empty, the reload was refused, and the old configuration stays in force.
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     operator: str = ""
@@ -279,7 +280,7 @@ class Reloader:
     """Runs the reloads of one daemon, one at a time."""
 
     def __init__(self, member: Reloadable, read: Callable[[], Config]) -> None:
-        """Take `read`, which runs in a thread of its own, and may raise ConfigError."""
+        """`read` loads the configuration. It is called in a thread, and may raise ConfigError."""
         self._member = member
         self._read = read
         self._running: asyncio.Task[ReloadResult] | None = None

@@ -1,4 +1,4 @@
-"""Checks that a member still has what a failover needs of it: its programs and its disk.
+"""Checks that this member could still start the scheduler and store a vote at a failover.
 
 All functions may wait for a disk, so call them in a thread.
 """
@@ -13,7 +13,7 @@ from hadelect.config.model import Config
 from hadelect.schedulers.machine import may_not_run
 from hadelect.system.text import printable
 
-LONGEST_FIRST_LINE = 256  # The kernel reads no more of a script.
+LONGEST_FIRST_LINE = 256  # The kernel reads at most so many bytes of a script's #! line.
 
 
 def why_no_start(config: Config) -> str:
@@ -44,7 +44,7 @@ def unmet_start_needs(config: Config) -> Iterator[str]:
 
 
 def _interpreter(program: str) -> str:
-    """Return what the #! line names, or "". A carriage return belongs to the name."""
+    """Return the program in the #! line, or "". A carriage return at its end is not removed."""
     try:
         with Path(program).open("rb") as file:
             line = file.readline(LONGEST_FIRST_LINE).rstrip(b"\n")
@@ -67,10 +67,10 @@ def why_unwritable(record: Path) -> str:
     try:
         fd = os.open(record, os.O_WRONLY | os.O_CLOEXEC)
         try:
-            os.write(fd, b"")  # A file system that has failed or is frozen does not let this pass.
+            os.write(fd, b"")  # Even this fails or blocks on a broken or frozen file system.
         finally:
             os.close(fd)
-    except FileNotFoundError:  # HAD still has the deleted file open.
+    except FileNotFoundError:  # The file was deleted, but HAD still has it open and can write it.
         return ""
     except OSError as error:
         return f"HAD_STATE_DIR does not take writes: {error.strerror}"

@@ -61,7 +61,7 @@ def configure_body(config: Config) -> Body:
 
 
 def adjust_body(config: Config, program: Body | None) -> Body:
-    """Build the command for a reload. `program` is None if the program has not changed."""
+    """Build the supervisor's command for a reload. `program` is None if it has not changed."""
     return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
 
 

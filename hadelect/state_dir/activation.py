@@ -44,8 +44,6 @@ class Stage(Enum):
 
 @frozen_struct
 class Activation:
-    """A member's stage, with the details that belong to that stage."""
-
     stage: Stage = Stage.ACTIVE
     # In the stage DEACTIVATED, the only member that may start the scheduler's own unit.
     home: str = ""
@@ -75,7 +73,7 @@ class Activation:
 
 
 def from_wire(sent: pb.Activation) -> Activation:
-    """Take an unknown stage for WAITING, which forbids leading.
+    """Decode a member's stage. An unknown stage is read as WAITING, which forbids leading.
 
     A member of an earlier release sends no stage, and is taken to be active.
     """
@@ -124,7 +122,7 @@ def write(state_dir: Path, activation: Activation) -> None:
 def order_adoption(state_dir: Path) -> None:
     """Order the replication daemon to take this machine's files as the state, at its next start.
 
-    The order is valid only until this machine reboots. Raises OSError.
+    The order is ignored after a reboot, and in any stage but WAITING. Raises OSError.
     """
     (state_dir / ADOPT_AT_START).write_text(boot_id())
 

@@ -30,7 +30,7 @@ class Ledger:
     """The newest entry on the used job ids, which is stored in FILE."""
 
     def __init__(self, state_dir: Path, warn: Callable[[str], None], advice: str = "") -> None:
-        """`advice` is added to the note about a loss."""
+        """`advice` is appended to the note that `status` shows after a loss of jobs."""
         self._advice = advice
         self._path = state_dir / FILE
         self._warn = warn
@@ -71,7 +71,7 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return a note for `status` if there was a loss within MENTIONED_SECONDS before `now`."""
+        """Return a note for `status` if a start within MENTIONED_SECONDS lacked recent changes."""
         entry = self.newest
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []
@@ -108,7 +108,7 @@ def read(path: Path) -> JobIds:
 def _rank(entry: JobIds) -> tuple[int, bool, int]:
     """Return a sort key that is greater for the newer entry.
 
-    Two sides of a split network may use the same serial number. Then the entry of a scheduler that
-    was not stopped cleanly wins, and after that the higher next job id.
+    Two sides of a split network may use the same serial number. Then an entry wins if its scheduler
+    still runs or has crashed. If that does not decide, the higher next job id wins.
     """
     return (entry.serial, not entry.is_closed, entry.next_id)

@@ -59,9 +59,9 @@ def encode(memory: Memory) -> bytes:
     config = record.config if record else None
     body = {
         "format": FORMAT,
-        # A reader of format 1 knows the voters' list, but no change of that list. A reader of
-        # format 3 lacks the mode and the state mark, which is safe: if a release drops the mark,
-        # the next release assumes that a scheduler was started.
+        # A release that knows only format 1 can read the list of members, but does not understand
+        # that the pool has changed the list. A release with format 3 drops the mode and the state
+        # mark. That is safe: without a mark, a later release assumes that a scheduler was started.
         "readable_by": 3 if config and config.number > 1 else 1,
         "boot_id": memory.boot_id,
         "members": memory.voters.members,

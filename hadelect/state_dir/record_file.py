@@ -32,7 +32,7 @@ from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
 from hadelect.system.mounts import mounts
 
-LAST_SECONDS = 5.0  # Long enough to close a store whose thread has nothing to write.
+LAST_SECONDS = 5.0  # A timeout for `RecordFile.close`, long enough if no record is queued.
 LOCK = "opening.lock"
 
 
@@ -76,10 +76,10 @@ class LastWrite:
                 self._fd = self._open()
                 found = os.read(self._fd, 2 * SUM)
                 self._told, self._begun = found[:SUM], found[SUM:]
-                self._put()  # From here on the file has its space.
+                self._put()  # Allocate the space now, so that a full /dev/shm fails no later write.
                 written = os.pwrite(self._fd, os.fsencode(os.path.realpath(directory)), 2 * SUM)
                 os.ftruncate(self._fd, 2 * SUM + written)
-        except OSError:  # A file that cannot be updated would be wrong after the next write.
+        except OSError:  # Remove the file, because its checksums would become outdated.
             self.close()
             with contextlib.suppress(OSError):
                 self.path.unlink()
@@ -166,8 +166,8 @@ class RecordFile:
         self.warnings: tuple[str, ...] = ()
         self._boot_id = _boot_id()
         self._fd = -1
-        # The file that _overwrite_in_place has replaced. It stays locked, because another process
-        # may just have opened it.
+        # The file that _overwrite_in_place has replaced. We keep its lock, because another process
+        # may have opened it just before, and must not get that lock.
         self._old_fd = -1
         self._pending: queue.SimpleQueue[tuple[Record, Written] | None] = queue.SimpleQueue()
         self._busy_since: float | None = None
@@ -271,9 +271,9 @@ class RecordFile:
         assert found.newest is not None
         self._sequence = found.newest.sequence
         is_newest = self._last.is_newest(found.newest)
-        # After the first write, the next start takes the record on disk to be current. So if this
-        # record is not current, the first one that is written must itself contain all precautions
-        # that follow from that.
+        # Once `persist` has written a record, the next start in this boot trusts that record. So if
+        # the record found here is not current, the core's first new record must already contain
+        # every precaution that the core takes against an outdated record.
         self.current = is_newest and memory.boot_id == self._boot_id
         if not self.current:
             self._last.forget()
@@ -282,7 +282,8 @@ class RecordFile:
                 f"one half of {self.path} was damaged, by a loss of power during a write or by a"
                 " failing disk: started with the other half; a reload takes this warning away"
             )
-        if found.torn and memory.record:  # The lost half may have been newer than a clean stop.
+        # The damaged half may have had a newer record, so do not trust the note of a clean stop.
+        if found.torn and memory.record:
             return replace(memory, record=replace(memory.record, clean=False))
         return memory
 
@@ -362,7 +363,8 @@ def preview(directory: Path, proposed: Voters) -> Preview:
 def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
     """Return the stored list, or the `proposed` one if the member never voted or saw a leader.
 
-    Before the first election, nobody relies on the stored list. So a corrected file takes effect.
+    Before the first election, nobody relies on the stored list. So until then, a correction of
+    hadelect.conf takes effect at the next start.
     """
     record = found.record
     is_new = record is None or not (record.config or record.term or record.led)
@@ -409,8 +411,8 @@ def _boot_id() -> str:
 def _locked(directory: Path) -> Iterator[None]:
     """Lock the state directory, so that only one process opens, creates or replaces the record.
 
-    The lock is a file of its own, because every user could lock the directory itself. Raises
-    StateDirError if another process has the lock.
+    The lock is on a separate file, because every user who can read the directory could lock the
+    directory itself. Raises StateDirError if another process has the lock.
     """
     with contextlib.ExitStack() as opened:
         with contextlib.suppress(OSError):  # A full disk must not prevent the start.

@@ -23,7 +23,7 @@ LONGEST_NAME = 300
 
 @frozen_struct
 class UnfinishedRestore:
-    """What is stored, so that the operator can be told how to finish even after a reboot."""
+    """The details with which the operator is told how to finish a restore, even after a reboot."""
 
     name: str = "NAME"  # The name or path of the copy that is being restored.
     member: str = ""  # The head node whose copy the operator chose with --from, if any.

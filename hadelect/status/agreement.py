@@ -53,7 +53,7 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
-    """Return `file_difference` for this member, or "" if the pool has agreed on nothing yet."""
+    """Return how this member's hadelect.conf differs from the agreed settings, or ""."""
     agreed = agreement_of(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
 

@@ -1,6 +1,7 @@
 """Turns the core's reasons into the reply and the JSON of `explain`.
 
-Any thread may call these functions. Topics, facts and keys are only ever added.
+Any thread may call these functions. A later release may add topics, facts and JSON keys, but must
+not remove or rename any.
 """
 
 from collections.abc import Iterable

@@ -12,17 +12,15 @@ from hadelect.pb.control_pb2 import (
     Notice,
 )
 
-Digests = Mapping[Name, str]  # The hash of its configuration that each peer has sent.
+Digests = Mapping[Name, str]  # For each peer, the configuration hash that the peer has sent.
 
 
 @frozen_struct
 class Facts:
-    """The inputs of a member's status that are not in the core's state."""
-
     rules: Rules
     version: str
     config_digest: str
     file: PoolSettings  # The lists and the lease in this member's hadelect.conf.
     notices: tuple[Notice, ...] = ()
-    # Each peer's own words on how its file differs from the agreed lists.
+    # For each peer, its text on how its hadelect.conf differs from the agreed lists and lease.
     other_files: tuple[tuple[Name, str], ...] = ()

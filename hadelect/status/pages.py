@@ -1,7 +1,7 @@
-"""What the web page shows where, and the status as plain text.
+"""Decides which texts the web page shows where, and makes the status as plain text.
 
-Each fault stands once on the web page: in the banner if it degrades the pool, else among the
-warnings. That is decided here, so that the page's script does not have to read any text.
+Each fault appears once on the web page: in the banner if it degrades the pool, or else among the
+warnings. That is decided here, so that the page's script does not have to interpret any text.
 """
 
 from collections import Counter
@@ -43,15 +43,16 @@ class BannerLine:
     """One line below the headline of the web page, which states a problem or gives advice."""
 
     text: str
-    fault: Fault | None = None  # The page says since when this fault lasts.
-    command: str = ""  # For the operator to type. The page shortens no name in it.
+    fault: Fault | None = None  # The page shows when this fault began.
+    command: str = ""  # For the operator to type, so the page shortens no member's name.
 
 
 def page_dict(reply: StatusReply, health: Health) -> dict[str, Any]:
     """Return the part of the status JSON that tells the web page which texts to show where.
 
     `situation` selects the headline, and `banner` has the lines right below it. `below` has the
-    other faults. `below_stale` has all, and replaces `below` when the member stops answering.
+    other faults. `below_stale` also has the degrading faults, and the page shows it instead of
+    `below` when the member stops answering.
     """
     situation = _situation(reply)
     rest = [fault for fault in health.others if not fault.degrades]
@@ -64,7 +65,10 @@ def page_dict(reply: StatusReply, health: Health) -> dict[str, Any]:
 
 
 def _listed(faults: Iterable[Fault], health: Health) -> dict[str, list[str]]:
-    """Return the texts of these faults, and the causes that the members' rows leave out."""
+    """Return the texts of `faults`, and under "quoted" the causes that faults already state.
+
+    The page does not repeat such a cause in a member's row.
+    """
     causes = [fault.fact("because") for fault in health.others]
     return {"warnings": [str(fault) for fault in faults], "quoted": list(filter(None, causes))}
 

@@ -59,7 +59,8 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         return f"{words}; `{end_of(known)}`{'' if is_near else f' on {holder}'} ends this"
     if holder in reached(rules, state, now):
         return f"{words}; {holder} does not lead yet: `{HADELECT} explain {holder}` says why"
-    if known.until:  # The others wait a fifth longer than the holder.
+    # The other members end the hold only after its length and another fifth have passed.
+    if known.until:
         free_at = known.until + (known.until - known.since) // 5
         words += f"; without {holder} it ends by itself, not before {stamp_of(free_at)}"
     return (
@@ -123,7 +124,7 @@ def _other_configurations(
     files = {**dict(facts.other_files), rules.me: own_file_difference(facts, state)}
     known = {**digests, rules.me: facts.config_digest}
     # The hash covers the lists and the lease too, so it is compared only among members whose files
-    # agree in these. All members yield the same texts.
+    # agree in these. With the order of `rules.voters`, every member yields the same texts.
     alike: dict[str, list[Name]] = {}
     for name in rules.voters:
         if name in there:
@@ -153,8 +154,8 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
     """Yield a warning if a probe of the scheduler has ended, and the last one has not passed."""
-    # The core does not store a failure during <X>_START_GRACE. Such a failure is recognised by the
-    # next probe being due later than the first.
+    # The core does not store a failure during <X>_START_GRACE. But if no probe has passed, and the
+    # next probe is due later than the first one was, a probe must have failed.
     first_due = check.grace_until - rules.start_grace_ms
     if check.because:
         yield f"{check.because}; {check.failures} in a row"

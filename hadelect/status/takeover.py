@@ -1,7 +1,7 @@
-"""What would keep a standby from starting the scheduler if the leader failed now.
+"""Finds what would keep a standby from starting the scheduler if the leader failed now.
 
-A standby is fit as long as it can fetch from the leader, and has the leader's vote. After the
-leader's death it has neither.
+While the leader runs, a standby may look fit only because it can fetch the state from the leader,
+and can get the leader's vote. After the leader's death, the standby can do neither.
 """
 
 from collections.abc import Iterable

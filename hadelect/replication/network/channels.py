@@ -8,12 +8,12 @@ import grpc.aio
 
 from hadelect.core.vocabulary import Name
 
-# A connection that was idle for longer may have died unnoticed.
+# A connection that was idle for longer than this is not reused. It may have died unnoticed.
 REUSE_SECONDS = 2.0
 
 
 class Channels:
-    """For one download at a time. Only a channel that has just worked is used again."""
+    """Keeps one channel, for one download at a time. After an error, the channel is closed."""
 
     def __init__(self, dial: Callable[[Name], Awaitable[grpc.aio.Channel]]) -> None:
         self._dial = dial

@@ -8,8 +8,8 @@ copy.
    download that does not match that hash is thrown away.
 3. Copies are read in short pieces, so that the usual replication goes on meanwhile.
 
-The calls of `hadelect state forget --pool` are here, too. A peer can have a saved copy deleted only
-if it names the copy's content, and has proved with the key or a certificate who it is.
+The calls of `hadelect state forget --pool` are here, too. A saved copy is deleted only if the peer
+sends the copy's digest, and has proved who it is with REPLICATION_KEY_FILE or a certificate.
 """
 
 import asyncio
@@ -85,7 +85,7 @@ class CopyExchange:
         self._host = host
         self._roots = roots
         self._running: Counter[Name] = Counter()
-        # Gets the name of a saved copy that was deleted, and the reason.
+        # Called after a saved copy was deleted, with its name and the reason.
         self.forgotten: Callable[[str, str], None] = lambda _name, _because: None
 
     # --- This member's own copies ---

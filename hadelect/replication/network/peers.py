@@ -101,8 +101,6 @@ def read_key(path: Path | None) -> bytes:
 
 
 # --- Admission: which daemons may connect and send requests ---
-#
-# Every refusal gives its reason.
 
 
 class HandshakeRefused(Exception):
@@ -224,7 +222,7 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
 # 2. A newer advert replaces one that still waits, so a slow peer costs memory for only one advert.
 # 3. `run` returns why the stream closed. Nothing that a peer sends makes it raise.
 
-# If nothing is received for so long, the stream is closed, whatever TCP says.
+# The stream is closed if nothing arrives for this long, even if the TCP connection is still open.
 SILENT_SECONDS = 10.0
 
 
@@ -422,10 +420,10 @@ GREETING_SECONDS = 5.0
 # These times are for gRPC's own keepalive, which only cleans up dead connections.
 BEAT_MS, SILENT_MS = 500, 3000
 LONGEST_BACKOFF, REFUSED_SECONDS = 1.0, 5.0
-# A stream that closes sooner is a failed attempt, so the next attempt waits longer.
+# A stream that lasts less than this counts as a failed attempt, so the next attempt waits longer.
 STEADY_SECONDS = 1.0
 MAX_MESSAGE = 8 << 20  # This limit in bytes fits the longest message, a BlocksPart.
-# So many bytes may be in flight. If gRPC sizes the window itself, the window grows without bound.
+# gRPC's flow-control window, in bytes. If gRPC sizes the window itself, it grows without bound.
 LOOKAHEAD = 4 << 20
 
 
@@ -445,8 +443,6 @@ class StreamListener(Protocol):
 
 @dataclasses.dataclass
 class Link:
-    """What this daemon knows about one other replication daemon."""
-
     name: Name
     log: "RateLimited[str]"
     peer_stream: PeerStream | None = None
@@ -532,7 +528,7 @@ class Peers:
         for name in self._local.peers:
             if name not in self._links:
                 self._links[name] = self._new_link(name)
-        # The links of removed members stay, because transfers may still ask for them.
+        # The Link of a removed member stays, because a running transfer may still look it up.
         for link in self._links.values():
             if link.peer_stream is not None and link.name not in members:
                 link.peer_stream.end("it is no member of the pool any more")

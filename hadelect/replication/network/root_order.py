@@ -34,10 +34,11 @@ def misplaced(roots: Sequence[Path], peer: Greeting) -> Path | None:
 def misplaced_among(
     roots: Sequence[Path], their_paths: Sequence[int], their_names: Sequence[int]
 ) -> Path | None:
-    """Do as `misplaced`, given the digests of the other side's paths and of their last names.
+    """Return one of `roots` that the peer lists at another position, if there is one.
 
-    One equal name in other directories may be chance. So names are compared only if the peer has
-    all of our names, and only at positions where the paths differ.
+    `their_paths` has the digests of the peer's paths, and `their_names` those of the paths' last
+    components. A single equal name in another directory may be chance. So names are compared only
+    if both sides have the same names, and only for a path that the peer does not list.
     """
     names = name_digests(roots)
     has_our_names = sorted(names) == sorted(their_names)

@@ -38,7 +38,7 @@ def _prefix(member: Name, connection: bytes | None = None) -> str:
 
 
 def _marker(root: Path, prefix: str) -> Path:
-    # With the hash, two members may use different roots side by side in one shared directory.
+    # The digest of the root's name lets two members use different roots in one shared directory.
     return root.parent / f"{prefix}{_short(os.fsencode(root.name))}"
 
 
@@ -137,7 +137,7 @@ class FileComparison:
 
 # --- replication.shared: the members that share our files ---
 #
-# They are stored because they may be down when this daemon starts.
+# Their names are stored on disk, because these members may be down when this daemon starts.
 
 SHARED_FILE = "replication.shared"
 

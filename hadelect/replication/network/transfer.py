@@ -31,14 +31,14 @@ from hadelect.replication.store.version_store import Store
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #
-# 1. A piece waits until the limit allows it. A new limit applies within a second.
-# 2. A small piece is sent at once, and delays later pieces instead. So a change of a few bytes does
-#    not wait for the gigabyte that another member gets.
+# 1. A message waits until the limit allows it. A new limit applies within STEP_SECONDS.
+# 2. A small message is sent at once, and delays later messages instead. So a change of a few bytes
+#    does not wait for the gigabyte that another member gets.
 
-BURST_SECONDS = 0.1  # A pause saves up the allowance of at most so many seconds.
+BURST_SECONDS = 0.1  # While nothing is transferred, at most this much of the allowance is saved.
 STEP_SECONDS = 1.0
-SMALL = 64 << 10  # A piece of up to so many bytes is small.
-MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small pieces wait too.
+SMALL = 64 << 10  # A message of up to so many bytes is small.
+MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small messages wait too.
 
 
 class RateLimit:
@@ -53,7 +53,7 @@ class RateLimit:
 
     async def take(self, size: int) -> None:
         """Wait until the rate limit allows `size` more bytes to be transferred."""
-        self._paid_by_now()  # This comes first, so that a pause saves up at most one burst.
+        self._paid_by_now()  # Call this before `_asked` grows, so that idle time saves one burst.
         self._asked += size
         mine = self._asked
         allowed = MAX_BACKLOG if size <= SMALL else 0
@@ -87,12 +87,12 @@ class RateLimit:
 
 UPLOADS = 2  # At most so many transfers to one peer run at a time.
 BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
-KEEPALIVE_SECONDS = 3.0  # While a part waits for the rate limit, send an empty one so often.
+KEEPALIVE_SECONDS = 3.0  # The interval of empty messages while the rate limit delays a real one.
 # One message has about so many bytes of entries. The receiver stores them while the sender reads
 # the next entries.
 LIST_BYTES = 64 << 10
-# Each piece is counted with so many more bytes, because opening a file takes as long as reading so
-# many bytes.
+# Opening a file takes about as long as reading so many bytes. So when a message is filled, each
+# piece of a file counts as this much larger.
 OPEN_COST = 16 << 10
 MAX_WANTED = 256  # One request names at most so many pieces.
 
@@ -105,11 +105,10 @@ class Busy(Exception):
 
 @frozen_struct
 class TransferDeps:
-    """The parts of the daemon that are needed to send and receive versions."""
-
     store: Store
     worker: Worker  # The store's thread.
-    # The thread of the read-only store, so that no peer waits for a snapshot.
+    # The thread that reads versions for peers. It is separate, so that no peer waits for a
+    # snapshot.
     upload_worker: Worker
     rate: RateLimit
     rate_in: RateLimit
@@ -332,7 +331,7 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 
 CHANGES = "/hadelect.v1.Replication/Changes"
 BLOCKS = "/hadelect.v1.Replication/Blocks"
-IDLE_SECONDS = 15.0  # A rate-limited sender sends something every KEEPALIVE_SECONDS.
+IDLE_SECONDS = 15.0  # Must exceed KEEPALIVE_SECONDS, or a rate-limited sender would time out.
 REQUEST_BYTES = 32 * 1024  # The paths in one request for blocks have about so many bytes at most.
 
 Blocks = list[tuple[BlockRef, bytes | memoryview]]

@@ -79,17 +79,16 @@ class Greeting:
     roots: int  # The number of paths in the sender's STATE_FILE.
     life: bytes  # The random id of the sender's process.
     nonce: bytes = b""
-    # True if the sender tests for a shared disk. 0.2.0 and earlier do not.
+    # True if the sender tests for a shared disk. Releases up to 0.2.0 do not.
     compares_files: bool = False
-    # See root_order.py. Both are empty before 0.5.0.
+    # Digests of the paths in STATE_FILE and of their last components (root_order.py). Releases
+    # before 0.5.0 send none.
     root_paths: tuple[int, ...] = ()
     root_names: tuple[int, ...] = ()
 
 
 @frozen_struct
 class Account:
-    """A user or a group of one machine, with its uid or gid."""
-
     name: str
     number: int
     is_group: bool
@@ -181,7 +180,7 @@ def take_break(message: pb.Break) -> Break:
 class Members:
     """The members of the pool, and where their replication daemons listen."""
 
-    # Each address has the name of its member. The order is the order of the members.
+    # In the order of the list of members. The `name` of each address is its member's name.
     daemons: tuple[Address, ...]
     term_offsets: tuple[int, ...]
 
@@ -375,7 +374,7 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
     return pb.EntryChange(
         root=change.root,
         path=change.path,
-        kind=change.kind.value,  # type: ignore[arg-type]  # Its numbers are the wire's.
+        kind=change.kind.value,  # type: ignore[arg-type]  # Both enums have the same numbers.
         mode=change.mode,
         uid=change.uid,
         gid=change.gid,
