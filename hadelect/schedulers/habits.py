@@ -10,7 +10,8 @@ class Habits:
     # Files that the scheduler keeps open and only appends to, or replaces by a rename.
     append_only: tuple[str, ...] = ()
     # Directories with the files of single jobs. The scheduler completes a job's files before any
-    # other file names the job, never changes them, and ignores those of a job that nothing names.
+    # other file mentions the job, and never changes them. It ignores the files of a job that no
+    # other file mentions.
     job_directories: tuple[str, ...] = ()
     # The scheduler writes a file's next content under its name with this suffix. Nothing reads such
     # a draft while the file itself exists.

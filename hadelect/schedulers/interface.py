@@ -59,7 +59,8 @@ class Program:
     error unless its docstring allows that.
     """
 
-    # The name of a script in deploy/ that runs the program which its arguments name.
+    # The file name of a script in deploy/ that hadelect.conf may start in place of the program. The
+    # script's arguments are the program's command line.
     wrapper = ""
     # If `named_configuration` returns this word, the process reads no configuration file.
     no_configuration = ""
@@ -351,7 +352,7 @@ class Module:
     # Without a `service`, HAD refuses a HAD_SCHEDULER that names this module.
     service: Callable[[Callable[[], Config]], Service] | None = None
     advertiser: Callable[[], Advertiser] | None = None
-    habits: Habits = NO_HABITS  # They apply only with HAD_SCHEDULER.
+    habits: Habits = NO_HABITS  # Used only if HAD_SCHEDULER names this module.
 
 
 def is_path(text: str) -> bool:

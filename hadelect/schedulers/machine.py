@@ -19,11 +19,13 @@ from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
-# A disk is full unless it has room for one save and for a margin, which lets a planned move end.
-# The margin is another save, within these bounds. Our catalog alone may take 4 MB of it.
+# A disk counts as full unless it has room for one save of the scheduler, and a margin with which a
+# planned move can finish. The margin is the size of another save, but within these bounds. The
+# replication daemon's catalog alone may take 4 MB of it.
 LEAST_MARGIN, MOST_MARGIN = 16 * MB, 32 * MB
 LEAST_FILES = 200
-# A warning comes with less than this room beside three saves, or with fewer inodes.
+# A warning comes if less than AMPLE_ROOM would be left after three saves, or if fewer than
+# AMPLE_FILES inodes are free.
 AMPLE_ROOM, AMPLE_FILES = 256 * MB, 1600
 UNITS = Path("/etc/systemd/system")
 SOCKETS = Path("/proc/net")

@@ -93,15 +93,17 @@ class Recipe:
     # The scheduler's own systemd unit, which must be off while hadelect runs the scheduler. The
     # option --unit replaces this name.
     unit = ""
-    # The unit that has run the scheduler so far, if it is not `unit`, and stays for other daemons.
+    # A unit that has run the scheduler so far, but must stay on for other daemons, as
+    # condor.service does. It is ignored if `unit` is set.
     staying_unit = ""
     changes_user = False  # The scheduler starts as root, and changes to its own user by itself.
-    # The variables and the environment files of the scheduler's unit that the module reads itself.
+    # The variables and environment files of the scheduler's unit that the module reads itself. The
+    # set-up does not report them as settings that the scheduler would lose.
     read_by_init: tuple[str, ...] = ()
     # If True, the scheduler's own failover daemons may still listen at hadelect's ports for a
     # while. `activate` then waits up to 180 s for these ports.
     may_have_our_ports = False
-    # Tells the administrator where to name another directory for the state.
+    # Where the administrator names the state's directory. `init` puts this text into a refusal.
     state_option = "--state"
 
     def __init__(
@@ -118,9 +120,11 @@ class Recipe:
         witness, they use only `unit` and `preparations_everywhere`, and ignore a SetupError.
         """
         self.program = program
-        # For the scheduler's commands. Without `user`, all shell commands below run with it.
+        # The environment for the scheduler's own commands. If `user` is "", the shell commands for
+        # `activate` and `deactivate` run with it, too.
         self.environ = environ_of(spec)
-        # The scheduler's own commands run as this user, who may own them. Set by <X>_USER.
+        # Set by <X>_USER. The scheduler's own commands run as this user, because the user may own
+        # these programs, and must not gain root's rights through them.
         self.user = spec.user if spec else ""
         self._own_variables = {"PATH", *dict(spec.environment if spec else ())}
         self._arguments = arguments
@@ -131,8 +135,8 @@ class Recipe:
         # Paths that belong to one machine, each with a description for messages. `init` refuses to
         # replicate a state that contains one of them.
         self.neighbours: Mapping[Path, str] = {}
-        # Why the scheduler's configuration suggests a shared state. If there is a reason, `init`
-        # does not take a local disk as proof of the opposite, and asks for --state-is.
+        # Why the scheduler's configuration suggests a state on shared storage, or "". With such a
+        # reason, `init` asks for --state-is even if the state is on a local disk.
         self.shared_because = ""
 
     @property

@@ -60,7 +60,8 @@ class Severity(IntEnum):
     NOT_READY = 2
     # Users would not be served on this member. A standby comes last in an election, and a planned
     # move to that standby is refused. A leader hands over, if another head node is ready.
-    # This takes effect after 9 s, but at once in the check before a planned move.
+    # This takes effect when the fault has lasted for some seconds (`Findings.confirmed` has the
+    # rule), but at once in the check before a planned move.
     UNABLE = 3
     # Like UNABLE, but a leader hands over although it cannot copy its last changes.
     CANNOT_SAVE = 4
@@ -86,11 +87,11 @@ class Counter:
 
 
 class Fate(StrEnum):
-    """What a loss has done to a job. The history stores these values."""
+    """What a `Loss` has done to a job. The history stores these values."""
 
     STUCK = auto()  # It is in the queue, and goes on only after a command.
     LOST = auto()
-    RAN_TWICE = auto()  # The second run may still be to come.
+    RAN_TWICE = auto()  # It had started, and is started again. It may still wait for that start.
     FINISHED = auto()  # It had ended, but the queue does not know that.
 
 
@@ -105,11 +106,11 @@ class LostJob:
     user: str
     directory: str
     script: str  # The path of our copy of the job's script, or of the user's program.
-    name: str = ""  # The id as users know it, if it may be more than a number, such as 19_24.
+    name: str = ""  # The id as users see it, such as 19_24 for a task of an array.
     fate: Fate = Fate.LOST
     # In the scheduler's words: the job's state before the loss, or why the job is stuck.
     state: str = ""
-    dag: str = ""  # The DAG whose node it is.
+    dag: str = ""  # The file of the HTCondor DAG to which the job belongs.
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,8 +144,8 @@ class StartPlan:
     # The command needs a full path, gets no environment, and is killed after 10 s. The scheduler
     # starts whatever the command's result is.
     repair: tuple[str, ...] = ()
-    # The first and the last id that are skipped, because lost jobs may have had them. If ids are
-    # skipped, `hadelect status` reports a loss for a day.
+    # The first and the last id that are skipped, because lost jobs may have had them. These ids are
+    # called void. If there are any, `hadelect status` reports a loss for a day.
     void: tuple[int, int] | None = None
     lost: tuple[LostJob, ...] = ()  # HAD writes these jobs into the history.
     warning: str = ""  # HAD logs this text as a warning, unless it is "".
@@ -161,7 +162,7 @@ class Service(ABC):
     """
 
     advice_after_loss = ""  # `status` adds this to its note about a loss.
-    # `state restore` adds this to its question and its answer.
+    # `hadelect state restore` shows this text when it asks for confirmation, and in its result.
     harm_of_restore = "jobs that have ended since that copy may run again"
 
     def __init__(self, config: Callable[[], Config]) -> None:
@@ -175,7 +176,8 @@ class Service(ABC):
         # False in `hadelect check config`. That command must change nothing, and does not know
         # which member leads.
         self.is_in_daemon = False
-        self.is_misread = False  # See `confirms_counter`.
+        # True while the scheduler contradicts the id that `counter` reads (`confirms_counter`).
+        self.is_misread = False
 
     def environment(self) -> dict[str, str]:
         """Return the variables that the scheduler gets unless the administrator has set them.
@@ -219,8 +221,8 @@ class Service(ABC):
     def patience(self) -> float:
         """Return how many seconds the scheduler itself lets a request wait.
 
-        The leader calls this while the scheduler is silent. It takes no scheduler for hung before
-        this time has passed, nor before three minutes.
+        The leader calls this while the scheduler is silent. The scheduler counts as hung only when
+        the silence has lasted longer than both this time and `CheckTiming.hung`.
         """
         return 0.0
 
@@ -293,8 +295,9 @@ class Service(ABC):
     def last_saved(self) -> float | None:
         """Return when the scheduler has last saved a part of its queue, in seconds since 1970.
 
-        A full disk may stop the replication, too. The standby's lag since this time is then no
-        reason to stay. The leader waits 5 s for the answer.
+        The leader calls this before it hands over because of CANNOT_SAVE, and waits 5 s. A full
+        disk may stop the replication, too. But a standby's copy can lack nothing from after the
+        last save, so that part of its lag does not prevent the move.
         """
         return None
 
@@ -393,7 +396,7 @@ class Service(ABC):
         """
 
     def survey(self, loss: Loss) -> Survey | None:
-        """Find out what `loss` has done to the jobs. None means that nobody knows.
+        """Find out what `loss` has done to the jobs. Return None if this module cannot tell.
 
         Change nothing. The leader calls this when it calls `clean_up`, for each recent loss that it
         has heard of, and writes the result into the history. After an error, it tries again.

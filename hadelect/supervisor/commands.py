@@ -237,13 +237,11 @@ _ASLEEP_MS = 500
 
 
 class CommandSpec:
-    """The arguments, environment, user and time limit of one command."""
-
     __slots__ = ("_environment", "argv", "limit_ms", "name", "user")
 
     def __init__(self, body: packets.Body) -> None:
         """Read the daemon's `run` packet. Raises JunkError if a field is invalid."""
-        self.name = packets.text(body, "name")  # The name of the configuration variable.
+        self.name = packets.text(body, "name")  # Such as HAD_PRE_START.
         self.argv = packets.texts(body, "argv")
         self.limit_ms = packets.number(body, "limit_ms")
         self.user = optional_user(body)

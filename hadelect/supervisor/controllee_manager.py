@@ -52,7 +52,9 @@ if TYPE_CHECKING:
 # The init kills the process tree at the deadline. If it has not, the supervisor does so this much
 # later.
 _GUARD_MS = 20
-_STOP_SLACK_MS = 500  # The supervisor kills the process tree this long after the stop timeout.
+# The supervisor kills the process tree this long after the stop timeout, or after the init has
+# reported `ended`.
+_STOP_SLACK_MS = 500
 # After a leadership has ended, the next init is forked only after this pause. A successor on the
 # same machine then gets the CPU first.
 _PAUSE_MS = 100
@@ -240,7 +242,7 @@ class ControlleeManager:
 
     def _start(self, term: int, deadline: int, prelude: list[str]) -> None:
         if self._tree is None:
-            self._get_ready()  # The next init was delayed by _PAUSE_MS.
+            self._get_ready()  # Fork the init now, instead of waiting for the end of _PAUSE_MS.
         tree = self._tree
         because = self._start_refusal(term, deadline)
         if because or tree is None:
@@ -311,7 +313,8 @@ class ControlleeManager:
         elif term < self._terms.term or term <= self._terms.released or running not in (0, term):
             in_force = running or self._terms.term or "none"
             self._refuse("stop", term, f"the term in force here is {in_force}")
-        # The processes that are being killed belong to a unit that somebody else has started.
+        # An init without a term is being killed, for example with a unit that somebody else has
+        # started. The secret is revealed only when that kill is complete.
         elif tree and tree.kill_loop and not running:
             tree.term, tree.stop_reason = term, because or "stopped by command"
             if tree.kill_loop.is_stuck:

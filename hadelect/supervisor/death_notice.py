@@ -51,7 +51,8 @@ class Datagram:
     def __init__(self, kind: str, pool: str, sender: str) -> None:
         self.kind = kind  # "released", "probe" or "probe_reply".
         self.pool = pool
-        self.sender = sender  # The member's entry in the lists. Its key on the wire is "from".
+        # As in HAD_LIST or HAD_WITNESS_LIST. Its key on the wire is "from".
+        self.sender = sender
         self.term = 0
         self.leader = ""
         self.secret = ""

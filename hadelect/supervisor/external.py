@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from hadelect.supervisor.linux import Timer
     from hadelect.supervisor.spec import External, Spec
 
-# This time limit applies to STOP if no KILL is configured, and to a KILL that is repeated.
+# The time limit of STOP if no KILL is configured, and of KILL after an attempt that did not help.
 _STOP_LIMIT_MS = 10_000
 _RETRY_MS = 500
 _MIN_STATUS_MS = 100  # STATUS gets at least this time, however long KILL took.
@@ -98,8 +98,8 @@ class ExternalFence:
     def kill(self) -> None:
         """Kill the unit's cgroup, start KILL (or else STOP), and kill hadelect's init.
 
-        The command is not started if the scheduler is known to have run in that cgroup, or if an
-        earlier command is still running or has only just failed.
+        The command is not started if the scheduler is known to have run in that cgroup, if an
+        earlier command is still running or has only just failed, or if STATUS is due first.
         """
         # The cgroup comes first, because a command may hang.
         try:
@@ -248,8 +248,11 @@ def note_running(fence: Fence | None, term: int) -> None:
 WARM, STARTING, RUNNING, STOPPING, ENDING = "warm", "starting", "running", "stopping", "ending"
 # The time between two checks of the cgroup. The kernel reports changes, too.
 _CGROUP_GAP_MS = 250
-_SHORT_GAP_MS = 20  # While the scheduler starts or stops, the checks have this shorter interval.
-_CONFIRM_GAP_MS = 100  # After a first answer "stopped", STATUS runs again after this time.
+# Replaces _CGROUP_GAP_MS while the scheduler starts or stops. Running commands are also checked at
+# this interval.
+_SHORT_GAP_MS = 20
+# The pause before the next STATUS while the scheduler starts or stops, and after a first "stopped".
+_CONFIRM_GAP_MS = 100
 
 
 class ExternalInit(Init):
@@ -416,7 +419,7 @@ class ExternalInit(Init):
 
     def _on_seen(self, *, runs: bool) -> None:
         name = self._spec.controllee
-        # <X>_STOP may exceed its time limit although the scheduler is gone.
+        # If the scheduler is gone, its end is orderly even if STOP then exceeds its time limit.
         self._is_orderly = not runs
         if self._phase == WARM and runs:
             self._end(f"{name} runs here although this member does not lead: not started by us")

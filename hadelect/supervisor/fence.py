@@ -240,7 +240,7 @@ def _unescaped(path: str) -> str:
 
 # --- Killing until nothing is left ---
 
-# A process tree that is still alive this long after SIGKILL is reported with `stop_failed`.
+# A process tree that is still alive this long after the first SIGKILL counts as stuck.
 STUCK_MS = 1000
 _MIN_GAP_MS, _MAX_GAP_MS = 2, 1000
 

@@ -57,7 +57,6 @@ _EXEC_LIMIT_MS = 10_000
 
 class Init:
     """Starts the scheduler once, and kills all its processes when the deadline passes.
-    deadline passes.
 
     The supervisor constructs the object and forks. The new process then calls `run`.
     """
@@ -79,7 +78,7 @@ class Init:
         self._prelude_pid = 0
         self._started_at = 0
         self._daemonised = False
-        self._asked: set[int] = set()  # These children of a script have had the stop signal.
+        self._asked: set[int] = set()  # The pids that `_pass_on_stop_signal` has signalled.
         # True while all other processes of the scheduler descend from the main one.
         self._main_is_root = True
         # True if the main process was the last one to exit, and its exit code was 0.
@@ -252,7 +251,8 @@ class Init:
         self._exec_pipe = -1
         if data:
             self._end(explain_exec_error(self._spec, data), exec_failed=True)
-        if self._stopping:  # The process has ignored the stop signal before its exec.
+        # Repeat the stop signal, because the process has ignored it before its exec.
+        if self._stopping:
             self._send_stop_signal()
         self._report_main("started")
 
@@ -304,7 +304,8 @@ class Init:
             elif self._asked.isdisjoint(others):
                 self._is_orderly = status == 0
                 self._end(f"{words}; {killed}")
-        if self._stopping:  # A report would tell HAD that the scheduler runs again.
+        # Do not report `daemonised`, which would tell the daemon that the scheduler runs again.
+        if self._stopping:
             self._follow(next((pid for pid in others if pid in self._asked), others[0]))
             return
         crashed = status != 0 and self._main_is_root

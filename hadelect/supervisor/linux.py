@@ -423,7 +423,7 @@ class EventLoop:
     def _arm(self) -> None:
         while self._timers and self._timers[0].act is None:
             heapq.heappop(self._timers)
-        # If the alarm fires early, nothing is due, and it is set again.
+        # An alarm that is set for an earlier instant is left alone. `_on_alarm` then sets it again.
         if self._timers and not 0 < self._alarm_at <= self._timers[0].due:
             self._alarm_at = self._timers[0].due
             set_alarm(self._alarm, self._alarm_at)
@@ -448,7 +448,7 @@ class EventLoop:
 
 
 def _do_nothing(_number: int, _frame: object) -> None:
-    """Exist only because Python needs a handler to write a signal to the wake-up descriptor.
+    """Python writes a signal to the wake-up descriptor only if the signal has a handler.
 
     The event loop reads that descriptor, and calls the real handler between two events.
     """

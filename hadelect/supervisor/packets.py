@@ -45,7 +45,8 @@ class Packet:
         self.body = body
         self.do = str(body["do"])
         self.fds = fds
-        # The process that the packet is about, in the receiver's PID namespace, or 0 for none.
+        # The pid from `send_about`, or else the sender's pid, in the receiver's PID namespace. It
+        # is 0 unless the receiving socket has SO_PASSCRED.
         self.pid = pid
 
 

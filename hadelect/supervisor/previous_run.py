@@ -121,7 +121,7 @@ def _overwrite(path: str, content: bytes) -> bool:
     except FileNotFoundError:
         return False
     try:
-        # If there is no room for a copy, this is tried again with the next record.
+        # If there is no room to replace a file that uses copy-on-write, the next call tries again.
         new, _ = double_slot_file.in_place(path, fd)
         if new != fd:
             os.close(fd)

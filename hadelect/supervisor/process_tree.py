@@ -67,7 +67,7 @@ class Tree:
         # Why the process tree has ended, in the words of the init or of ControlleeManager.
         self.end_reason = ""
         self.faults = packets.NO_FAULTS  # The flags that say why the start has failed.
-        self.is_clean = False  # True if the scheduler has exited with code 0.
+        self.is_clean = False  # True if the scheduler's main process has exited last, with code 0.
         # True from the scheduler's start until the init reports that it has ended without a kill.
         self.needs_kill = False
 

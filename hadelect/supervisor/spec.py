@@ -186,7 +186,7 @@ class External:
         self.kill = texts(body, "kill")  # Empty if no KILL is configured.
         # The directory of the unit's cgroup v2, or "" if no unit is configured.
         self.cgroup = text(body, "cgroup")
-        # KILL and the STATUS after it share this time limit.
+        # KILL and the STATUS after it share this time limit, until such an attempt has failed.
         self.kill_limit_ms = number(body, "kill_limit_ms")
         self.status_limit_ms = number(body, "status_limit_ms")
         self.status_gap_ms = number(body, "status_gap_ms")

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
         def __call__(self, because: str, *, lacks_state: bool = False) -> None: ...
 
 
-NONE = -1  # Stands for the descriptor if no state is replicated.
+NONE = -1  # Used in place of the lock's descriptor if no state is replicated.
 GAP_MS = 5
 LIMIT_MS = 2000  # Ample, because the replication daemon replaces the state in milliseconds.
 
@@ -122,16 +122,17 @@ class LockWaiter:
 #    exec. Without this check, a scheduler could start on files that were just deleted, and that
 #    empty state would become the newest version on all head nodes. If there is no list, nothing is
 #    checked.
-# 2. After a reboot, a file that has become empty is treated as missing, even if other files are
-#    intact. On many file systems, a power cut empties the files that were written last. Without a
-#    reboot, an empty file is accepted, because a scheduler may empty its own files.
+# 2. After a reboot, a file that STATE_FILE names directly is treated as missing if it has become
+#    empty, even if other files are intact. On many file systems, a power cut empties the files that
+#    were written last. Without a reboot, an empty file is accepted, because a scheduler may empty
+#    its own files.
 # 3. The check is quick. It tests that each path of STATE_FILE exists, and stops at the first file
 #    that is not empty. Only the replication daemon, which has read everything, can tell whether the
 #    state is complete.
 
 FORMAT = 1  # The format of state.expected. A file without `format` has format 1.
-# At most this many entries are checked in each root, because the init must stay able to kill at the
-# deadline.
+# At most this many directory entries are checked below each path of STATE_FILE, because the init
+# must stay able to kill at the deadline.
 MAX_ENTRIES = 5_000
 
 

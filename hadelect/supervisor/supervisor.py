@@ -59,14 +59,14 @@ _UNKNOWN_STATUS = 1 << 8
 # At most this many packets are read at once. That is enough for all that may be queued when a
 # frozen supervisor wakes up.
 _MAX_BATCH = 256
-# The start of the next daemon waits at most this long for the old scheduler to die.
+# The start of the next daemon waits at most this long for the old scheduler and hooks to die.
 _TREE_LIMIT_MS = 1000
-# Before the supervisor exits, it waits at most this long for the scheduler to die.
+# Before the supervisor exits, it waits at most this long for the scheduler and hooks to die.
 _FINAL_TREE_LIMIT_MS = 5000
 # A daemon that has closed its socket gets this much time to log its reason, and is then killed.
 _DAEMON_LIMIT_MS = 4000
 _CHECK_MS = 5
-_RECONFIGURE_MS = 1000  # A failed `configure` is tried again after this time.
+_RECONFIGURE_MS = 1000  # A `configure` that has raised OSError is tried again after this time.
 _BACKOFF_MS, _BACKOFF_MAX_MS, _BACKOFF_RESET_MS = 100, 10_000, 60_000
 # SIGQUIT is condor_master's fast shutdown.
 _END_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
@@ -211,8 +211,8 @@ class Supervisor:
         if daemon.gone_at:
             return
         daemon.gone_at = boottime_ms()
-        # The commands come first, because they must delay the death notice, which the manager may
-        # send at once.
+        # The CommandRunner is told first, because it must hold back the death notice, which the
+        # manager may send at once.
         self._commands.on_daemon_gone()
         self._manager.on_daemon_gone()
         self._loop.unwatch(daemon.sock.fileno())

@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from hadelect.schedulers.htcondor.tools import Tools
 
-CYCLE_SECONDS = 600.0  # The negotiator answers only between two cycles.
+# The time limit for `condor_userprio`. The negotiator answers only between two negotiation cycles.
+CYCLE_SECONDS = 600.0
 SHOWN_SECONDS = 86_400  # `condor_userprio` shows the users of the last day.
 QUESTION = ("-negotiator", "-long", "-modular")
 
@@ -45,7 +46,7 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
 def ads_in(printed: str, quoted_name: str, now: int) -> Iterator[str]:
     """Yield the ads for the collectors, from the output of `condor_userprio -long`.
 
-    There is an ad for each group, and for each user who waits or had a slot within SHOWN_SECONDS.
+    A user whose last slot was more than SHOWN_SECONDS ago gets no ad. A group always gets one.
     """
     more = f'MyType = "Accounting"\nNegotiatorName = {quoted_name}\nLastUpdate = {now}\n'
     for ad in filter(None, map(str.strip, printed.split("\n\n"))):

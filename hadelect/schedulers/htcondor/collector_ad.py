@@ -26,11 +26,11 @@ from hadelect.system.text import printable
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
 # condor_advertise gets so many seconds for all collectors. It waits 20 s for each dead one.
 LIMIT = 60.0
-MISSED = 3  # Collectors forget an ad that was not sent again for so many intervals.
+MISSED = 3  # A collector forgets an ad that is older than so many times HAD_UPDATE_INTERVAL.
 
-# condor_advertise is started through a shell. While a new process loads its program, the event loop
-# stands still, and must not wait for a slow disk. The shell is in memory already, and then waits
-# for the disk on its own.
+# condor_advertise is started through a shell, because HAD's event loop stands still until a new
+# process has loaded its program. The shell is in memory already. So if condor_advertise is on a
+# slow disk, only the shell waits.
 INDIRECT = ("/bin/sh", "-c", 'exec "$0" "$@"')
 
 Value = str | int | bool | None
@@ -47,9 +47,10 @@ class AdIdentity:
 
 
 def _rights_for(config: Config) -> dict[str, Any]:
-    """Return the options of `subprocess` that run condor_advertise as <X>_USER, who may own it.
+    """Return the options of `subprocess` that run condor_advertise as <X>_USER.
 
-    There are none for another scheduler than HTCondor's, whose user has nothing to do with the ad.
+    That user may own the tool, and must not gain root's rights through it. Return {} if the
+    scheduler is not HTCondor's, because its user then has nothing to do with the tool.
     """
     spec, argv = config.controllee, config.witnessed_argv or config.controllee.argv
     is_condor = any(Path(word).name.startswith("condor_") for word in argv[:1])

@@ -17,7 +17,7 @@ from hadelect.config.model import Address
 from hadelect.schedulers.htcondor.startds import FILLING_SECONDS, start_of
 from hadelect.schedulers.htcondor.tools import Tools
 
-ENOUGH = 0.8  # A collector is full enough with this share of the fullest collector's ads.
+ENOUGH = 0.8  # For each kind of ad, a collector needs this share of what the fullest one has.
 ANSWER_SECONDS = 20.0
 # These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
 # because that lists one ad for each machine, which arrives long after the machine's slots.
@@ -60,8 +60,8 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     """Return the other head nodes whose collectors know both slots and idle jobs.
 
     Return [] unless the collector of `me` says that it knows no slots, or has just started and
-    knows no idle jobs. Silence proves nothing, because users' queries can cause it, and because the
-    negotiator then asks another collector.
+    knows no idle jobs. If that collector does not answer, the result is [], too: users' queries may
+    keep it busy, and the negotiator then asks another collector.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     own = collectors.pop(me.host)
@@ -89,7 +89,7 @@ def _ask_all(
 ) -> dict[str, Counts | None]:
     """Return the result of `_ask` for each host's collector.
 
-    All collectors are asked at the same time, because a machine that is off takes long.
+    All collectors are asked at the same time, because a query to a machine that is off takes long.
     """
     counts: dict[str, Counts | None] = dict.fromkeys(collectors)
 

@@ -18,9 +18,9 @@ FOR_NEGOTIATORS = {
 
 NOT_RESPONDING_TIMEOUT = 3600  # By default, condor_master ends a daemon that is silent this long.
 
-# Succeeds as soon as the kernel has run condor_negotiator, and fails at once if that process is
-# stopped by a signal. The probe sends no request, because a healthy negotiator answers none during
-# a long cycle. A wrapper script only waits, so it always passes.
+# The probe succeeds as soon as condor_negotiator gets CPU time, and fails at once if that process
+# is stopped by a signal. It sends no request, because a healthy negotiator answers none during a
+# long cycle. If the process is a wrapper script, which only waits, the probe always succeeds.
 NEGOTIATOR_RUNS = """
 cd "/proc/$HADELECT_PID" || exit 3
 head -zn 1 cmdline | grep -qz 'condor_negotiator$' || exit 0

@@ -1,7 +1,7 @@
 """Reads the schedd's job_queue.log, and raises its next cluster id: `job_log.py FILE OLD NEW`.
 
-The log has one record on each line, and the last value of an attribute is the valid one. The
-records after a begin are valid only if their commit is there.
+The log has one record on each line, and the last value of an attribute is the valid one. A
+transaction runs from a "begin" record to a "commit" record, and is valid only with its commit.
 
 The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
 ends, and the replication daemon takes its write for the schedd's. The file imports nothing of
@@ -62,7 +62,7 @@ def committed_end(fd: int, start: int = 0) -> int:
     end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
     begins = _open_begins(fd, start, end)
     last = next(begins, end)
-    # HTCondor nests no transactions, so there must be a commit that we do not understand.
+    # HTCondor nests no transactions. So between two open begins, we have not recognised a commit.
     if any(begin < last for begin in begins):
         raise UnknownFormatError
     return last

@@ -16,11 +16,15 @@ from hadelect.schedulers.htcondor.tools import TOOL_SECONDS, Tools
 from hadelect.schedulers.service import Obstacle, Severity
 from hadelect.system.text import printable
 
-WATCHED_SECONDS = 600  # A collector that has just started needs this long to learn of all slots.
-ATTEMPTS = 3  # A shadow has tried so often to reconnect after about half a minute.
-NAME_BYTES = 300  # A fault of more than 800 bytes would be cut, in the middle of its command.
-MOST_COMPARED = 1_000  # The names must fit into one argument.
-# With this, root may change the job of a user.
+# New stuck slots and jobs are searched for this long after the schedd's start, because a collector
+# that has just started needs this long to learn of all slots.
+WATCHED_SECONDS = 600
+ATTEMPTS = 3  # A job counts as stuck after so many attempts to reconnect, about half a minute.
+# The room for names in a fault's text. A text above MAX_WARNING_BYTES (net/wire.py) would be cut in
+# the middle of its command.
+NAME_BYTES = 300
+MOST_COMPARED = 1_000  # The names of so many slots must fit into one argument of condor_status.
+# This variable lets root change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
 RUNNING = ("condor_q", "-allusers", "-constraint", "member(JobStatus, {2, 6, 7})")
 JOB_FIELDS = ("JobCurrentStartDate", "JobCurrentReconnectAttempt", "RemoteHost")
@@ -36,7 +40,7 @@ class Queue:
 
 
 class Leftovers:
-    """What the schedd that started at `started_at` has inherited, and cannot use."""
+    """The slots and jobs that an earlier schedd has left stuck for the present schedd."""
 
     def __init__(self, started_at: float) -> None:
         self._started_at = int(started_at)
@@ -45,9 +49,9 @@ class Leftovers:
         self.obstacles: list[Obstacle] = []
 
     def look(self, tools: Tools, collectors: Sequence[str], endpoint: str, now: float) -> None:
-        """Update `obstacles` with what this look and the last one have both found.
+        """Set `obstacles` to the slots and jobs that are stuck now, and were in the previous call.
 
-        One look is not enough, because the collectors and the schedd answer at different times.
+        One call is not enough, because the collectors and the schedd answer at different times.
         """
         is_watched = now - self._started_at < WATCHED_SECONDS
         if not (is_watched or self._slots or self._jobs):
@@ -117,7 +121,8 @@ def _number(text: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-# Each command selects by the time, so that it spares a new job if it is typed late or twice.
+# The commands in these faults select only slots and jobs from before the schedd's start. So a
+# command spares a new job if it is typed late or twice.
 
 
 def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstacle]:
@@ -152,6 +157,6 @@ def _first(names: Collection[str]) -> str:
 
 
 def _fitting(names: Collection[str]) -> int:
-    """Return how many of the sorted names fit into a fault."""
+    """Return how many of the sorted names fit into NAME_BYTES, but at least 1."""
     sizes = itertools.accumulate(len(name.encode()) + 1 for name in sorted(names))
     return max(1, sum(size <= NAME_BYTES for size in sizes))

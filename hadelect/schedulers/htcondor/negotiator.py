@@ -56,10 +56,10 @@ class NegotiatorService(CondorService):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._usage = ""  # The result of `_usage_of` at the last question.
+        self._usage = ""  # The result of `_usage_of` when the negotiator was last seen active.
         # The host whose collector last knew the negotiator. It is asked first.
         self._answering = ""
-        self._reported_pid = 0  # The last negotiator that this member's collector has known.
+        self._reported_pid = 0  # The pid of the last negotiator that our own collector has listed.
         self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
@@ -107,7 +107,7 @@ class NegotiatorService(CondorService):
         return QueryResult(Outcome.UNKNOWN, because)
 
     def _wait_for_activity(self, seconds: float) -> bool:
-        """Wait until the kernel has run the negotiator since the last call.
+        """Wait until the negotiator has had CPU time since the last call.
 
         Return False at a timeout. Even an idle negotiator wakes up (see defaults.py).
         """
@@ -136,7 +136,7 @@ class NegotiatorService(CondorService):
             return []
         try:
             settings = tools.settings(*SETTINGS)
-        # A negotiator that runs has not read this mistake, so a leader need not move.
+        # A running negotiator has not read the broken configuration, so a leader need not move.
         except OSError as error:
             return [
                 Obstacle(
@@ -151,8 +151,9 @@ class NegotiatorService(CondorService):
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
             found += journal_obstacles(log, leads=leads)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
-            # Users' queries can keep a collector busy, and the negotiator then asks another one.
-            # Only the kernel can show that HTCondor is off here, or that the collector is stopped.
+            # Users' queries can keep a collector busy, and the negotiator then asks another one. So
+            # a leader hands over only if nothing listens at the collector's port, or if a signal
+            # has stopped the collector.
             is_on = _port_of(own, settings["COLLECTOR_PORT"]) in listening_ports()
             stays = leads and is_on and not _is_stopped(COLLECTOR)
             severity = Severity.NOT_READY if stays else Severity.UNABLE
@@ -173,7 +174,7 @@ def _port_of(collector: str, default: str) -> int:
 
 
 def _is_stopped(program: str) -> bool:
-    """Return whether this program is stopped by a signal, in a process that no user has started."""
+    """Return whether a signal has stopped a process of this program that has our own real uid."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             is_program = (process / "exe").readlink().name == program

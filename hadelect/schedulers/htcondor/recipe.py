@@ -156,7 +156,7 @@ NEGOTIATOR_ARGS = -f
 {guard_lines(guard)}"""
 
     def _collector_line(self, pool: Pool) -> list[tuple[CondorDefinition, str]]:
-        """Return COLLECTOR_HOST and its value with all head nodes, or [] if it lacks none."""
+        """Return COLLECTOR_HOST's line and a new value with all head nodes, or [] if it has all."""
         known = self._list("COLLECTOR_HOST")
         hosts = [one.host for one in pool.members if not _is_listed(one.host, known)]
         wanted = ", ".join([*known, *(collector_entry(host, known) for host in hosts)])
@@ -203,7 +203,7 @@ NEGOTIATOR_ARGS = -f
         return f"include ifexist : {self._place_of(FOR_THE_MASTER)}"
 
     def _read_ours_last(self, line: CondorDefinition) -> list[Instruction]:
-        """Return the step that lets hadelect's file win over `line`, unless that is done."""
+        """Return the step that makes HTCondor read hadelect's file after `line`, if needed."""
         text = (
             f"HTCondor reads the DAEMON_LIST of {line.source} after hadelect's file. On every head"
             f" node that has this line, write this {line.where}:"
@@ -332,9 +332,10 @@ class ScheddRecipe(CondorRecipe):
     needs_address = True
     PORT = 9615
     # Each shadow listens at a port of its own, because condor_shared_port belongs to one machine,
-    # and need not run there. This has room for HTCondor's default of 10,000 running jobs, and ends
-    # below the ports that Linux gives to other programs. Outgoing connections use the range, too:
-    # the next leader can reset a dead leader's connection only if its firewall admits that port.
+    # and need not run there. The range has room for HTCondor's default of 10,000 running jobs, and
+    # ends below the ports that Linux gives to other programs. Outgoing connections use the range,
+    # too, because the next leader can reset a dead leader's connection only if its firewall admits
+    # that port.
     SHADOW_PORTS = ("21000", "31999")
     FOR_USERS = "60-hadelect-schedd.config"
     # Without this variable, a user's command that is under way at a power cut waits six minutes.
@@ -398,7 +399,7 @@ SCHEDD_STOP_TIMEOUT = 120
         return [*others, *self._access_of_users(), Instruction(text)]
 
     def required_changes(self, pool: Pool) -> list[Instruction]:
-        """Refuse the queue and the name of a schedd that condor_master fails over."""
+        """Add a step if a schedd in MASTER_HA_LIST has the same spool or name as our schedd."""
         steps, line = super().required_changes(pool), self._definition("MASTER_HA_LIST", "MASTER")
         if not line.among("SCHEDD"):
             return steps

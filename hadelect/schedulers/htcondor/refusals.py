@@ -1,12 +1,12 @@
-"""Finds machines whose ads the collector refuses, because such a pool only looks empty.
+"""Finds machines whose ads the collector refuses. Without their ads, the pool just looks empty.
 
 Only the collector's log shows a refusal. An address is taken for refused if the log has more than
 one refusal of it, and the collector has had no ad from that machine since then. If the log says
 that slots were refused, only an ad of a slot shows that all is well again. Refusals from before the
 collector's last start are ignored.
 
-Any user's failed command leaves the same lines. So they only explain a fault that the collector
-itself shows, namely that it knows no slot. Otherwise they cause a warning.
+Any user's failed command leaves the same lines in the log. So refusals degrade the pool only if the
+collector knows no slot at all. Otherwise they cause a warning.
 """
 
 import contextlib
@@ -28,7 +28,9 @@ REFUSAL = re.compile(
 )
 ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
 STARTED = "(CONDOR_COLLECTOR) STARTING UP"
-REMEMBERED_SECONDS = 660  # A daemon of HTCondor tries again every five minutes.
+# An address is forgotten this long after its last refusal. A refused daemon tries again every five
+# minutes.
+REMEMBERED_SECONDS = 660
 MOST_BYTES = 2**20  # One check reads at most so many bytes of the log.
 SHOWN = 3
 MASTERS: tuple[str, ...] = ("-master",)

@@ -34,8 +34,10 @@ from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult, Severity, StartPlan
 
-CLUSTERS_PER_SECOND = 1_000  # A schedd has one thread, and needed 3 ms for a cluster in our trial.
-UNKNOWN_SECONDS = 30  # The other members may not have learned the ids of this time before a crash.
+# An upper bound. A schedd has one thread, and needed 3 ms for a cluster in our trial.
+CLUSTERS_PER_SECOND = 1_000
+# The other members may not know the ids that the schedd gave in so many seconds before a crash.
+UNKNOWN_SECONDS = 30
 MARGIN = CLUSTERS_PER_SECOND * UNKNOWN_SECONDS
 HIGHEST_ID = 2**31 - 1
 # Lost jobs are searched in so many bytes at the end of a saved copy's job_queue.log.
@@ -170,7 +172,7 @@ class ScheddService(CondorService):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """Only a bad disk moves the schedd, since the next leader would share the other faults."""
+        """A leader hands over only for a bad disk. The next leader would share the other faults."""
         if self._config().witness:
             return []
         grave = Severity.NOT_READY if leads else Severity.UNABLE
@@ -188,7 +190,8 @@ class ScheddService(CondorService):
                 )
             ]
         found = journal_obstacles(log, leads=leads)
-        # A standby reads only the header, because each new copy would have to be searched anew.
+        # A standby reads only the header, because it would have to search the whole log again
+        # after each replication.
         if self._has_unknown_format(log, whole=(leads and not in_doubt) or not self.is_in_daemon):
             found.append(Obstacle(Severity.WARNING, _unknown_format(log), FaultName.UNKNOWN_FORMAT))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
@@ -199,7 +202,9 @@ class ScheddService(CondorService):
             found += self._leftovers.obstacles
         if self.is_in_daemon and not leads and not self.pid:
             found += self._port_obstacles()
-            self._times_unknown = 0  # A restart on the same leader must not hide that fault.
+            # Only a standby resets this count, so that a restart on the same leader does not hide
+            # SCHEDD_NOT_ADVERTISED.
+            self._times_unknown = 0
         state = self._config().state_paths
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
@@ -242,7 +247,7 @@ class ScheddService(CondorService):
         return self._ids().later(one, other)
 
     def counter(self) -> Counter | None:
-        """The time of the save is now, because the schedd writes each change before it answers."""
+        """`saved_at` is always now, because the schedd writes each change before it answers."""
         try:
             log = Path(self._last_settings()["JOB_QUEUE_LOG"])
             if not log.stat().st_size:

@@ -17,7 +17,7 @@ from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
 
-COPIES = 3  # Room for so many further copies of a journal lets it be compacted and replicated.
+COPIES = 3  # Compacting and replicating a journal needs room for so many more copies of it.
 
 
 class CondorService(Service):
@@ -41,9 +41,10 @@ class CondorService(Service):
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
 
     def patience(self) -> float:
-        """Return how long condor_master would wait for a silent daemon, or infinity if unclear.
+        """Return how long condor_master would wait for a silent daemon.
 
-        Each daemon has one thread. A user's slow transaction or a slow server keeps it silent.
+        Return infinity if that setting is not a plain number. Each daemon has one thread, so a
+        user's slow transaction or a slow server keeps a healthy daemon silent.
         """
         names = (f"{self._subsystem}_NOT_RESPONDING_TIMEOUT", "NOT_RESPONDING_TIMEOUT")
         text = next(filter(None, self._tools.settings(*names).values()), NOT_RESPONDING_TIMEOUT)

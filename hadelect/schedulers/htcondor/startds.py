@@ -22,7 +22,7 @@ from hadelect.system.files import write_whole
 
 FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
-ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
+ENOUGH = 0.8  # `_missing` reports a collector that knows less than this share of slots or nodes.
 AGAIN_SECONDS = 30.0  # Unless slots are missing, the collector is asked only this often.
 # A collector's ad about itself has no DaemonStartTime, but its statistics begin at its start.
 STARTED_AT = "StatsLastUpdateTime - StatsLifetime"
@@ -47,7 +47,9 @@ class Startds:
         if time.monotonic() - self._asked_at < AGAIN_SECONDS:
             return
         ran = tools.run("condor_status", "-pool", collector, "-af", "MyAddress", "TotalSlots")
-        if ran.code is None:  # A list that is too long for us must not keep the collector busy.
+        # After a timeout, wait AGAIN_SECONDS, so that listing many slots does not keep the
+        # collector busy.
+        if ran.code is None:
             self._asked_at = time.monotonic()
         if ran.code != 0:
             return

@@ -33,7 +33,7 @@ class CondorDefinition:
         return f"in place of the value from {self.source}" if self.source else "in config.d"
 
     def without(self, *entries: str) -> str:
-        """Return the line that gives this list the same value, but for `entries`."""
+        """Return a line that sets this list to its present value without `entries`."""
         kept = (one for one in values.entries(self.value) if one.upper() not in entries)
         return f"{self.name} = {', '.join(kept)}".rstrip()
 

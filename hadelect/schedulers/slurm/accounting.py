@@ -20,7 +20,8 @@ QUEUE = re.compile(r"^DBD Agent queue size: *(\d+)", re.MULTILINE)
 # It would change nothing anyway, because root is always an administrator.
 TRIAL = ("sacctmgr", "modify", "user", "where", "name=root", "set", "adminlevel=admin")
 READ = ("sacctmgr", "show", "cluster")
-# Each trial that hangs occupies a thread of slurmdbd until the lock ends.
+# After a TRIAL has hung, `has_hung` does not repeat it for this long, because each one occupies a
+# thread of slurmdbd until the database's lock ends.
 HANG_KEPT_SECONDS = 300.0
 HANGS = (
     "slurmdbd hangs, or its database is locked, and no slurmctld can stop or start meanwhile;"
@@ -42,11 +43,14 @@ class Accounting:
         self._hung_at = -math.inf
 
     def hangs(self) -> bool:
-        """Try a write. A slurmdbd that is down refuses the write at once, and does no harm."""
+        """Return whether a write times out.
+
+        A slurmdbd that is down refuses the write at once, and does no harm.
+        """
         return self._run(*TRIAL, given="n\n").code is None
 
     def has_hung(self, now: float) -> bool:
-        """Like `hangs`, for callers that ask again and again."""
+        """Like `hangs`, but remember a hang for HANG_KEPT_SECONDS, or until slurmdbd is stopped."""
         if now - self._hung_at > HANG_KEPT_SECONDS:
             self._hung_at = now if self.hangs() else -math.inf
         elif self._run(*READ).code not in {0, None}:  # slurmdbd has been stopped.
@@ -54,7 +58,7 @@ class Accounting:
         return now - self._hung_at <= HANG_KEPT_SECONDS
 
     def obstacles(self, now: float) -> list[Obstacle]:
-        """Take a sample of slurmctld's queue, and report records that have waited for long."""
+        """Report a fault if records have waited in slurmctld's memory for WAITING_SECONDS."""
         found = QUEUE.search(self._run("sdiag").output)
         if found is None:
             return []

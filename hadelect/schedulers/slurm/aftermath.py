@@ -1,5 +1,9 @@
 """Finds out what a loss has done to each job. It changes nothing.
 
+The lost seconds are the time between the save from which the next slurmctld starts, and the loss. A
+job is void if that start has skipped its id. A runaway record shows a job as active in slurmdbd,
+although slurmctld no longer has the job.
+
 slurmdbd gets each record at once, so it knows the lost seconds. But the next slurmctld overwrites
 the record of a job that it starts again, and `sacctmgr show runawayjobs` marks lost jobs as
 completed. So the records are read once, while the next slurmctld starts. Later surveys compare
@@ -21,8 +25,8 @@ IDS_AT_ONCE = 10_000  # One argument of a command may have 128 kB.
 MOST_IDS = 100 * IDS_AT_ONCE
 MOST_RECORDS = 5_000
 HOUR = 3_600
-SAVE_SECONDS = 10  # slurmctld may need this long to write what it has packed.
-LAUNCH_SECONDS = 300  # A start that fails does so within this many seconds.
+SAVE_SECONDS = 10  # The content of job_state may be this much older than the file's time.
+LAUNCH_SECONDS = 300  # If the start of a job fails, it does so within this time.
 LOCAL_IDS = 2**26  # In a federation, the higher bits of an id name the cluster.
 UNKNOWN = "UNKNOWN"
 RUNAWAY = (
@@ -46,7 +50,8 @@ class Aftermath:
         self._lists, self._loss, self._ids = lists, loss, ids
         # When the lost seconds begin, or 0. The clock of the member that saved may have been ahead.
         self._since = int(saved_at and min(saved_at, loss.at) - SAVE_SECONDS)
-        # The ids of all jobs that were ever harmed. Slurm purges an ended job after MinJobAge.
+        # The ids of all jobs that any survey has found harmed. They are remembered, because Slurm
+        # purges an ended job after MinJobAge.
         self._causes: set[int] = set()
         self._reading = threading.Lock()
         self._records: list[ListedJob] | None = None
@@ -56,7 +61,7 @@ class Aftermath:
     def read_early(self, has_answered: Callable[[], bool], mended_until: int = 0) -> None:
         """Read the records before the next slurmctld has changed them. Raises OSError.
 
-        An administrator may have mended the records of jobs from before `mended_until`.
+        `sacctmgr show runawayjobs` may have changed the records of jobs from before `mended_until`.
         """
         with self._reading:
             ran = self._ran()
@@ -73,7 +78,7 @@ class Aftermath:
         records, gap = self._known_records() if has_accounting else ([], NO_ACCOUNTING)
         queue = self._lists.queue()
         by_id = {job.id: job for job in queue}
-        # A restore may have brought void jobs back.
+        # A restore of a saved copy may have put void jobs back into the queue. They are not lost.
         back = {array_of(job.name) for job in queue if self._is_void(array_of(job.name))}
         records = [job for job in records if array_of(job.name) not in back]
         harmed = [
@@ -135,7 +140,8 @@ class Aftermath:
                 break
             steps = range(begin, min(count, begin + IDS_AT_ONCE))
             records = self._lists.records_of([ids.plus(loss.first, step) for step in steps])
-            # An older job had this id before the ids began again. A task has its array's time.
+            # Leave out old jobs that had these ids before the ids wrapped around. The start counts,
+            # too, because a task has the time of submission of its array.
             found += [job for job in records if max(job.submit, job.start) >= oldest]
         return found
 
@@ -145,7 +151,7 @@ class Aftermath:
         return bool(loss.last) and is_inside
 
     def _fate(self, record: ListedJob, queued: ListedJob | None) -> Fate | None:
-        """Compare a record with what the queue has under its id now."""
+        """Return what the loss did to a job, or None if nothing. `queued` is the job as of now."""
         if self._is_void(array_of(record.name)):
             return Fate.FINISHED if record.has_ended and record.state != UNKNOWN else Fate.LOST
         if self._is_void(record.id):  # A task of an array that has survived.
@@ -179,7 +185,10 @@ class Aftermath:
 
 
 def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[ListedJob]) -> bool:
-    """A second start may fail and drain the node, however late it comes."""
+    """Return whether a job that runs twice still waits for its second start, or has just had it.
+
+    That start may fail and drain the node, however late it comes.
+    """
     again = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}
     recent = time.time() - LAUNCH_SECONDS
     return any(
@@ -188,7 +197,10 @@ def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[ListedJob]
 
 
 def _doubted(job: ListedJob, mended_until: int) -> ListedJob:
-    """A mended runaway record looks like a job that has completed within a second."""
+    """Change the state COMPLETED to UNKNOWN if `sacctmgr show runawayjobs` may have set it.
+
+    That command makes a runaway record look like a job that has completed within a second.
+    """
     is_short = not job.start or (job.start >= job.end and job.submit <= mended_until)
     return replace(job, state=UNKNOWN) if job.state == "COMPLETED" and is_short else job
 

@@ -73,7 +73,7 @@ def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
 
 
 def slurm_settings(conf: Path) -> list[tuple[str, str]]:
-    """Return `SlurmConf.settings` for this slurm.conf. Raises ConfError."""
+    """Raises ConfError."""
     return SlurmConf(conf).settings
 
 

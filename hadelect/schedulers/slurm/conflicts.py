@@ -17,7 +17,8 @@ from hadelect.schedulers.slurm.conf import DEFAULT_STATE, HOST_SETTINGS, Line, S
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
 
 MESSAGE_TIMEOUT = 30  # Slurm's commands should wait this many seconds for a slurmctld that moves.
-UNKILLABLE_FACTOR = 5  # slurm.conf(5) wants UnkillableStepTimeout so many times MessageTimeout.
+# slurm.conf(5) asks for this ratio of UnkillableStepTimeout to MessageTimeout.
+UNKILLABLE_FACTOR = 5
 TIMEOUTS = ("messagetimeout", "unkillablesteptimeout")
 PRIMARY_PROGRAMS = ("slurmctldprimaryonprog", "slurmctldprimaryoffprog")
 ANSWER_SECONDS = 10
@@ -124,7 +125,7 @@ def names_replaced_by(line: str) -> tuple[str, ...]:
 
 
 def by_file(conf: SlurmConf, lines: Iterable[str]) -> dict[Path, list[str]]:
-    """Return these new lines by the file that has the lines which they replace."""
+    """Group these new lines by the file that has the lines which they replace."""
     files: dict[Path, list[str]] = {}
     for line in lines:
         files.setdefault(conf.file_of(*names_replaced_by(line)), []).append(line)

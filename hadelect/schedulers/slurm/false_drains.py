@@ -1,7 +1,7 @@
 """Undoes the drains that a loss of slurmctld's last changes has caused.
 
-A job that started in the lost seconds is PENDING in the state. If slurmctld starts it on the same
-node again, Slurm drains that node, although nothing is wrong with it.
+A job that started just before the loss is still PENDING in the state. If slurmctld starts it on the
+same node again, Slurm drains that node, although nothing is wrong with it.
 
 UNDRAIN makes the node register, and slurmctld then ends each batch job whose script does not run
 there yet, as during a slow Prolog. So a node is undrained only when the script of each of its
@@ -26,7 +26,8 @@ RUNNING_JOBS = (
     "--noheader",
     "--states=running,suspended,configuring",
 )
-# A drain may be older than the loss, if two losses follow each other.
+# Only a drain within this time before or after the loss is undone. A drain may be older than the
+# loss if two losses follow each other.
 NEAR_LOSS_SECONDS = 600
 TOOL_SECONDS = 60.0
 NODES_AT_ONCE = 100  # Further nodes wait for the next round, so that few register at once.
@@ -45,7 +46,7 @@ class FalseDrains:
             # A later drain may have another cause, so it is only reported.
             near = [node for node, at in drained.items() if at - self._lost_at < NEAR_LOSS_SECONDS]
             safe = set(itertools.islice(self._without_starting_jobs(near), NODES_AT_ONCE))
-            # A health check may have given its own reason meanwhile.
+            # List the drains again, because a health check may have replaced a node's reason.
             if nodes := safe and sorted(safe.intersection(self._drained())):
                 self._output("scontrol", "update", f"NodeName={','.join(nodes)}", "State=UNDRAIN")
         except OSError as error:
@@ -63,7 +64,7 @@ class FalseDrains:
         return ran.output
 
     def _drained(self) -> dict[str, int]:
-        """Return the time of each drain since shortly before the loss, by node."""
+        """Return, by node, the time of each FALSE_DRAIN since NEAR_LOSS_SECONDS before the loss."""
         listed = self._output("scontrol", "--local", "--all", "--oneliner", "show", "nodes")
         lines = "\n".join(line for line in listed.splitlines() if "Reason=Duplicate" in line)
         return {

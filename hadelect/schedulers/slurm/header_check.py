@@ -26,7 +26,10 @@ class HeaderCheck:
         self._given: tuple[int, float] | None = None
 
     def agrees(self, path: Path, ids: IdRange) -> bool | None:
-        """Return None if nothing can be told yet. Raises OSError."""
+        """Return whether the id in the job_state at `path` fits the ids that slurmctld names.
+
+        Return None if that cannot be told yet. Raises OSError.
+        """
         with path.open("rb") as file:
             header = file.read(repair.HEADER.size)
         saved = repair.next_id_in(header)
@@ -40,7 +43,7 @@ class HeaderCheck:
         self._told = told
         if ids.steps(saved, told) > ids.size // 2:
             return False
-        # slurmctld writes the time at which a save has begun.
+        # The header has the time at which the save began. An earlier save need not reach `_given`.
         if self._given is None or repair.HEADER.unpack(header)[2] <= self._given[1]:
             return None
         (given, _), self._given = self._given, None

@@ -4,9 +4,9 @@ slurmctld answers `sbatch` up to 5 s before it saves job_state, whose header has
 
 1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
    been given.
-2. At most MaxJobCount jobs exist at one time, and each exists for at least MinJobAge. That limits
-   how many ids slurmctld can give before any other member learns of them, and so does its speed.
-   Each task of an array is one job in this sum.
+2. At most MaxJobCount jobs exist at one time, and each exists for at least MinJobAge. Each task of
+   an array counts as one job. These two settings and slurmctld's speed limit how many ids it can
+   give before any other member learns of them.
 3. slurmctld writes a job's directory before it answers, and deletes unknown directories when it
    starts. So a new directory with an id that job_state has not reached belongs to a lost job.
 """
@@ -32,7 +32,7 @@ T = TypeVar("T")
 # The pool may not know the ids that slurmctld gave in so many seconds before a crash. These are
 # Slurm's 5 s, and the time until the other members learn of a save.
 UNKNOWN_SECONDS = 30
-IDS_PER_SECOND = 5_000  # Slurm's guide to high throughput names a tenth of this.
+IDS_PER_SECOND = 5_000  # An upper bound. Slurm's guide to high throughput names a tenth of this.
 MOST_NAMED = 500  # The history has room for this many lost jobs.
 DAY = 86_400
 KEPT_SECONDS = 30 * DAY  # Our copies of the scripts are deleted after this time.
@@ -96,7 +96,7 @@ class SlurmIdPlanner:
         if used == saved and not (is_unplanned or has_given):
             return StartPlan(saved, finish)
         deadline, jobs = time.monotonic() + NAMING_SECONDS, dict[int, Path]()
-        # The skipped ids also cover the jobs that are not found.
+        # An error is ignored, because the skipped ids also cover the jobs that are not found.
         with contextlib.suppress(OSError):
             found = self._jobs_after(counter, self.ids.steps(saved, used) + self.ids.margin)
             jobs.update(_until(deadline, found))

@@ -11,7 +11,8 @@ TOOL_SECONDS = 60.0
 SACCT = ("sacct", "--local", "--allusers", "--allocations", "--duplicates", "--noheader")
 SQUEUE = ("squeue", "--local", "--all", "--noheader", "--states=all")
 ACTIVE = ("PENDING", "RUNNING", "SUSPENDED")
-REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")  # Slurm itself has ended that run.
+# A record in one of these states is about a run that Slurm itself has ended. The job may go on.
+REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")
 
 
 @dataclass(frozen=True, slots=True)

@@ -147,8 +147,7 @@ SLURMCTLD_START_GRACE  = 120
         steps += conflicts.required_edits(conf, ip)
         if not self._names_the_pool(ip):
             steps += self._old_controllers(pool)
-            # Better timeouts are printed with this line, so that the administrator edits the file
-            # only once.
+            # `_edit` also adds longer timeouts, so that the administrator edits the file only once.
             steps += self._edit(controllers.moving_controller(conf, pool.members, ip))
         return steps
 

@@ -85,7 +85,8 @@ REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 
 
 class SlurmService(Service):
-    # slurmctld could be made to ask every node at once, but would end the jobs in a Prolog.
+    # hadelect could make slurmctld ask every node for its jobs at once. It does not, because
+    # slurmctld would then end the jobs that are still in their Prolog.
     advice_after_loss = (
         "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if `sstat"
         " -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`; a job that waits for"
@@ -98,14 +99,14 @@ class SlurmService(Service):
         # The slurm.conf with which `squeue` last succeeded.
         self._answered_with: SlurmConf | None = None
         self._has_served = False  # The slurmctld that this member started last has answered.
-        self._has_failed = False  # The last `squeue` that has ended got no answer.
+        self._has_failed = False  # The last `squeue` of `ask` has failed or timed out.
         # The ctimes of slurmctld and squeue, and the release that they had then.
         self._installed: tuple[list[int], str] = ([], "")
         self._running = (0, "")  # The pid of this member's slurmctld, and its release.
         self._header = HeaderCheck(self._run)
         self._accounting = Accounting(self._run)
         self._aftermaths: dict[Loss, Aftermath] = {}
-        self._saved_at = 0.0  # When the state of this member's last start was saved.
+        self._saved_at = 0.0  # When job_state was saved, as the last `plan_start` has found it.
         self._nft_lock = threading.Lock()
         # An earlier HAD may have left the nftables table of `before_stop` behind.
         self._table_may_exist = True
@@ -174,8 +175,8 @@ class SlurmService(Service):
     def ask(self, *, leads: bool) -> QueryResult:
         """Query slurmctld with `squeue`.
 
-        `scontrol ping` would not do, because it passes on a slurmctld whose jobs are locked for
-        ever.
+        `scontrol ping` would not do, because it succeeds even if slurmctld's list of jobs is locked
+        for ever.
         """
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
@@ -216,9 +217,12 @@ class SlurmService(Service):
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Return the faults of this machine that would keep slurmctld from serving users.
 
-        A leader hands over because of munge, and because of the disk unless many accepted jobs are
-        only in slurmctld's memory. It hands over because it is not the primary controller only if
-        its slurmctld has never answered.
+        A leader hands over only in these cases:
+
+        - munge does not work.
+        - The disk is full or read-only, and a stop would lose no more jobs than a crash.
+        - slurm.conf does not make this machine the primary controller, and its slurmctld has never
+          answered.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
@@ -232,12 +236,13 @@ class SlurmService(Service):
             if not (leads and self._has_served) and (protocols := set(protocols_in(state))):
                 text = why_unreadable(self._installed_release(), protocols)
                 found += [Obstacle(grave, text, FaultName.SCHEDULER_OLDER)] if text else []
-            # A leader stays despite a wrong owner, because its successor would get the same owner.
+            # A leader stays if the state has a wrong owner, because its successor's state would
+            # have the same owner.
             found += [
                 Obstacle(grave, text, FaultName.STATE_NOT_WRITABLE)
                 for text in unwritable_state(conf, state)
             ]
-            # A slurmctld that has served users has not read the wrong line, so it may stay.
+            # A slurmctld that has served users has not read the wrong SlurmctldHost, and may stay.
             role = Severity.UNABLE if in_doubt and not self._has_served else grave
             found += [
                 Obstacle(role, text, FaultName.SCHEDULER_MISCONFIGURED)
@@ -266,7 +271,7 @@ class SlurmService(Service):
         return list(disk_obstacles(state, sum(one.stat().st_size for one in state.glob("*_state"))))
 
     def _unsaved_jobs(self, conf: SlurmConf, disk: list[Obstacle]) -> str:
-        """Return a warning if the `disk` would make a stop lose more jobs than a crash, or ""."""
+        """Return a warning if saves fail, and a stop would lose more jobs than a crash, or ""."""
         counter = (
             self.counter() if any(it.severity is Severity.CANNOT_SAVE for it in disk) else None
         )
@@ -297,7 +302,8 @@ class SlurmService(Service):
         socket = _munge_socket(conf)
         argv = (tool, "--no-input", *(["--socket", socket] if socket else []))
         ran = run_tool(argv, TOOL_SECONDS, user=self._program.spec.user)
-        # A slow munge may only show a busy machine, and one that cannot be run shows nothing.
+        # A timeout of munge counts only if `squeue` has failed, too, because the machine may just
+        # be busy. If the tool `munge` cannot be started, that proves nothing.
         if self._has_failed if ran.code is None else ran.code not in {0, NOT_STARTED}:
             remedy = "see `systemctl status munge`"
             yield Obstacle(

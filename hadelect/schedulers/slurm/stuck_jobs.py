@@ -1,6 +1,6 @@
 """Finds the jobs that a loss has left stuck in Slurm's queue, and the commands that free them.
 
-A ghost is a job that ended in the lost seconds, so that the queue still shows it as running.
+A ghost is a job that ended just before the loss, so that the queue still shows it as running.
 """
 
 import re
@@ -24,9 +24,8 @@ OTHERWISE = "# Otherwise cancel them with scancel."
 REQUEUE = f"{IF_AGAIN}: scontrol update JobId=WHOLE Requeue=1; scontrol requeue WHOLE  {OTHERWISE}"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
-Stuck = tuple[
-    ListedJob, str
-]  # A job in the queue, and the command that frees it, with JOBS for its id.
+# A job in the queue, and the command that frees it, with JOBS for its id.
+Stuck = tuple[ListedJob, str]
 
 
 def cut_off(jobs: Iterable[ListedJob], lost_at: int) -> Iterator[str]:
@@ -74,7 +73,7 @@ def stuck_jobs(
 
 
 def _names(job: ListedJob) -> set[str]:
-    """A dependency names the part 11+0 of a heterogeneous job by its plain id."""
+    """Return the job's names. A dependency names the heterogeneous part 11+0 by its plain id."""
     return {job.name, str(job.id)} if "+" in job.name else {job.name}
 
 
@@ -93,7 +92,10 @@ def _needed_results(pending: Iterable[ListedJob]) -> Iterator[str]:
 
 
 def _is_needed(job: ListedJob, needed: set[str]) -> bool:
-    """`scancel` ends all parts of a heterogeneous job."""
+    """Return whether `needed` names the job, its array, or the heterogeneous job of this part.
+
+    `scancel` ends all parts of a heterogeneous job.
+    """
     whole = array_of(job.name)
     return bool(needed & {*_names(job), str(whole) if "+" in job.name else f"{whole}_*"})
 
@@ -119,7 +121,7 @@ def _update(job: ListedJob, broken: Sequence[tuple[str, str]], completed: Contai
     rest = [
         f"{kind}:{name.removesuffix('_*')}".rstrip(":")
         for kind, name, _ in CONDITION.findall(job.dependency)
-        # With "?", one condition is enough.
+        # With "?", any one condition is enough, so the whole dependency is removed.
         if (kind, name) not in broken and "?" not in job.dependency
     ]
     command = f"scontrol update JobId=JOBS Dependency={','.join(rest)}"

@@ -87,7 +87,7 @@ class Daemons:
                 missing_daemon(AUTHORIZER, "no command works").text,
                 FaultName.TORQUE_DAEMON_DOWN,
             )
-        elif AUTHORIZER not in running:  # pbs_sched exits without trqauthd.
+        elif AUTHORIZER not in running:  # pbs_sched exits if trqauthd is down.
             yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
             yield missing_daemon(expected, "no job starts")
@@ -99,7 +99,7 @@ def starter_among(names: Iterable[str]) -> str:
 
 
 def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
-    """Return the fault that `daemon` does not run, with the advice to restart both daemons."""
+    """Return the fault that `daemon` does not run. Its remedy also restarts `other_daemon`."""
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
     return Obstacle(Severity.UNABLE, text, FaultName.TORQUE_DAEMON_DOWN)

@@ -14,12 +14,13 @@ from hadelect.schedulers.service import Obstacle, Severity
 
 AGAIN_SECONDS = 30.0  # While all is well, a question is repeated only after this time.
 SILENT_SECONDS = 55.0  # pbs_mom reports every 45 s, unless status_update_time is set.
-NODE_SECONDS = 1.0  # A move does not wait for a node that is off.
+NODE_SECONDS = 1.0  # This limit is short, so that a move does not wait for a node that is off.
 # So many nodes are asked, and all of them must refuse a standby before that is an obstacle. The
 # fault of one node is not a fault of the pool.
 SAMPLE = 3
 NODE_STATE = re.compile(r"^(\S+) +([a-z,-]+) *$", re.MULTILINE)
-RELOAD_MOM = "pkill -HUP -ox pbs_mom"  # A restart would lose the exit codes of the running jobs.
+# A restart of pbs_mom would lose the exit codes of the running jobs.
+RELOAD_MOM = "pkill -HUP -ox pbs_mom"
 REMEDY = (
     "give mom_priv/config of every node a $pbsserver line for each head node, and run"
     f" `{RELOAD_MOM}` there"

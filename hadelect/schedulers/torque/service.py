@@ -42,7 +42,8 @@ from hadelect.system.text import printable
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
-TCP_SECONDS = {"tcp_timeout": 300, "tcp_incoming_timeout": 600}  # `qstat` omits some defaults.
+# The defaults of these settings, which `qstat` does not always print.
+TCP_SECONDS = {"tcp_timeout": 300, "tcp_incoming_timeout": 600}
 PROMPT_CYCLE_SECONDS = 60  # With a longer scheduler_iteration, jobs may wait long after a start.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 # Two names in the result of `facts`, and the release of a pbs_server that is missing.
@@ -50,7 +51,8 @@ RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
 NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
-# All threads for requests are in use. A deadlock looks the same as load or idle connections.
+# The error if all of pbs_server's threads for requests are in use. A deadlock, high load and idle
+# connections all cause it.
 TOO_BUSY = "errno=15134"
 QUEUED = re.compile(r"Queued:[1-9]")
 SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
@@ -232,8 +234,9 @@ class TorqueService(Service):
     def _late_cycle(self) -> Iterator[Obstacle]:
         """Yield a warning while jobs may wait for the second cycle of pbs_sched after a start.
 
-        The first cycle finds the nodes down. Only setting `scheduling` begins a cycle. That is left
-        to the administrator, who may be switching scheduling off at the same moment.
+        The first cycle finds the nodes down. hadelect could begin another cycle only by setting
+        `scheduling`. It does not, because the administrator may be switching scheduling off at the
+        same moment.
         """
         seconds, settings = self._number("scheduler_iteration"), self._settings
         is_due = seconds > PROMPT_CYCLE_SECONDS and time.monotonic() - self._began_at < seconds
