@@ -160,7 +160,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     if alone:
         # We may belong to a pool that we do not know of. Its members would connect within CALL_MS.
         listens = min(listens, CALL_MS) if record.started_without_record or own.peers else 0
-    elif rules.holds:  # Others may know that its hold is over.
+    elif rules.holds:  # Wait for the peers. They may know that our hold has ended.
         listens = min(listens, CALL_MS)
     silence = promise_length(LONGEST_LEASE_MS) if majority else promised
     needs_nobody = alone or rules.elects_itself

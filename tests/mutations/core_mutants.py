@@ -812,7 +812,7 @@ HOLDS = (
     Mutant(
         "a holder that was given up leads at once when it returns",
         "core/member.py",
-        "    elif rules.holds:  # Others may know that its hold is over.\n"
+        "    elif rules.holds:  # Wait for the peers. They may know that our hold has ended.\n"
         "        listens = min(listens, CALL_MS)\n",
         "    elif rules.holds:\n        listens = 0\n",
         "another member leads since",
