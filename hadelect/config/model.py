@@ -84,7 +84,7 @@ class CheckSpec:
     """The settings of the scheduler's health probe."""
 
     interval: float = 10.0
-    failures: int = 3  # After so many failures in a row, the scheduler is restarted.
+    failures: int = 3  # After this many failures in a row, the scheduler is restarted.
     timeout: float = MODULE_PROBE_SECONDS  # For each request of HAD_SCHEDULER's probe.
     # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
     # probes then restart nothing: had/service/hangs.py decides that.

@@ -131,11 +131,6 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     The member goes on honouring its last promise to a leader. If it may have forgotten a promise,
     it begins with a vote embargo.
     """
-    # A record of a clean stop in this boot says when the last promise ends. Any other record only
-    # names the leader. The member then assumes that it has just promised the longest lease in the
-    # record. In mode majority, a record of another boot may be a backup that lacks the last
-    # promise. The member uses the content of that record, but waits before it votes, like a member
-    # without a record.
     record = replace(found or Record(started_without_record=True), serial=1)
     record = replace(record, file_lease_ms=rules.lease_ms)
     own = rules
@@ -148,6 +143,8 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     if not (same_boot and record.held_until):
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
+    # A record of another boot may be a backup that lacks the last promise. The member uses its
+    # content, but waits before it votes, like a member without a record.
     if rules.counts_votes and not same_boot:
         record = replace(record, started_without_record=True)
     # In mode lock, the lock remembers the terms and promises for all members.
@@ -191,7 +188,11 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
 
 
 def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: bool) -> None:
-    """Restore the last promise from the record, and the vote embargo after a clean stop."""
+    """Restore the last promise from the record, and the vote embargo after a clean stop.
+
+    Only a record of a clean stop in this boot says when the promise ends. After any other record,
+    the member assumes that it has just promised the longest lease in that record.
+    """
     exact = found.clean and same_boot
     if exact and found.embargo_until > state.now:
         state.embargo_until = found.embargo_until

@@ -270,9 +270,9 @@ class Rules:
     identity: Identity
     heartbeat_ms: Millis = Millis(500)
     lease_ms: Millis = Millis(3000)
-    margin_ms: Millis = Millis(500)  # The scheduler is killed so long before the lease ends.
+    margin_ms: Millis = Millis(500)  # The scheduler is killed this long before the lease ends.
     use_primary: bool = False
-    # A primary that could lead waits so long before it asks for the leadership.
+    # A primary that could lead waits this long before it asks for the leadership.
     preempt_delay_ms: Millis = Millis(0)
     # After so many exits of the scheduler within `restart_window_ms`, a leader tries to hand over.
     restart_limit: int = 3
@@ -280,9 +280,9 @@ class Rules:
     unfit_cooldown_ms: Millis = Millis(360_000)
     actions: tuple[ActionKind, ...] = ()  # The commands that the administrator has configured.
     check_interval_ms: Millis = Millis(10_000)
-    check_failures: int = 3  # The scheduler is ended after so many failed probes in a row.
+    check_failures: int = 3  # The scheduler is ended after this many failed probes in a row.
     check_digest: str = ""  # Shows whether a reload has changed the probe's command.
-    # For so long after a start, failed probes are ignored until one probe has passed.
+    # For this long after a start, failed probes are ignored until one probe has passed.
     start_grace_ms: Millis = Millis(30_000)
     replicates: bool = False  # A replication daemon on each head node copies the state.
     # Set by REPLICATION_MAX_LAG.
@@ -300,7 +300,7 @@ class Rules:
     # A silent leader is asked `probe_count` times whether it lives, once in `probe_gap_ms`.
     probe_gap_ms: Millis = Millis(50)
     probe_count: int = 3
-    # If a leader has named its successor, the other head nodes wait so long for the successor.
+    # If a leader has named its successor, the other head nodes wait this long for the successor.
     successor_ms: Millis = Millis(300)
     # A Tick that is late by more than this shows a stall: the kernel did not schedule this process.
     stall_ms: Millis = Millis(50)

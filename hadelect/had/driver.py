@@ -37,7 +37,7 @@ from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import OF_STATE, Millis, Name, Rules
 from hadelect.system.clock import boottime_ms
 
-READ_FIRST = 0.010  # Before a late Tick, the driver reads the sockets for so many seconds.
+READ_FIRST = 0.010  # Before a late Tick, the driver reads the sockets for this many seconds.
 
 
 class Core(Protocol):
@@ -437,7 +437,7 @@ class Driver:
 # checks do. The pulse's own timer fires only if the core sleeps for too long.
 
 SECONDS = 1.0
-DEAD_AFTER = 3.0  # After so many seconds without a pulse, the event loop is taken to be stuck.
+DEAD_AFTER = 3.0  # After this many seconds without a pulse, the event loop is taken to be stuck.
 # The pulse's own timer fires this many intervals after the last checks.
 PATIENCE = 1.25
 

@@ -60,7 +60,7 @@ COMPARE_SECONDS = 5.0
 # A planned stop waits this much longer for a temporary replication daemon. The scheduler serves
 # users meanwhile.
 STAND_IN_SECONDS = 15.0
-LONGEST_BACKOFF = 1.0  # At most so many seconds pass between two attempts to connect.
+LONGEST_BACKOFF = 1.0  # At most this many seconds pass between two attempts to connect.
 
 
 class Unanswered(Exception):

@@ -18,7 +18,7 @@ from hadelect.system.threads import in_a_daemon_thread
 # These files in HAD_STATE_DIR are the copies of a state that is not replicated.
 DRILL_ARCHIVE, UPGRADE_ARCHIVE = "drill.tar", "upgrade.tar"
 UPGRADE_SECONDS = 300.0  # After this time, the scheduler starts without a copy.
-# So many bytes must stay free, because the member stores its votes on the same disk.
+# This many bytes must stay free, because the member stores its votes on the same disk.
 RESERVE = 16 << 20
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
 # `du` uses the same code if a file has vanished, which is harmless, and if a file cannot be read.

@@ -24,7 +24,7 @@ from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.table import program_of
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, replication_port
 
-OFFSETS = 39  # `ports_for` tries so many ports above HAD_PORT, and so many above HTTP_PORT.
+OFFSETS = 39  # `ports_for` tries this many ports above HAD_PORT, and this many above HTTP_PORT.
 HTTP = ("HAD_HTTP_ADDRESS", "REPLICATION_HTTP_ADDRESS")
 PATHS = ("HAD_STATE_DIR", "HAD_CONTROL_SOCKET", "HAD_MONITOR_STATE", "HAD_LOG", "REPLICATION_LOG")
 # These options of `init` change these variables. Any other variable needs `--set NAME=VALUE`.

@@ -8,7 +8,7 @@ from hadelect.core.texts.pool_name import HADELECT
 
 
 class UsageError(Exception):
-    """The command line has an unknown or invalid option."""
+    """The daemon was started with a bad option, or without a supervisor."""
 
 
 @frozen_struct

@@ -13,7 +13,7 @@ from hadelect.config.model import Config
 from hadelect.schedulers.machine import may_not_run
 from hadelect.system.text import printable
 
-LONGEST_FIRST_LINE = 256  # The kernel reads at most so many bytes of a script's #! line.
+LONGEST_FIRST_LINE = 256  # The kernel reads at most this many bytes of a script's #! line.
 
 
 def why_no_start(config: Config) -> str:

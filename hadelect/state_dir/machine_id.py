@@ -13,7 +13,7 @@ from hadelect.supervisor import netlink
 
 DIGITS = 12
 LOCALLY_ASSIGNED = 0x02  # A bit in the first byte of a hardware address.
-PORT_BYTES = 8  # Only so many bytes at the end of an InfiniBand address survive a reboot.
+PORT_BYTES = 8  # Only this many bytes at the end of an InfiniBand address survive a reboot.
 
 
 @cache

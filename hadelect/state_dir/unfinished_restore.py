@@ -17,7 +17,7 @@ from hadelect.system.files import sync_directory, write_whole
 from hadelect.system.text import printable
 
 FORMAT = 1
-# The name or path of a copy, and the name of a member, have at most so many characters.
+# The name or path of a copy, and the name of a member, have at most this many characters.
 LONGEST_NAME = 300
 
 

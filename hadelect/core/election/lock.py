@@ -356,7 +356,6 @@ class Lock:
         return (AliveAck(alive.term, alive.sent_at, lease_ms, self._state()),)
 
     def _give_back(self, term: Term) -> Answers:
-        """Free the lock if this member holds it in `term`."""
         current = self._current
         if (current.holder, current.term) == (self._me, term):
             self._owed_until = Millis(0)  # Our scheduler is dead, so we rely on no lease any more.

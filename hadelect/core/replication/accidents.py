@@ -16,7 +16,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import BreakCause
 
 MOST_GONE = 3 / 4  # A mass deletion removes at least this share of the entries.
-FEW = 20  # A mass deletion also removes at least so many entries.
+FEW = 20  # A mass deletion also removes at least this many entries.
 MANY_EMPTIED = 5  # A scheduler may empty fewer files than this, in order to write them anew.
 # It is an accident if files that held more than this share of the state's bytes are truncated.
 ALARMING_SHARE = 1 / 2

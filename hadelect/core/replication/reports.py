@@ -61,7 +61,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
     complete = sure and not state.awaits_had and not is_cut
     # A restore may use a term that nobody has led yet, and our scheduler can still start in it. So
-    # our term counts as over only if the state mark has reached that term.
+    # our term is over only once the state mark, which records the last start, has reached it.
     mark, record = state.had.update.mark, state.provenance
     is_spent = mark is not None and mark.term >= record.term
     is_over = complete and is_spent and record.phase is not Phase.RUNNING

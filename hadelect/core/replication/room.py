@@ -86,7 +86,7 @@ def inodes_lacking(disk: Disk, entries: int) -> int:
 
 
 def is_ample(disk: Disk, size: int = 0, entries: int = 0) -> bool:
-    """Return whether so many more bytes and entries would fit without a warning."""
+    """Return whether this many more bytes and entries would fit without a warning."""
     has_inodes = not disk.inodes or disk.free_inodes - entries >= disk.ample_inodes
     return has_inodes and disk.free - size >= disk.ample
 
@@ -109,7 +109,7 @@ def is_small_pack(disk: Disk, size: int) -> bool:
 
 
 def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool:
-    """Return whether the second copy of the state may grow by so many bytes and entries.
+    """Return whether the second copy of the state may grow by this many bytes and entries.
 
     It may if the disk's reserve stays free, or else if as much stays free as is added. In the
     second case, LEAST_AFTER_COPY and LEAST_INODES must stay free, too, unless the new data comes
@@ -125,7 +125,7 @@ def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool
 
 NEWEST_KEPT = 3  # This many copies are kept of the series LEFTOVER, and of the series DRILL.
 PRECAUTIONS_BYTES = 64 * MIB  # The limit for all precautions together. The newest is always kept.
-LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
+LEAST_BYTES = MIB  # Each precaution counts as at least this many bytes.
 
 
 class Series(Enum):

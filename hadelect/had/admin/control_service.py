@@ -46,7 +46,7 @@ from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.startup.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult, outcome, remedy
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
-# At most so many history replies are being sent over TCP at a time: in all, and to one address.
+# At most this many history replies are being sent over TCP at a time: in all, and to one address.
 HISTORIES, OF_ONE_ADDRESS = 16, 4
 
 

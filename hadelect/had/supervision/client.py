@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from hadelect.supervisor.fence import Fence
     from hadelect.supervisor.spec import External
 
-LINES_SHOWN = 3  # The reason for the scheduler's exit quotes so many lines of its stderr.
+LINES_SHOWN = 3  # The reason for the scheduler's exit quotes this many lines of its stderr.
 # If the timer for the supervisor's answer fires this much too late, the whole machine may have been
 # frozen. The supervisor then gets this much more time (`_on_due`).
 LATE_MS = 20

@@ -36,7 +36,7 @@ from hadelect.replication.store.version_store import KeptVersion
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
 
-IDLE_SECONDS = 120.0  # A command that sends nothing for so long no longer blocks other restores.
+IDLE_SECONDS = 120.0  # A command that sends nothing for this long no longer blocks other restores.
 
 
 class NoBackup(Exception):

@@ -12,7 +12,7 @@ from hadelect.replication.files.disk import StoreError, Worker
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.store.version_store import Store
 
-PIECE_SECONDS = 0.01  # A piece takes about so long, and so does the pause after it.
+PIECE_SECONDS = 0.01  # A piece takes about this long, and so does the pause after it.
 
 
 @frozen_struct

@@ -20,7 +20,7 @@ from hadelect.core.frozen import frozen_struct
 BLOCK = 64 * 1024  # The last block of a file may be shorter.
 DIGEST = 32  # The bytes of a BLAKE3 digest.
 SUM = 16  # The bytes of a block's checksum (blocks.py).
-# The entries of a version are hashed in so many groups, called buckets. After a change, only the
+# The entries of a version are hashed in this many groups, called buckets. After a change, only the
 # bucket of the changed entry is hashed again.
 BUCKETS = 256
 RUN = 16  # The most blocks that one BlockRef names.

@@ -562,8 +562,6 @@ class Peers:
         return members[: members.index(self._local.me)]
 
     async def _keep_connected(self, link: Link) -> None:
-        """Dial again and again, until this daemon closes or the peer is not senior any more."""
-
         def pause(state: RetryCallState) -> float:
             refused = isinstance(failure_of(state), HandshakeRefused)
             return REFUSED_SECONDS if refused else backoff(LONGEST_BACKOFF)(state)

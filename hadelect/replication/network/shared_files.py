@@ -24,7 +24,7 @@ from hadelect.replication.store.json_files import FORMAT, JsonFile
 
 # --- Marker files: .hadelect-MEMBER-CONNECTION-ROOT, each part a short digest ---
 
-MAX_SEARCHED = 2000  # So many entries below a root are searched for a marker, the nearest first.
+MAX_SEARCHED = 2000  # This many entries below a root are searched for a marker, the nearest first.
 
 
 def _short(data: bytes) -> str:
@@ -101,7 +101,10 @@ Exchange = Callable[[bool], Awaitable[bool]]
 
 
 class FileComparison:
-    """Runs the test with markers, in a thread of its own, in the order of the calls."""
+    """Tests with marker files whether a peer shares our STATE_FILE.
+
+    The file operations run in order in one thread, because the disk may hang.
+    """
 
     def __init__(self, me: Name, roots: Sequence[Path]) -> None:
         self._me, self._roots = me, roots

@@ -37,7 +37,7 @@ from hadelect.replication.store.version_store import Store
 
 BURST_SECONDS = 0.1  # While nothing is transferred, at most this much of the allowance is saved.
 STEP_SECONDS = 1.0
-SMALL = 64 << 10  # A message of up to so many bytes is small.
+SMALL = 64 << 10  # A message of up to this many bytes is small.
 MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small messages wait too.
 
 
@@ -85,16 +85,16 @@ class RateLimit:
 #    how long that may take.
 # 3. Only a few messages are in memory, whatever the size of the state.
 
-UPLOADS = 2  # At most so many transfers to one peer run at a time.
+UPLOADS = 2  # At most this many transfers to one peer run at a time.
 BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
 KEEPALIVE_SECONDS = 3.0  # The interval of empty messages while the rate limit delays a real one.
-# One message has about so many bytes of entries. The receiver stores them while the sender reads
+# One message has about this many bytes of entries. The receiver stores them while the sender reads
 # the next entries.
 LIST_BYTES = 64 << 10
-# Opening a file takes about as long as reading so many bytes. So when a message is filled, each
+# Opening a file takes about as long as reading this many bytes. So when a message is filled, each
 # piece of a file counts as this much larger.
 OPEN_COST = 16 << 10
-MAX_WANTED = 256  # One request names at most so many pieces.
+MAX_WANTED = 256  # One request names at most this many pieces.
 
 Item = TypeVar("Item")
 
@@ -332,7 +332,7 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 CHANGES = "/hadelect.v1.Replication/Changes"
 BLOCKS = "/hadelect.v1.Replication/Blocks"
 IDLE_SECONDS = 15.0  # Must exceed KEEPALIVE_SECONDS, or a rate-limited sender would time out.
-REQUEST_BYTES = 32 * 1024  # The paths in one request for blocks have about so many bytes at most.
+REQUEST_BYTES = 32 * 1024  # The paths in one request for blocks have about this many bytes at most.
 
 Blocks = list[tuple[BlockRef, bytes | memoryview]]
 

@@ -66,8 +66,8 @@ from hadelect.replication.store.restorations import Position, Restoration
 PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # The limit for one Word or one FromHad.
 NONCE = 16  # Bytes in a nonce, and in `life`, the random id of a process.
-MAX_ACCOUNTS = 32  # At most so many accounts are compared.
-MAX_RESTORATIONS = 16  # The daemons remember so many restores.
+MAX_ACCOUNTS = 32  # At most this many accounts are compared.
+MAX_RESTORATIONS = 16  # The daemons remember this many restores.
 
 
 @frozen_struct
@@ -363,10 +363,10 @@ def take_advert(message: bytes) -> Advert:
 # 1. Unpacked data is never larger than requested, whatever the packed form claims.
 # 2. Blocks are copied as rarely as possible. Protobuf would copy them three times in each daemon.
 
-PART_BYTES = 2 << 20  # One message carries about so many bytes.
+PART_BYTES = 2 << 20  # One message carries about this many bytes.
 PIECES = b"\x0a"  # The protobuf tag of the field `pieces` of a BlocksPart.
 MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message can exceed PART_BYTES by its last piece.
-TOO_LONG = 1 << 60  # No message can have so many bytes.
+TOO_LONG = 1 << 60  # No message can have this many bytes.
 LEVEL = 1  # At this level, zstd is faster than most disks and networks.
 
 

@@ -50,8 +50,8 @@ from hadelect.replication.store.version_store import Store
 
 # The bytes of content in one item. The last piece of a file may be shorter.
 PIECE = RUN * BLOCK
-ENTRY_BYTES = 4096  # An entry takes about so many bytes on a disk, besides its content.
-RESERVE = 16 << 20  # So many bytes stay free, because HAD stores its votes on the same disk.
+ENTRY_BYTES = 4096  # An entry takes about this many bytes on a disk, besides its content.
+RESERVE = 16 << 20  # This many bytes stay free, because HAD stores its votes on the same disk.
 # A peer's copy is in this directory until it is verified. It lies beside the saved copies.
 INCOMING = "incoming"
 

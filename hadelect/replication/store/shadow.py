@@ -43,9 +43,9 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.watching.watches import Paths
 
-WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
-PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
-FEW = 64  # Up to so many files are synced one by one. With more, the whole file system is synced.
+WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after this many bytes.
+PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by this many bytes.
+FEW = 64  # Up to this many files are synced one by one. With more, the whole file system is synced.
 REMEMBERED = 5000  # An update with fewer entries to write keeps their rows in memory.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
@@ -504,7 +504,7 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 # instead (background_comparison.py).
 
 AT_ONCE = 32 << 20
-# One check opens at most so many files, because small files take longer to open than to read.
+# One check opens at most this many files, because small files take longer to open than to read.
 FILES = 1000
 
 

@@ -24,8 +24,8 @@ from hadelect.replication.watching.watches import EVERYWHERE, LeftOut, Paths, Wa
 # there was such a version. So a file that was deleted by mistake within the last day can be
 # restored.
 
-SHORT = 60.0  # Versions that are younger than so many seconds are taken as equally old.
-LONG = 86400.0  # One version that is older than so many seconds is enough.
+SHORT = 60.0  # Versions that are younger than this many seconds are taken as equally old.
+LONG = 86400.0  # One version that is older than this many seconds is enough.
 
 
 def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[int]:
@@ -70,7 +70,7 @@ def _is_restore(version: VersionRow) -> bool:
 
 # --- The parts ---
 
-# Unless room is short, a version is kept for at least so long after the next one was made.
+# Unless room is short, a version is kept for at least this long after the next one was made.
 MIN_KEPT_SECONDS = 10.0
 # Replaces MIN_KEPT_SECONDS if the next version was received and has only appended to journals. Each
 # such version takes up to 48 KiB in the catalog. If it is deleted soon, SQLite can reuse its pages

@@ -223,7 +223,7 @@ class ExpectedFiles:
 # --- The store ---
 
 CATCH_UP_SECONDS = 0.05  # Other work waits at most about so long for an update of the shadow copy.
-LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about so long for the shadow copy.
+LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about this long for the shadow copy.
 
 
 class Store:

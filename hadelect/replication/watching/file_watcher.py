@@ -43,8 +43,8 @@ GROUP_SECONDS_WITH_JOBS = 0.2
 # MAX_DELAY seconds, unless the pause after the last snapshot lasts longer.
 MAX_SETTLES = 5
 MAX_DELAY = 1.0
-PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the snapshot took.
-# The pause is limited to so many seconds, because small snapshots usually follow a large one.
+PAUSE_FACTOR = 4  # The pause after a snapshot is this many times as long as the snapshot took.
+# The pause is limited to this many seconds, because small snapshots usually follow a large one.
 MAX_PAUSE = 5.0
 # Replaces MAX_PAUSE if the scheduler has directories of jobs, and inotify watches both copies. A
 # snapshot's work then grows with the number of new jobs, so a longer pause would save no work.

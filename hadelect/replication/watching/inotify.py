@@ -19,7 +19,7 @@ _ONLY_DIRECTORIES = 0x0100_0000
 _MASK = MODIFY | ATTRIB | CLOSE_WRITE | MOVED | CREATE | DELETE | _ONLY_DIRECTORIES
 # An event begins with the watch, the mask, the cookie and the length of the name.
 _HEAD = struct.Struct("iIII")
-_AT_ONCE = 1 << 16  # One read takes at most so many bytes.
+_AT_ONCE = 1 << 16  # One read takes at most this many bytes.
 
 _libc = ctypes.CDLL(None, use_errno=True)
 

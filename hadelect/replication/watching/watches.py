@@ -39,16 +39,16 @@ Paths = set[EntryPath] | None  # A set of entries, or EVERYWHERE if any entry ma
 EVERYWHERE: None = None
 # Takes the path of a directory, and returns whether its new subdirectories get no watch.
 LeftOut = Callable[[bytes], bool] | None
-# After the inotify watches have run out, the next attempt to set them waits so long, because each
+# After the inotify watches have run out, the next attempt to set them waits this long, because each
 # failing attempt briefly uses up all watches that other programs could get.
 RETRY_SECONDS = 60.0
-# A state of up to so many entries is always scanned whole, whatever inotify reports.
+# A state of up to this many entries is always scanned whole, whatever inotify reports.
 FEW = 1000
-MANY_PATHS = 200  # To scan so many paths takes about 10 ms.
+MANY_PATHS = 200  # To scan this many paths takes about 10 ms.
 
 
 def is_small(entries: int) -> bool:
-    """Return whether a state with so many entries is scanned whole for each version."""
+    """Return whether a state with this many entries is scanned whole for each version."""
     return entries <= FEW
 
 

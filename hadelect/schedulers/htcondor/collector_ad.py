@@ -24,9 +24,9 @@ from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 from hadelect.system.text import printable
 
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
-# condor_advertise gets so many seconds for all collectors. It waits 20 s for each dead one.
+# condor_advertise gets this many seconds for all collectors. It waits 20 s for each dead one.
 LIMIT = 60.0
-MISSED = 3  # A collector forgets an ad that is older than so many times HAD_UPDATE_INTERVAL.
+MISSED = 3  # A collector forgets an ad that is older than this many times HAD_UPDATE_INTERVAL.
 
 # condor_advertise is started through a shell, because HAD's event loop stands still until a new
 # process has loaded its program. The shell is in memory already. So if condor_advertise is on a

@@ -19,11 +19,11 @@ from hadelect.system.text import printable
 # New stuck slots and jobs are searched for this long after the schedd's start, because a collector
 # that has just started needs this long to learn of all slots.
 WATCHED_SECONDS = 600
-ATTEMPTS = 3  # A job counts as stuck after so many attempts to reconnect, about half a minute.
+ATTEMPTS = 3  # A job counts as stuck after this many attempts to reconnect, about half a minute.
 # The room for names in a fault's text. A text above MAX_WARNING_BYTES (net/wire.py) would be cut in
 # the middle of its command.
 NAME_BYTES = 300
-MOST_COMPARED = 1_000  # The names of so many slots must fit into one argument of condor_status.
+MOST_COMPARED = 1_000  # The names of this many slots must fit into one argument of condor_status.
 # This variable lets root change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
 RUNNING = ("condor_q", "-allusers", "-constraint", "member(JobStatus, {2, 6, 7})")

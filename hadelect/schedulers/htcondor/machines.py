@@ -21,8 +21,8 @@ from hadelect.config.values import is_literal
 from hadelect.schedulers.interface import ClusterFindings
 from hadelect.system.text import printable
 
-AT_ONCE = 8  # At most so many condor_config_val processes run at the same time.
-SHOWN = 3  # One finding lists at most so many machines.
+AT_ONCE = 8  # At most this many condor_config_val processes run at the same time.
+SHOWN = 3  # One finding lists at most this many machines.
 ALLOW = ("ALLOW_NEGOTIATOR", "HOSTALLOW_NEGOTIATOR")
 NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW)
 # hadelect replaces these daemons, or runs them itself. Each value says what harm the daemon does if

@@ -31,7 +31,7 @@ STARTED = "(CONDOR_COLLECTOR) STARTING UP"
 # An address is forgotten this long after its last refusal. A refused daemon tries again every five
 # minutes.
 REMEMBERED_SECONDS = 660
-MOST_BYTES = 2**20  # One check reads at most so many bytes of the log.
+MOST_BYTES = 2**20  # One check reads at most this many bytes of the log.
 SHOWN = 3
 MASTERS: tuple[str, ...] = ("-master",)
 SLOTS: tuple[str, ...] = ("-constraint", "SlotID == 1", "-limit", "200")

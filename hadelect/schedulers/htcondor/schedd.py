@@ -36,11 +36,11 @@ from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult,
 
 # An upper bound. A schedd has one thread, and needed 3 ms for a cluster in our trial.
 CLUSTERS_PER_SECOND = 1_000
-# The other members may not know the ids that the schedd gave in so many seconds before a crash.
+# The other members may not know the ids that the schedd gave in this many seconds before a crash.
 UNKNOWN_SECONDS = 30
 MARGIN = CLUSTERS_PER_SECOND * UNKNOWN_SECONDS
 HIGHEST_ID = 2**31 - 1
-# Lost jobs are searched in so many bytes at the end of a saved copy's job_queue.log.
+# Lost jobs are searched in this many bytes at the end of a saved copy's job_queue.log.
 LAST_BYTES = 16 * 2**20
 OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd|DAGManNodesLog) "(.*)"$', re.MULTILINE)
 NUMBERS = [f"SCHEDD_CLUSTER_{name}_VALUE" for name in ("INITIAL", "MAXIMUM", "INCREMENT")]
@@ -53,7 +53,7 @@ NO_COLLECTOR = (
     "no collector answers, so no job starts; after `condor_off`, run `condor_on` on each machine"
     " that was switched off; otherwise see `systemctl status condor` on the central managers"
 )
-# A schedd that no collector knows is reported only after so many checks in a row, because a new
+# A schedd that no collector knows is reported only after this many checks in a row, because a new
 # schedd may wait 20 s for a collector.
 UNKNOWN_TIMES = 3
 # Without this setting a tool exits after 20 s, with a message that does not tell silence from a

@@ -17,7 +17,7 @@ from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
 
-COPIES = 3  # Compacting and replicating a journal needs room for so many more copies of it.
+COPIES = 3  # Compacting and replicating a journal needs room for this many more copies of it.
 
 
 class CondorService(Service):

@@ -24,7 +24,7 @@ MAX_INCLUDES = 10_000
 # This limit is for all files together. 200,000 lines with one node each need about 20 MB.
 MAX_MEGABYTES = 32
 MAX_PATH = 4096
-MOST_FILES = 10  # So many files get a digest each. All further files share one digest.
+MOST_FILES = 10  # This many files get a digest each. All further files share one digest.
 # These settings name the controller's machine, so they may differ between head nodes.
 HOST_SETTINGS = ("slurmctldhost", "controlmachine", "controladdr", "backupcontroller", "backupaddr")
 

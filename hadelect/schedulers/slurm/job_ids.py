@@ -29,7 +29,7 @@ from hadelect.schedulers.slurm import repair
 from hadelect.schedulers.slurm.conf import number_in
 
 T = TypeVar("T")
-# The pool may not know the ids that slurmctld gave in so many seconds before a crash. These are
+# The pool may not know the ids that slurmctld gave in this many seconds before a crash. These are
 # Slurm's 5 s, and the time until the other members learn of a save.
 UNKNOWN_SECONDS = 30
 IDS_PER_SECOND = 5_000  # An upper bound. Slurm's guide to high throughput names a tenth of this.

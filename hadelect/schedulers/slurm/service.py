@@ -65,7 +65,7 @@ from hadelect.system.text import printable
 
 TOOL_SECONDS = 5.0
 PARSE_SECONDS = 2.0
-CRASH_SECONDS = 10  # A crash loses the jobs of so many seconds: Slurm's 5, and a standby's lag.
+CRASH_SECONDS = 10  # A crash loses the jobs of this many seconds: Slurm's 5, and a standby's lag.
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.

@@ -28,8 +28,8 @@ FOR_COMMANDS = re.compile(
     r"|auth(type|info)|credtype|hashplugin|tls(type|parameters)|selecttype"
 )
 COLUMNS = "BatchFlag:|,JobID:|,UserName:|,AllocNodes:|"
-# An option before the script may have a value, so all words are searched. An argument of the script
-# may therefore be mistaken for an option of sbatch.
+# Finds --wait or -W in a command line of sbatch. We cannot tell an option's value from the script's
+# name, so the whole line is searched. A -W among the script's own arguments matches too.
 WAITS = re.compile(r"\s(--wait|-[HOQsv]*W[HOQsv]*)(\s|$)")
 
 Tool = Callable[..., ToolResult]

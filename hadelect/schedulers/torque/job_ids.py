@@ -31,9 +31,9 @@ from hadelect.schedulers.torque import repair
 from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
 
 T = TypeVar("T")
-# After so many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
+# After this many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
 IDS = 100_000_000
-# A start skips so many ids. The other members may not have learned the ids of the half minute
+# A start skips this many ids. The other members may not have learned the ids of the half minute
 # before a failure. This allows 300 ids a second, and pbs_server saves serverdb for each of them.
 MARGIN = 10_000
 # A file that is more than so many seconds older than serverdb was not being written at the failure.
