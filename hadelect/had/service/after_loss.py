@@ -22,7 +22,8 @@ from hadelect.schedulers.service import Loss, Service
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
 
 RECENT_SECONDS = 600  # The harm of a loss may show this late.
-REST = 10  # A pause lasts at least this many times as long as the work before it.
+REST = 10  # A pause lasts this many times as long as the work before it, to spare the scheduler.
+LONGEST_REST = 90.0  # Until the pause ends, `lost` repeats commands that were typed already.
 NEEDS_COMMANDS = (
     "a loss has left stuck jobs or wrong records; `{} lost` prints the commands to type"
 )
@@ -61,7 +62,7 @@ class AfterLoss:
             if was_served := is_served():
                 await self._look()
             pause = self._timing.clean_up if was_served else self._timing.local_check / 5
-            await asyncio.sleep(max(pause, REST * (time.monotonic() - began)))
+            await asyncio.sleep(max(pause, min(REST * (time.monotonic() - began), LONGEST_REST)))
 
     async def _look(self) -> None:
         now = time.time()
