@@ -223,7 +223,7 @@ class Had:
     def notices(self) -> list[death_notice.Datagram]:
         """All that have arrived."""
         found = []
-        while select.select([self.inbox], [], [], 0)[0]:
+        while is_readable(self.inbox, 0):
             found.append(death_notice.decode(self.inbox.recv(2048)))
         return found
 
@@ -232,5 +232,12 @@ class Had:
         return [self.expect_notice().term for _ in range(3)]
 
     def expect_notice(self) -> death_notice.Datagram:
-        assert select.select([self.inbox], [], [], PATIENCE_S)[0], "no notice"
+        assert is_readable(self.inbox, PATIENCE_S), "no notice"
         return death_notice.decode(self.inbox.recv(2048))
+
+
+def is_readable(endpoint, seconds):
+    """select() fails in a worker in which earlier tests have left 1,024 files open."""
+    waiting = select.poll()
+    waiting.register(endpoint, select.POLLIN)
+    return bool(waiting.poll(1000 * seconds))

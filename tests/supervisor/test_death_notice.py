@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import json
-import select
 import socket
 import time
 from collections.abc import Callable
@@ -15,6 +14,7 @@ from hypothesis import strategies as st
 
 from hadelect.supervisor import death_notice
 from hadelect.supervisor.death_notice import NoticeSender
+from tests.supervisor.harness import is_readable
 
 SECRET = "0123456789abcdef" * 4
 NAMES = st.text(min_size=1, max_size=40).filter(str.isprintable)
@@ -118,7 +118,7 @@ def test_a_slow_end_takes_no_notice_back() -> None:
         will.set_peers([list(peer.getsockname())])
         will.send(b"told")
         will.finish()
-        heard = [peer.recv(9) for _ in range(3) if select.select([peer], [], [], 0)[0]]
+        heard = [peer.recv(9) for _ in range(3) if is_readable(peer, 0)]
         for sock in will._sockets.values():
             sock.close()
     assert heard == [b"told"] * 3
