@@ -68,9 +68,15 @@ class Dags:
         return not self._running
 
     def finish(self) -> None:
-        schedd = self._schedd
-        until(self.have_ended, 180, lambda: schedd.login.sh(schedd.alice("condor_q -dag -nobatch")))
+        until(self.have_ended, 180, self._unfinished)
         print(f"{self.succeeded} DAGs have succeeded; {self._aborted.total()} were submitted again")
+
+    def _unfinished(self) -> str:
+        ids = " ".join(map(str, self._running.values()))
+        logs = " ".join(f"{name}.dag.dagman.log {name}.dag.dagman.out" for name in self._running)
+        asked = self._schedd.alice(f"condor_q -dag -nobatch {ids}; tail -n 40 {logs}")
+        told = self._schedd.login.sh(f"{asked}; {SCHEDD} lost", code=None)
+        return f"these DAGs have not ended: {self._running}\n{told}"
 
 
 def again(dag: str) -> str:
