@@ -67,6 +67,19 @@ class Dags:
             self.succeeded += 1
         return not self._running
 
+    def none_has_vanished(self) -> None:
+        """DAGMan logs its exit before it leaves the queue, so ask the queue first."""
+        before = set(self._running.values())
+        queue = self._schedd.login.sh(self._schedd.alice("condor_q -af ClusterId")).split()
+        self.have_ended()
+        gone = before.intersection(self._running.values()).difference(map(int, queue))
+        assert not gone, f"{gone} left the queue without an exit; {self._unfinished()}"
+
+    def wait_for_start(self) -> None:
+        """Wait until the DAGMan of the newest DAG has read HTCondor's configuration."""
+        name = max(self._running, key=self._running.__getitem__)
+        self._schedd.login.wait_for(f"grep 'STARTING UP' /shared/alice/{name}.dag.dagman.out")
+
     def finish(self) -> None:
         until(self.have_ended, 180, self._unfinished)
         print(f"{self.succeeded} DAGs have succeeded; {self._aborted.total()} were submitted again")
@@ -102,7 +115,7 @@ class Judges(Judge):
             yield
         if may_lose:
             self.dags.after_loss()
-        self.dags.have_ended()
+        self.dags.none_has_vanished()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
 
@@ -202,6 +215,8 @@ def restart_of_the_schedd(judge, leader, standby):
 
 @fault()
 def restart_after_a_mistake_in_the_configuration(judge, leader, standby):
+    # With or without hadelect, a DAGMan that starts on such a file exits, and leaves the queue.
+    judge.dags.wait_for_start()
     pid, typo = leader.sh("pgrep -ox condor_schedd"), f"{CONFIG}/98-typo.config"
     refusals = leader.sh(
         f"echo 'no setting' > {typo}; ! {SCHEDD} restart 2>&1; code=$?; rm {typo}; exit $code"
