@@ -99,6 +99,7 @@ prepare-machines:
 # PART=disturbances runs those of all schedulers, and WITHOUT=1 runs them without hadelect.
 # NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
 test-real: dev prepare-machines
+	scripts/debian-unpacked $(VENV)/debian prometheus
 	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_*$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 	@$(if $(TORQUE),,$(if $(filter torque%,$(or $(PART),torque)),echo "The stories of TORQUE were skipped. TORQUE=DIR names its installation."))
 

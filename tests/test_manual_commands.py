@@ -6,14 +6,9 @@ from pathlib import Path
 
 import click
 import pytest
-from rich.console import Console
 
 from hadelect.cli.main import cli
-from hadelect.cli.status import pool_table
 from hadelect.config.schema import VARIABLES
-from hadelect.faults.health import judge_pool
-from hadelect.pb.control_pb2 import ReplicaStatus
-from tests.cli.stand_in_members import leading, row, view
 
 ROOT = Path(__file__).parents[1]
 README = ROOT / "README.md"
@@ -62,18 +57,3 @@ def test_make_has_these_targets(page: Path) -> None:
     assert set(re.findall(r"(?:`|^ {4})make ([\w-]+)", page.read_text(), re.MULTILINE)) <= set(
         targets
     )
-
-
-def test_the_readme_shows_what_status_prints() -> None:
-    rows = [leading("cm1:51450", 1), row("cm2:51450", 0), row("login:51450", None)]
-    for one in rows:
-        one.term, one.version, one.proved_at = 192, "0.5.0", 1_795_626_000
-        one.controllee.name, one.controllee.since = "SLURMCTLD", "2026-11-25T17:01:22Z"
-    for head in rows[:2]:
-        head.replica.CopyFrom(ReplicaStatus(version="192.42"))
-    reply = view("cm1:51450", rows, pool="slurm", failures_left=1)
-    console = Console(width=80, no_color=True)
-    with console.capture() as captured:
-        console.print(pool_table(reply, judge_pool(reply)))
-    printed = "".join(f"{line.rstrip()}\n" for line in captured.get().splitlines())
-    assert f"$ hadelect status\n{printed}```" in README.read_text()

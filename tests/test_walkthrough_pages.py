@@ -1,10 +1,12 @@
 """How the walk-throughs are read, compared and recorded. tests/real types them on real machines."""
 
+import shlex
 from pathlib import Path
 
 import pytest
 
 from tests.real.walkthrough import (
+    PROMPT,
     Block,
     Command,
     Power,
@@ -13,8 +15,11 @@ from tests.real.walkthrough import (
     recorded,
     steps_of,
 )
-from tests.test_manual_commands import ROOT, unknown_in
+from tests.test_manual_commands import README, ROOT, unknown_in
 
+TRANSCRIPTS = [
+    ROOT / f"tests/real/transcripts/{name}.md" for name in ("slurm", "htcondor", "torque")
+]
 PAGE = """\
 Switch cm1 off.
 
@@ -47,6 +52,13 @@ def test_a_page_is_read() -> None:
         Power("cm1", is_on=False),
         Block([squeue, status], until="degraded"),
         Block([Command("root", "cm2", "~", "sync", 15)]),
+    ]
+
+
+def test_a_backslash_continues_a_command() -> None:
+    page = "```console\nroot@cm1:~# hadelect init \\\n    --force\nwrote it\n```"
+    assert commands_of(page) == [
+        Command("root", "cm1", "~", "hadelect init --force", 3, ["wrote it"])
     ]
 
 
@@ -90,10 +102,24 @@ def test_only_what_stays_on_the_screen_is_taken() -> None:
     assert on_screen("10%\r100% \r\n\r\n\x1b[1mdone\x1b[0m\r\n") == ["100%", "", "done"]
 
 
-@pytest.mark.parametrize("name", ["slurm", "htcondor", "torque"])
-def test_the_commands_of_a_walkthrough_exist(name: str) -> None:
-    page = Path(ROOT, f"docs/admin/walkthrough-{name}.md").read_text()
-    typed = [command.text.split() for command in commands_of(page)]
-    ours = [words[1:] for words in typed if words[0] == "hadelect"]
-    assert ["drill", "--yes"] in ours
-    assert [words for words in ours if unknown_in(words)] == []
+def ours_in(page: Path) -> list[list[str]]:
+    typed = [shlex.split(command.text) for command in commands_of(page.read_text())]
+    return [words[1:] for words in typed if words[0] == "hadelect"]
+
+
+@pytest.mark.parametrize("page", [README, *TRANSCRIPTS], ids=lambda page: page.name)
+def test_the_commands_of_a_walkthrough_exist(page: Path) -> None:
+    assert ["status"] in ours_in(page)
+    assert [words for words in ours_in(page) if unknown_in(words)] == []
+
+
+@pytest.mark.parametrize("transcript", TRANSCRIPTS, ids=lambda page: page.name)
+def test_a_transcript_begins_as_the_page_of_its_scheduler_says(transcript: Path) -> None:
+    init = next(words for words in ours_in(transcript) if words[0] == "init")
+    assert f"hadelect {shlex.join(init)}\n" in (ROOT / "docs/admin" / transcript.name).read_text()
+
+
+def test_no_command_in_the_readme_is_cut_off() -> None:
+    lines = README.read_text().splitlines()
+    commands = [line for line in lines if PROMPT.match(line) or line.startswith("    ")]
+    assert max(map(len, commands)) <= 90

@@ -1,24 +1,28 @@
-"""Types each walk-through of the manual, and compares what the machines print with the page.
+"""Types the README and each transcript, and compares what the machines print with the page.
 
 With HADELECT_RECORD=1, the real output is written into the page instead.
 """
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
 import time
+from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
 import pytest
 
-from tests.real import firewall, get_htcondor, slurm, torque
+from tests.e2e.test_prometheus import program
+from tests.real import firewall, get_htcondor, manual, slurm, torque
 from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.walkthrough import Block, Command, Power, agrees, on_screen, recorded, steps_of
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
+README, IN_README = CHECKOUT / "README.md", "../../README.md"
 RECORDS = bool(os.environ.get("HADELECT_RECORD"))
 PATIENCE_SECONDS, PAUSE_SECONDS = 120, 4  # For a block that the reader repeats.
 
@@ -81,19 +85,10 @@ class Reader:
         return real
 
 
-def follow(name: str, site: Site, package: Path, scheduler: str) -> None:
-    """The page's long job is the only `sleep` on the last machine. It must start only once."""
-    page = CHECKOUT / f"docs/admin/walkthrough-{name}.md"
+def follow(page: Path, site: Site, look: Callable[[], None]) -> None:
+    """Type the page, and call `look` all the while."""
     text, reader = page.read_text(), Reader(site)
-    *heads, login = site.machines
     give_root_ssh(site.machines)
-    shutil.copy(package, heads[0].path("/root"))
-    schedulers, long_jobs = Schedulers(heads, scheduler), set[int]()
-
-    def look() -> None:
-        schedulers.look()
-        long_jobs.update(login.pids_of("sleep"))
-
     with journals_shown(site.machines):
         try:
             with repeated(look, LOOK_SECONDS * 5):
@@ -102,10 +97,57 @@ def follow(name: str, site: Site, package: Path, scheduler: str) -> None:
         finally:
             if RECORDS:
                 page.write_text(recorded(text, reader.outputs))
-        schedulers.never_two()
         assert not reader.faults, "\n\n".join([page.name, *reader.faults])
-        assert len(long_jobs) == 1
-        assert long_jobs == set(login.pids_of("sleep"))
+
+
+def follow_transcript(name: str, site: Site, package: Path, scheduler: str) -> None:
+    """The long job is the only `sleep` on the last machine. It must start only once."""
+    *heads, login = site.machines
+    shutil.copy(package, heads[0].path("/root"))
+    schedulers, long_jobs = Schedulers(heads, scheduler), set[int]()
+
+    def look() -> None:
+        schedulers.look()
+        long_jobs.update(login.pids_of("sleep"))
+
+    try:
+        follow(CHECKOUT / f"tests/real/transcripts/{name}.md", site, look)
+    finally:
+        schedulers.never_two()
+    assert len(long_jobs) == 1
+    assert long_jobs == set(login.pids_of("sleep"))
+
+
+def leaders_by_prometheus(machine: Machine) -> str:
+    """Run Prometheus with the README's configuration, and ask it the README's query."""
+    (config,) = re.findall(r"```yaml\n(.*?)```", README.read_text(), re.DOTALL)
+    machine.write("/root/prometheus.yml", config)
+    for name in ("prometheus", "promtool"):
+        shutil.copy(program(name), machine.site.shared)
+    machine.sh(f"""
+        cp {manual.DEPLOY}/prometheus/hadelect.rules.yml /root
+        systemd-run --working-directory /root /shared/prometheus""")
+    ask = "/shared/promtool query instant http://localhost:9090"
+    machine.wait_for(f"{ask} 'sum(up) == 3' | grep 3", 120)
+    return machine.sh(f"{ask} '{manual.typed(IN_README, 'hadelect_is_leader == 1')}'")
+
+
+def test_readme(root: Path, package: Path, tmp_path: Path) -> None:
+    site = Site(tmp_path, root, ("cm1", "cm2", "cm3"))
+    with site.running():
+        (had,) = firewall.named(IN_README, "port 51450, by TCP and by UDP")
+        http = firewall.named(IN_README, "TCP port 9460")
+        firewall.allow(site.machines, [had, had.replace("tcp", "udp"), *http, "tcp dport 22"])
+        for machine in site.machines:
+            shutil.copy(package, machine.path("/root"))
+        programs = Schedulers(site.machines, "sleep")
+        try:
+            follow(README, site, programs.look)
+        finally:
+            programs.never_two()
+        assert programs.running() == site.machines[:1]
+        leaders = leaders_by_prometheus(site.machines[2])
+        assert re.findall('instance="(.*?)"', leaders) == ["cm1:9460"]
 
 
 def test_slurm(root: Path, package: Path, tmp_path: Path) -> None:
@@ -113,7 +155,7 @@ def test_slurm(root: Path, package: Path, tmp_path: Path) -> None:
     with site.running():
         on_all(site.machines, "useradd --create-home --uid 2000 alice")
         slurm.Cluster(site).start(slurm.ONE_CONTROLLER, controllers=1)
-        follow("slurm", site, package, "slurmctld")
+        follow_transcript("slurm", site, package, "slurmctld")
 
 
 def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
@@ -121,7 +163,7 @@ def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
     with site.running():
         get_htcondor.start(site.machines)
         firewall.allow(site.machines, ["tcp dport 22"])  # The page requires ssh.
-        follow("htcondor", site, package, "condor_negotiator")
+        follow_transcript("htcondor", site, package, "condor_negotiator")
 
 
 @pytest.mark.skipif(not torque.INSTALLATION, reason=torque.NOT_INSTALLED)
@@ -129,4 +171,4 @@ def test_torque(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, torque.NAMES)
     with site.running():
         torque.Cluster(site).start(shares_state=False)
-        follow("torque", site, package, "pbs_server")
+        follow_transcript("torque", site, package, "pbs_server")

@@ -1,8 +1,8 @@
 """Reads the steps of a walk-through, compares its output with the real one, and records that.
 
-In a `console` block, a line such as `root@cm1:~# hadelect status` is a command. The lines below it
-are its output, in which a line `…` stands for any number of lines. What the prose tells the reader
-to do, a comment tells the test:
+In a `console` block, a line such as `root@cm1:~# hadelect status` is a command, which a backslash
+continues. The lines below it are its output, in which a line `…` stands for any number of lines.
+What the prose tells the reader to do, a comment tells the test:
 
     <!-- test: power off cm1 -->
     <!-- test: power on cm1 -->
@@ -28,7 +28,7 @@ class Command:
     machine: str
     directory: str
     text: str
-    line: int  # The number of its line on the page. The output begins on the next line.
+    line: int  # The number of its last line on the page. The output begins on the next line.
     shown: list[str] = field(default_factory=list)
     code: int = 0
 
@@ -58,6 +58,9 @@ def steps_of(page: str) -> list[Block | Power]:
             block, code, is_inside = Block(), 0, False
         elif is_inside and (typed := PROMPT.fullmatch(line)):
             block.commands.append(Command(typed[1], typed[2], typed[3], typed[4], number))
+        elif is_inside and block.commands and block.commands[-1].text.endswith("\\"):
+            begun = block.commands[-1]
+            begun.text, begun.line = begun.text[:-1] + line.strip(), number
         elif is_inside and block.commands:
             block.commands[-1].shown.append(line)
         elif found := re.fullmatch(r"<!-- test: power (on|off) (\w+) -->", line):
