@@ -1,8 +1,7 @@
 """Writes docs/developer/performance.md: python -m tests.bench.report FILE [DIRECTORY]
 
 The page is for users. The goals and the comparison with another commit are only in the output of
-the bench. The figures come from the results, except for one table that is copied from
-docs/reference/tested.md. The words are in report_texts.py.
+the bench. The words are in report_texts.py.
 """
 
 import re
@@ -20,15 +19,12 @@ from tests.bench.results import Results
 from tests.bench.table import Row, number, percentile
 
 ROOT = Path(__file__).parents[2]
-TESTED = ROOT / "docs/reference/tested.md"
-OWN_FAILOVER = "### Beside the schedulers' own failover"  # A heading of TESTED.
 FAILOVERS, GROWTH = "performance-failover.svg", "performance-growth.svg"
 COLUMNS = (Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.DAEMON_FROZEN, Blow.TERM, Blow.HANDOVER)
 
 
 def page(found: Results) -> str:
     parts = (
-        (texts.REAL_SCHEDULERS, own_failover_table()),
         _peers(_without_other_commit(found.trials)),
         _figures(found.rows, texts.RSYNC, ("new data", "time"), texts.RSYNC_FIGURES),
         _figures(found.rows, texts.QUEUE, ("what", "measured"), texts.QUEUE_FIGURES),
@@ -37,12 +33,6 @@ def page(found: Results) -> str:
     )
     sections = ("\n".join(part) for part in parts)
     return "\n\n".join([texts.OPENING, *filter(None, sections)]) + "\n"
-
-
-def own_failover_table() -> str:
-    """Return the table of tested.md that compares hadelect with the schedulers' own failover."""
-    paragraphs = TESTED.read_text().split(OWN_FAILOVER)[1].split("\n\n")
-    return next(paragraph for paragraph in paragraphs if paragraph.startswith("|"))
 
 
 def _without_other_commit(trials: Sequence[Trial]) -> list[Trial]:

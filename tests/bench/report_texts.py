@@ -4,18 +4,13 @@ from typing import NamedTuple
 
 OPENING = """# Performance
 
-This page shows how long users are without a scheduler after a fault, and what hadelect costs.
-It compares hadelect with the schedulers' own failover, with keepalived, with a lock file and with
-rsync. [How hadelect works](../admin/how-it-works.md) explains the words.
-`make performance` writes this page. [Method](#method) has the command and the hardware."""
+This page shows how fast hadelect itself is, and what it costs. It compares hadelect with
+keepalived, with a lock file and with rsync.
+`make performance` writes this page. [Method](#method) has the command and the hardware.
 
-REAL_SCHEDULERS = """## With real schedulers
-
-In these trials, the leader loses power. The times include the start of the real scheduler. They do
-not come from the bench of this page, but from containers on two virtual cores.
-[What was run with real schedulers](../reference/tested.md#times) has the commands, and many more
-faults.
-"""
+No real scheduler runs in these measurements.
+[What was run with real schedulers](../reference/tested.md#times) says how long users wait, and
+compares hadelect with the schedulers' own failover."""
 
 PEERS = """## Beside keepalived and a lock file
 
@@ -59,7 +54,8 @@ of all new data before it sends any.
 
 QUEUE = """## With a long queue
 
-A job here is a set of files such as Slurm writes. No real scheduler runs.
+A job here is a set of files such as Slurm writes, and the scheduler is a small test program.
+A handover [with a real slurmctld](../reference/tested.md#slurm) takes longer.
 """
 
 GROWTH = """## With more members

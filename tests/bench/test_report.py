@@ -99,13 +99,6 @@ def test_the_page_compares_with_the_peers(found: Results) -> None:
     assert "| floor | 4.00 |  |  |  |  |  |" in peers
 
 
-def test_the_manual_has_one_table_of_the_schedulers_own_failover() -> None:
-    """After a change of that table in tested.md, performance.md needs the same change."""
-    own = report.own_failover_table()
-    assert all(name in own for name in ("HTCondor", "Slurm", "TORQUE"))
-    assert own in (report.ROOT / "docs/developer/performance.md").read_text()
-
-
 def test_the_page_has_figures_but_no_goals(found: Results) -> None:
     given = (
         bench_replication.against_rsync("1024 MiB", 1.85, Goal(median=1.3)),
