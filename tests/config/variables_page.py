@@ -12,7 +12,8 @@ HEAD = """# Configuration variables
 
 This page lists every variable that you can set in hadelect.conf.
 [How hadelect works](../admin/how-it-works.md) explains the words that are used here.
-[Configuring](../admin/configure.md) explains the syntax of the file and how to check it.
+[Changing a setting](../admin/configure.md) has the steps for a change.
+[Files](files.md) explains the syntax of hadelect.conf.
 
 `<X>` stands for the name of the scheduler, which HAD_CONTROLLEE sets.
 For example, with `HAD_CONTROLLEE = SLURMCTLD`, the variable `<X>_ARGS` is SLURMCTLD_ARGS.
