@@ -58,6 +58,7 @@ from hadelect.setup.site_settings import advice_on_units
 from hadelect.startup.config_checks import INIT_CHECKS
 from hadelect.state_dir import activation, refused_start, unfinished_restore
 from hadelect.state_dir.activation import Activation, Stage
+from hadelect.system.manual import manual
 
 
 @dataclass(slots=True)
@@ -232,7 +233,7 @@ class ThisMachine:
         if self._config.controllee.external is not None:
             raise SetupError(
                 "another manager runs this scheduler, so only you know its steps: follow"
-                " docs/admin/external.md"
+                f" {manual('admin/external.md')}"
             )
         self._own = OwnScheduler(self._config, unit, _say)
         self._me = self._config.me.name

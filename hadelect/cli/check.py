@@ -28,6 +28,7 @@ from hadelect.schedulers.table import advice_on
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.state_dir.membership import rules_of
 from hadelect.supervisor.linux import lacks
+from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
 
@@ -246,8 +247,8 @@ def advice(config: Config) -> tuple[str, ...]:
     if config.arbitration == "none" and voters == 2:
         found.append(
             f"while the network is split, two {config.controllee.name}s may run; a witness, or a"
-            " lock on a file system that both head nodes share, rules that out:"
-            " docs/admin/install.md"
+            " lock on a file system that both head nodes share, rules that out; see"
+            f" {manual('admin/install.md', 'Which mode')}"
         )
     if config.arbitration == "none" and voters >= 3:
         found.append(

@@ -1,7 +1,6 @@
 """Explains a fault that `status` has named: `hadelect help`."""
 
 import difflib
-import posixpath
 import re
 import shutil
 import textwrap
@@ -10,6 +9,7 @@ import click
 
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.faults.explanations import explanations, groups
+from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
 WIDEST = 100
@@ -23,7 +23,8 @@ def help_(context: click.Context, name: str) -> None:
     """Explain the fault NAME, and say what to type.
 
     `hadelect status` shows the name of each fault in brackets. Without NAME, the command lists all
-    names. NAME may also be a command, whose options are then shown.
+    names. NAME may also be a command, whose options are then shown. The command needs neither a
+    configuration nor a running member.
     """
     wanted, root = name.strip("[] ").lower().replace("-", "_"), context.find_root()
     assert isinstance(root.command, click.Group)
@@ -58,7 +59,7 @@ def for_terminal(markdown: str, width: int) -> str:
 def _reference(link: re.Match[str]) -> str:
     words, page, anchor = link.groups()
     if page:
-        return f"{words} ({posixpath.normpath(f'docs/reference/{page}')})"
+        return f"{words} ({manual(f'reference/{page}')})"
     command = f"`{HADELECT.plain} help {anchor}`"
     return command if words == anchor else f"{words} ({command})"
 

@@ -15,6 +15,7 @@ from hadelect import __version__
 from hadelect.cli.options import CommandTable, LazyGroup
 from hadelect.cli.output import Exit, close_stdout, print_line
 from hadelect.cli.pool_option import pool_option
+from hadelect.system.manual import manual
 
 # `hadelect --help` shows one section for each task. Each sentence must fit into 63 columns.
 TASKS: dict[str, CommandTable] = {
@@ -136,6 +137,7 @@ OTHERS_WORDS = {
     sections=TASKS,
     others_words=OTHERS_WORDS,
     params=[pool_option()],
+    epilog=f"\b\nThe manual is in {manual()}",  # After \b, click does not wrap the path.
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__, prog_name="hadelect", message="%(prog)s %(version)s")

@@ -56,6 +56,7 @@ from hadelect.had.admin.restored_ids import NEW_POOL, OPTION
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest, StatusReply, StatusRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
 ANSWER_SECONDS = 5.0
@@ -167,7 +168,7 @@ def _require_copy(pool: PoolView) -> None:
         raise Failure(f"refused: {why}", Exit.REFUSED)
     if not pool.replication:
         why = "this pool does not replicate its state, so hadelect has no copy of it"
-        raise Failure(f"refused: {why}; see docs/admin/restore.md", Exit.REFUSED)
+        raise Failure(f"refused: {why}; see {manual('admin/restore.md')}", Exit.REFUSED)
 
 
 @state.command()
@@ -202,7 +203,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
     NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
     member. If NAME has a / or ends in .tar, it is a file from `hadelect state backup`. Then run the
-    command on a head node that can read the file.
+    command on a head node. If the file cannot be read there, the exit code is 66.
 
     The leader fetches and verifies the copy, stops the scheduler, replaces the state, and starts
     the scheduler again. The files that are replaced become a saved copy. In a pause, the scheduler

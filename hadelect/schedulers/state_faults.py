@@ -12,6 +12,7 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import is_same
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.table import program_of
+from hadelect.system.manual import manual
 
 # Many programs keep files in these directories, and each machine needs its own.
 SYSTEM_DIRECTORIES = (
@@ -47,7 +48,7 @@ def state_outside_roots(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Ite
         yield (
             f"STATE_FILE does not contain {real}, where {scheduler.name} keeps its state"
             f" ({place.source}), so that is not replicated; set that back, or move the state by"
-            " the steps in docs/admin/other-files.md"
+            f" the steps under {manual('admin/replication.md', 'Moving the state')}"
         )
 
 

@@ -15,6 +15,7 @@ from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.interface import Advertiser, ClusterFindings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
+from hadelect.system.manual import manual
 
 MODULES = (htcondor.MODULE, htcondor.SCHEDD_MODULE, slurm.MODULE, torque.MODULE)
 NAMES = ", ".join(module.name for module in MODULES)
@@ -108,12 +109,13 @@ def advice_on(config: Config) -> Iterator[str]:
     if external := config.controllee.external:
         harms = (one.program.advice_on_manager(" ".join(external.start)) for one in MODULES)
         if harm := next(filter(None, harms), ""):
-            yield f"{harm}; let hadelect run the scheduler itself: docs/admin/external.md"
+            yield f"{harm}; let hadelect run the scheduler itself: {manual('admin/external.md')}"
     module = _module_that_starts(config.controllee.argv)
     if module and module.service and not config.scheduler:
+        page = manual(f"admin/{module.name}.md")
         yield (
             f"with HAD_SCHEDULER = {module.name}, `status` is OK only while users are served:"
-            f" docs/admin/{module.name}.md"
+            f" {page}"
         )
 
 

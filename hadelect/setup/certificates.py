@@ -22,6 +22,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.net.tls import KeyPair, TlsError, admits, try_pair
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.files import content_of
+from hadelect.system.manual import manual
 
 DAYS = 5 * 365
 AUTHORITY_DAYS = 30 * 365
@@ -128,7 +129,8 @@ class Authority:
         """
         end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
         if end <= _now():
-            raise SetupError("the authority has ended; docs/admin/install.md says how to change it")
+            steps = manual("admin/members.md", "Replacing the authority")
+            raise SetupError(f"the authority has ended; follow {steps}")
         key = ec.generate_private_key(ec.SECP256R1())
         names = [_alternative_name(host) for host in dict.fromkeys(map(plain_name, hosts))]
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]

@@ -12,12 +12,13 @@ from hadelect.setup.layout import Layout
 from hadelect.setup.own_scheduler import state_changed, unit_of
 from hadelect.setup.running import Running
 from hadelect.setup.sessions import Sessions
+from hadelect.system.manual import manual
 from hadelect.system.mounts import file_system_of
 
 START = "systemctl enable --now"
 SWITCH_REPLICATION = Instruction(
     "This pool runs, and the new files switch replication on or off. A restart alone may start the"
-    ' scheduler on an old state. Follow "Setting it up" in docs/admin/replication.md.'
+    f" scheduler on an old state. Follow {manual('admin/replication.md', 'Setting it up')}."
 )
 
 

@@ -14,6 +14,7 @@ from hadelect.pb.control_pb2 import RestoreStateRequest
 from hadelect.schedulers.service import Service
 from hadelect.schedulers.table import service_of
 from hadelect.state_dir.ledger import Ledger
+from hadelect.system.manual import manual
 
 OPTION = "--next-job-id"
 NEW_POOL = (
@@ -22,7 +23,7 @@ NEW_POOL = (
 )
 UNKNOWN_SCHEDULER = (
     "without HAD_SCHEDULER, hadelect skips no job ids; if the scheduler has job ids, raise its next"
-    " id yourself (docs/admin/restore.md)"
+    f" id yourself ({manual('admin/restore.md')})"
 )
 
 

@@ -33,6 +33,7 @@ from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult, Severity, StartPlan
+from hadelect.system.manual import manual
 
 # An upper bound. A schedd has one thread, and needed 3 ms for a cluster in our trial.
 CLUSTERS_PER_SECOND = 1_000
@@ -68,7 +69,7 @@ class ScheddService(CondorService):
     program = SCHEDD
     harm_of_restore = (
         "jobs and DAGs that have ended since that copy may run again, even twice at once; see"
-        " docs/admin/restore.md"
+        f" {manual('admin/restore.md')}"
     )
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",

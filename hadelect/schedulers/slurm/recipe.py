@@ -22,6 +22,7 @@ from hadelect.schedulers.slurm import conflicts, controllers, installation, stat
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, slurmctld_options
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
 from hadelect.schedulers.slurm.sessions import sessions_at
+from hadelect.system.manual import manual
 
 # `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
 # background. -c and -i could discard jobs at each move.
@@ -211,8 +212,8 @@ SLURMCTLD_START_GRACE  = 120
             return []
         text = (
             "This pool has no service address, so slurmctld needs a file that names only its own"
-            f' machine: see "Head nodes in different networks" in docs/admin/slurm.md. That file'
-            f" has this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
+            f" machine: see {manual('admin/slurm.md', 'Head nodes in different networks')}."
+            f" That file has this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
         )
         return [Instruction(text, (str(controllers.own_controller(pool.members)),))]
 

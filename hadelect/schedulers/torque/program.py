@@ -6,6 +6,7 @@ from pathlib import Path
 
 from hadelect.config import parser, values
 from hadelect.schedulers.interface import Program
+from hadelect.system.manual import manual
 
 HOME = Path("/var/spool/torque")
 STATE, SERVER_NAME = "server_priv", "server_name"  # Both are in TORQUE's home directory.
@@ -28,7 +29,7 @@ class PbsServer(Program):
             yield (
                 f"trqauthd refuses the qterm of {self.wrapper}, so every planned stop refuses jobs"
                 f" until {self.spec.name}_STOP_TIMEOUT is over; start pbs_server without that"
-                " script, and add HAD_SCHEDULER = torque: docs/admin/torque.md"
+                f" script, and add HAD_SCHEDULER = torque: {manual('admin/torque.md')}"
             )
 
     @staticmethod

@@ -1,0 +1,75 @@
+"""Messages and examples name the manual by its real path, and only sections that exist."""
+
+import ast
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from hadelect.cli.help import for_terminal
+from hadelect.cli.main import cli
+from hadelect.schedulers.table import MODULES
+from hadelect.system.manual import PACKAGED, manual
+from tests.processes import ROOT, completed
+
+DOCS = ROOT / "docs"
+CALL = re.compile(r"""\bmanual\(["']([\w/.-]+)["'](?:,\s+["']([^"']+)["'])?""")
+MENTION = re.compile(r'(?:"([^"]+)" in )?(\S*docs)/(\S+\.md)')
+
+
+def exists(page: str, section: str = "") -> bool:
+    path = DOCS / page
+    return path.exists() and f"# {section}" in path.read_text()
+
+
+def test_help_says_where_the_manual_is() -> None:
+    assert f"The manual is in {DOCS}\n" in CliRunner().invoke(cli, ["--help"]).output
+
+
+def test_a_link_in_an_explanation_becomes_a_path() -> None:
+    text = for_terminal("See [Slurm](../admin/slurm.md#setting-up).", 1000)
+    assert text == f"See Slurm ({DOCS}/admin/slurm.md)."
+
+
+def test_a_section_is_named_beside_a_path_that_can_be_pasted() -> None:
+    assert manual("admin/configure.md", "Timing") == f'"Timing" in {DOCS}/admin/configure.md'
+
+
+@pytest.mark.parametrize("is_by_pip", [True, False])
+def test_the_manual_of_an_installation_without_a_clone(tmp_path: Path, is_by_pip: bool) -> None:
+    module = tmp_path / "site-packages/hadelect/system/manual.py"
+    module.parent.mkdir(parents=True)
+    shutil.copy(ROOT / "hadelect/system/manual.py", module)
+    beside = tmp_path / "share/doc/hadelect"
+    if is_by_pip:
+        shutil.copytree(DOCS / "reference", beside / "reference")
+    script = f"import sys; sys.prefix = '{tmp_path}'; import manual; print(manual.manual())"
+    printed = completed([sys.executable, "-c", script], PYTHONPATH=str(module.parent)).stdout
+    assert printed == f"{beside if is_by_pip else PACKAGED}\n"
+
+
+def test_the_messages_name_sections_that_exist() -> None:
+    code = "".join(path.read_text() for path in (ROOT / "hadelect").rglob("*.py"))
+    named = CALL.findall(code) + [(f"admin/{one.name}.md", "") for one in MODULES if one.service]
+    assert [place for place in named if not exists(*place)] == []
+
+
+def test_no_message_has_a_bare_path() -> None:
+    """Write `manual("admin/slurm.md")`. Only comments and docstrings may begin with docs/."""
+    found = []
+    for path in (ROOT / "hadelect").rglob("*.py"):
+        nodes = list(ast.walk(ast.parse(path.read_text()))) if "docs/" in path.read_text() else []
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        texts = (one for one in nodes if isinstance(one, ast.Constant) and one not in docstrings)
+        found += [f"{path.name}:{one.lineno}" for one in texts if "docs/" in str(one.value)]
+    assert found == []
+
+
+def test_the_examples_name_sections_of_the_installed_manual() -> None:
+    files = (path for path in (ROOT / "deploy").rglob("*") if path.is_file())
+    named = [found for path in files for found in MENTION.findall(path.read_text())]
+    assert {top.lstrip("(") for _, top, _ in named} == {str(PACKAGED)}
+    assert [(page, section) for section, _, page in named if not exists(page, section)] == []
