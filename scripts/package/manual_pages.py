@@ -10,18 +10,23 @@ import click
 from hadelect import __version__
 from hadelect.cli.main import cli
 from hadelect.config.schema import VARIABLES, Variable
+from hadelect.system.manual import PACKAGED
 
-MANUAL = "The manual is in /usr/share/doc/hadelect, examples are in /usr/share/hadelect."
+MANUAL = f"The manual is in {PACKAGED}. Examples are in /usr/share/hadelect."
 LANGUAGE = """/etc/hadelect/hadelect.conf is written in HTCondor's configuration language: a line is
 NAME = value, $(NAME) is the value of another variable, and # begins a comment. `hadelect check
 config` reports every mistake. <X> stands for the value of HAD_CONTROLLEE. A pool with a name has
 its file in /etc/hadelect/pools/NAME."""
 
 
-def text(words: str) -> str:
+def escaped(line: str) -> str:
     """One line of roff that is shown as it is."""
-    escaped = " ".join(words.split()).replace("\\", r"\e").replace("-", r"\-")
-    return r"\&" + "".join(it if it.isascii() else rf"\[u{ord(it):04X}]" for it in escaped)
+    line = line.replace("\\", r"\e").replace("-", r"\-")
+    return r"\&" + "".join(it if it.isascii() else rf"\[u{ord(it):04X}]" for it in line)
+
+
+def text(words: str) -> str:
+    return escaped(" ".join(words.split()))
 
 
 def paragraphs(words: str | None) -> Iterator[str]:
@@ -29,7 +34,7 @@ def paragraphs(words: str | None) -> Iterator[str]:
     for paragraph in inspect.cleandoc(words or "").split("\n\n"):
         yield ".PP"
         if paragraph.startswith("\b"):
-            yield from (f"{text(line)}\n.br" for line in paragraph.splitlines()[1:])
+            yield from (".nf", *map(escaped, paragraph.splitlines()[1:]), ".fi")
         else:
             yield text(paragraph)
 

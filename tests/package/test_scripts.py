@@ -3,15 +3,18 @@
 tests/real/test_package.py runs the real package, with dpkg and systemd.
 """
 
+import os
 import re
 import shutil
 import subprocess
+import sys
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
 
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
+from hadelect.system.manual import PACKAGED
 from tests.processes import ROOT, completed
 
 SCRIPTS = ROOT / "scripts/package"
@@ -125,6 +128,25 @@ def test_make_deb_refuses_other_releases_unless_told_to_try(tmp_path: Path, rele
     done = checked(tmp_path, release)
     assert (done.returncode, release in done.stderr, "Debian 12" in done.stderr) == (1, True, True)
     assert checked(tmp_path, release, any_release="1").returncode == 0
+
+
+@pytest.mark.full
+def test_the_package_has_whatever_its_pages_link_to(tmp_path: Path) -> None:
+    """Only developers follow a link into the tests, and they have the source tree."""
+    (tmp_path / "usr/share/hadelect/systemd").mkdir(parents=True)
+    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+    command = [SCRIPTS / "stage", tmp_path, sys.executable]
+    subprocess.run(command, cwd=ROOT, env=environment, check=True)
+    top = tmp_path / PACKAGED.parent.relative_to("/")
+    assert (top / PACKAGED.name / "reference/commands.md").exists()
+    linked = {
+        (page.parent / target).resolve()
+        for page in top.rglob("*.md")
+        for target in re.findall(r"\]\(([^)#:\s]+)[#)]", page.read_text())
+    }
+    assert {
+        path for path in linked if not path.exists() and top / "tests" not in path.parents
+    } == set()
 
 
 def test_the_firewalld_services_have_the_default_ports() -> None:
