@@ -4,17 +4,10 @@ import os
 import re
 from pathlib import Path
 
-import pytest
-from prometheus_client import CollectorRegistry
-
-from hadelect.had.telemetry.metrics import Metrics
-from hadelect.replication.metrics import Metrics as ReplicationMetrics
+from tests import metrics_page
 
 ROOT = Path(__file__).parents[1]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")
-METRICS = (ROOT / "docs/reference/metrics.md").read_text()
-# A row of its tables: the name, without its labels, and the type.
-METRIC = re.compile(r"^\| `(\w+)(?:\{[\w,]+\})?` \| (counter|gauge|histogram) \|", re.MULTILINE)
 
 
 def anchors(page: Path) -> set[str]:
@@ -37,28 +30,16 @@ def test_every_link_leads_somewhere() -> None:
     assert dead == []
 
 
-def exposed(registry: CollectorRegistry) -> list[tuple[str, str]]:
-    """Names as a scrape shows them, with their types."""
-    found = registry.collect()
-    return sorted((f"{one.name}{'_total' * (one.type == 'counter')}", one.type) for one in found)
+def test_the_page_of_metrics_and_alerts_is_current() -> None:
+    """`make docs` writes it."""
+    assert (ROOT / "docs/reference/metrics.md").read_text() == metrics_page.page()
 
 
-@pytest.mark.parametrize(
-    ("section", "registry"),
-    [("HAD", Metrics().registry), ("Replication daemon", ReplicationMetrics([]).registry)],
-    ids=["had", "replication"],
-)
-def test_every_metric_is_in_the_manual(section: str, registry: CollectorRegistry) -> None:
-    """Once, with its type, and no other."""
-    text = METRICS.split(f"\n## {section}\n")[1].split("\n## ")[0]
-    assert sorted(METRIC.findall(text)) == exposed(registry)
-
-
-def test_every_alert_is_in_the_manual() -> None:
-    """In the order of the file that raises them, and no other."""
-    rules = (ROOT / "deploy/prometheus/hadelect.rules.yml").read_text()
-    raised = re.findall(r"^ *- alert: (\w+)$", rules, re.MULTILINE)
-    assert re.findall(r"^\| `(Hadelect\w+)` \|", METRICS, re.MULTILINE) == raised
+def test_every_alert_says_when_it_fires() -> None:
+    """The page takes that from the comment above the alert."""
+    rules = metrics_page.RULES.read_text()
+    described = [alert["name"] for alert in metrics_page.ALERT.finditer(rules)]
+    assert described == re.findall(r"alert: (\w+)$", rules, re.MULTILINE)
 
 
 def test_no_text_stops_the_replication_daemon_before_had() -> None:

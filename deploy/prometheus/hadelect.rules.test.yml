@@ -56,7 +56,7 @@ tests:
           - exp_labels: {job: pool, instance: cm2, severity: critical}
             exp_annotations:
               summary: "pool: a scheduler runs on cm2 that hadelect did not start"
-              description: "Two may run at once. Stop it there and disable its own service; `hadelect status` has its pid."
+              description: "Two schedulers may be running. Stop this one, and disable its own service. `hadelect status` shows its pid."
 
   - name: a member cut off sees no leader, the others do, no alarm
     interval: 15s

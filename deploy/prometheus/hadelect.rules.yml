@@ -1,7 +1,9 @@
-# Alerts for Prometheus. One scrape job per pool: `job` tells pools apart in every expression.
+# Alerts for Prometheus. See "Prometheus" in /usr/share/doc/hadelect/docs/admin/monitor.md.
+# Give each pool its own scrape job, because the alerts tell pools apart by the label `job`.
 # Scrape at least once a minute.
-# Every member's /metrics speaks of its peers, too: a standby that is scraped alone raises these.
-# Checked by `promtool check rules`, proved by hadelect.rules.test.yml (`promtool test rules`).
+# hadelect.rules.test.yml has the tests of these rules, for `promtool test rules`.
+#
+# The comment above an alert says when it fires. `make docs` copies that comment into the manual.
 #
 # A description that advises a command begins by setting $h to `hadelect`, or to
 # `hadelect --pool-name NAME`. Members before 0.5.0 export neither hadelect_member_info nor
@@ -23,6 +25,8 @@ groups:
         expr: >-
           max by (job, instance, peer) (label_replace(hadelect_member_info, "peer", "$1", "member", "(.+)"))
 
+      # No scheduler runs. With HAD_SCHEDULER, the alert also fires if the scheduler runs but does not serve
+      # its users.
       - alert: HadelectUsersNotServed
         # A member that is cut off finds no leader, and so no service. Those that see a leader decide.
         expr: >-
@@ -40,6 +44,7 @@ groups:
             {{- range printf "max by (name) (hadelect_fault{job=%q, effect='outage'})" $labels.job | query | sortByLabel "name" }}
             See `{{ $h }} help {{ .Labels.name }}`.{{ end }}
 
+      # None of the scraped members knows a leader.
       - alert: HadelectNoLeader
         expr: max by (job) (hadelect_leaders_seen) == 0
         for: 15s
@@ -50,6 +55,7 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} explain` on any member says what holds the election back.
 
+      # One member sees several leaders, or several members have said for a minute that they lead.
       - alert: HadelectTwoLeaders
         # The members are scraped one after the other: during a handover, the old leader's last sample
         # stays beside the new one's first. So both must have led a minute ago, too.
@@ -62,8 +68,10 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} members say that they lead"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            In mode none, a split network does this. Repair it; `{{ $h }} leader` on each head node shows who leads there.
+            In mode none, a split network causes this. See `{{ $h }} help two_leaders`.
 
+      # Two schedulers have run at once within the last day, for however short a time. The alert begins when
+      # the split is over.
       - alert: HadelectSplitBrain
         # Members before 0.5.0 have no note, but count each time that two leaders meet.
         expr: >-
@@ -76,6 +84,7 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} history --moves` shows when. See `{{ $h }} help split_brain_ended`.
 
+      # Prometheus gets no metrics from any HAD. Metrics from replication daemons do not prevent this alert.
       - alert: HadelectBlind
         # A metric that only HAD has: a replication daemon may live on beside a dead HAD.
         expr: >-
@@ -87,6 +96,7 @@ groups:
           summary: "no HAD of {{ or $labels.job \"any pool\" }} answers a scrape"
           description: "Either all are down, or HAD_HTTP_ADDRESS is not reachable from Prometheus."
 
+      # The scheduler runs on no head node.
       - alert: HadelectControlleeDown
         expr: >-
           max by (job) (hadelect_controllee_up) == 0
@@ -97,8 +107,9 @@ groups:
           summary: "{{ $labels.job }}: the scheduler does not run anywhere"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            `{{ $h }} explain` on the leader says what became of it.
+            `{{ $h }} explain` on the leader says why the scheduler does not run.
 
+      # A scheduler, or a process left from an earlier scheduler, cannot be killed.
       - alert: HadelectStopFailed
         expr: >-
           max by (job) (hadelect_stop_failed) == 1
@@ -109,8 +120,9 @@ groups:
           summary: "{{ $labels.job }}: a scheduler cannot be killed (stop_failed), so nobody else may start"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            Usually a hung file server: repair it, or `{{ $h }} handover --force --reason …`.
+            The usual cause is a file server that hangs. See `{{ $h }} help stop_failed`.
 
+      # A scheduler runs that hadelect did not start. So two schedulers may be running.
       - alert: HadelectForeignScheduler
         expr: max by (job, instance) (hadelect_foreign_controllee) == 1
         for: 10s
@@ -119,8 +131,10 @@ groups:
           summary: "{{ $labels.job }}: a scheduler runs on {{ $labels.instance }} that hadelect did not start"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            Two may run at once. Stop it there and disable its own service; `{{ $h }} status` has its pid.
+            Two schedulers may be running. Stop this one, and disable its own service. `{{ $h }} status` shows its pid.
 
+      # A fault degrades the pool, and has no alert of its own. The labels `name` and `member` say which fault
+      # it is.
       - alert: HadelectDegraded
         # One alert for each fault, except:
         # 1. an outage, and other faults that always have an alert of their own;
@@ -167,14 +181,16 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} status` shows the fault.{{ with $labels.name }} See `{{ $h }} help {{ . }}`.{{ end }}
 
+      # No member receives messages from a certain member.
       - alert: HadelectPeerDown
         expr: max by (job, peer) (hadelect_peer_up) == 0 unless hadelect:drained_peer
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: nobody hears {{ $labels.peer }}"
+          summary: "{{ $labels.job }}: no member receives messages from {{ $labels.peer }}"
           description: "Its machine, its HAD or its network is down."
 
+      # Some members receive messages from a certain member, and others do not.
       - alert: HadelectLinkDown
         expr: >-
           min by (job, peer) (hadelect_peer_up unless on (job, instance) hadelect_drained == 1) == 0
@@ -183,11 +199,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: some members hear {{ $labels.peer }}, others do not"
+          summary: "{{ $labels.job }}: only some members receive messages from {{ $labels.peer }}"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             A link is broken, perhaps one way only: compare `hears` in `{{ $h }} status --format json`.
 
+      # After one more failure, no head node could lead.
       - alert: HadelectRedundancyLost
         # A further fault during a drain or a pause has an alert of its own, or raises HadelectDegraded.
         expr: >-
@@ -196,11 +213,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: one more failure and nobody leads"
+          summary: "{{ $labels.job }}: after one more failure, no head node could lead"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} status` says which member is missing, or could not take over.
 
+      # A leader has failed four times within an hour. Planned moves are not counted.
       - alert: HadelectFlapping
         # Planned moves do not count. `increase` makes 3 into 3.1: compare with whole numbers by >=.
         expr: sum by (job) (increase(hadelect_role_transitions_total{to="LEADER", cause!="handover"}[1h])) >= 4
@@ -211,27 +229,31 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} history --pool --since 1h` gives the cause of each.
 
+      # The scheduler was restarted without a move at least twice within 15 min.
       - alert: HadelectControlleeRestarts
         expr: sum by (job) (increase(hadelect_controllee_restarts_total[15m])) >= 2
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the scheduler was restarted on the spot again and again"
-          description: "Its own words are in the leader's log; at HAD_RESTART_LIMIT the leader hands over."
+          summary: "{{ $labels.job }}: the scheduler was restarted several times without a move"
+          description: "The scheduler's output is in the leader's log. At HAD_RESTART_LIMIT, the leader hands over."
 
+      # A probe has failed in the last 5 min.
       - alert: HadelectCheckFailing
         expr: sum by (job) (increase(hadelect_controllee_check_failures_total[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the health probe of the scheduler fails"
-          description: "After _CHECK_FAILURES in a row it counts as failed."
+          description: "If the probe fails several times in a row, hadelect may restart the scheduler."
 
+      # A hook has failed in the last 15 min.
       - alert: HadelectHookFailing
         expr: sum by (job, hook) (increase(hadelect_hook_failures_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the hook {{ $labels.hook }} fails"
-          description: "The log has its exit code and its words."
+          description: "HAD's log has the exit code and the output of the hook."
 
+      # The configuration of a member differs from that of another member.
       - alert: HadelectConfigDrift
         expr: max by (job, peer) (hadelect_config_mismatch) == 1
         for: 5m
@@ -242,15 +264,17 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             Compare what `{{ $h }} check config --format json` says there and on another member; then `{{ $h }} reload`.
 
+      # A reload was refused, so the member still uses its old configuration.
       - alert: HadelectReloadFailed
         expr: max by (job, instance) (hadelect_config_reload_failed) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the last reload was refused, the old configuration goes on"
+          summary: "{{ $labels.instance }}: the last reload was refused, so the old configuration is still in use"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} check config` there says why.
 
+      # The pool is paused or disabled, so no standby would take over.
       - alert: HadelectPausedTooLong
         expr: max by (job, holder, because) (hadelect_paused_until_timestamp_seconds)
         for: 1h
@@ -262,6 +286,7 @@ groups:
             {{ $labels.holder }} keeps the scheduler{{ if lt $value 1e12 }} until {{ $value | humanizeTimestamp }}{{ end }}:
             {{ $labels.because }}. `{{ $h }} resume` or `{{ $h }} enable` ends it.
 
+      # A head node is drained.
       - alert: HadelectDrainedTooLong
         expr: hadelect:drained_peer
         for: 1h
@@ -272,15 +297,18 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             It does not take over. `{{ $h }} undrain {{ $labels.peer }}` ends the drain.
 
+      # A machine is too busy: the 99th percentile of `hadelect_loop_lag_seconds` is above 0.5 s.
       - alert: HadelectLoopStalled
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(hadelect_loop_lag_seconds_bucket[5m]))) > 0.5
           unless on (job, instance) hadelect_drained == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the member is woken late; its machine is too busy"
-          description: "Busy is not dead, but a machine this busy may cost it the lease."
+          summary: "{{ $labels.instance }}: the machine is too busy, so hadelect reacts late"
+          description: "A leader on such a busy machine may lose its lease."
 
+      # No scheduler should start on a head node's copy. For example, its replication daemon does not answer,
+      # or its state is missing.
       - alert: HadelectReplicaProblem
         # Only a replication daemon exports hadelect_replica_had_up. Its HAD reports the same faults.
         expr: >-
@@ -300,6 +328,7 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} status` says why: most often, hadelect-replication does not run there.
 
+      # The lag of a head node is above 60 s.
       - alert: HadelectReplicaBehind
         expr: >-
           (
@@ -318,6 +347,8 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} state list` there shows what it waits for.
 
+      # The replication daemons of two head nodes cannot connect to each other. No planned move is possible
+      # between these two.
       - alert: HadelectReplicationCut
         expr: >-
           max by (job, instance, peer) (hadelect_peer_replica_unreachable) == 1
@@ -326,11 +357,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the replication daemons of {{ $labels.instance }} and {{ $labels.peer }} cannot talk"
+          summary: "{{ $labels.job }}: the replication daemons of {{ $labels.instance }} and {{ $labels.peer }} cannot connect to each other"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            Nothing can be handed over between these two; `{{ $h }} status` gives the cause.
+            No planned move is possible between these two head nodes. `{{ $h }} status` gives the cause.
 
+      # A saved copy has an alarm, and nobody has restored or deleted that copy.
       - alert: HadelectReplicaAside
         # 0.2.0 and earlier do not say which copies alarm: there, all do.
         expr: >-
@@ -343,6 +375,7 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} state list` names them; `{{ $h }} state restore` brings one back, `{{ $h }} state forget` deletes it.
 
+      # A head node has another warning about its copy.
       - alert: HadelectReplicaWarning
         # The alarm of each saved copy is one of the warnings, and raises HadelectReplicaAside.
         expr: >-
@@ -362,6 +395,7 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} status` says what is wrong, and what to do.
 
+      # A member's certificate (HAD_TLS_CERT) expires within 14 days.
       - alert: HadelectCertificateExpires
         expr: hadelect_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

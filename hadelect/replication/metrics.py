@@ -48,13 +48,26 @@ class Metrics:
         )
         self._conflicts = counter("replica_conflicts", "Saved copies that this member has made.")
         self._transfers = counter(
-            "replica_transfers", "Transfers of versions.", "direction", "result"
+            "replica_transfers",
+            "Transfers of versions. An incoming transfer (`in`) has the `result` `ok`, `refused`"
+            " or `failed`. An outgoing transfer (`out`) is counted only if it failed. Its `result`"
+            " is the gRPC status in lower case.",
+            "direction",
+            "result",
         )
         self._refused = counter(
             "replica_refused", "Data and connections that this daemon has refused.", "what"
         )
         self._work = counter(
-            "replica_work", "Operations on the files of the state.", "work", "result"
+            "replica_work",
+            "Operations on the files of the state. `result` is `ok`, or the kind of failure."
+            " `work` names the operation. `look` compares the files with the recorded version."
+            " `mark` creates a new leader's first version. `snapshot` records a new version."
+            " `fetch` downloads a version. `install` replaces the files by a version. `restore`"
+            " restores a saved copy or an older version. `comparison` is the periodic comparison"
+            " of the whole state, which runs only with HAD_SCHEDULER for HTCondor.",
+            "work",
+            "result",
         )
         for direction in ("in", "out"):
             # Show the counter as 0, because an alert needs a first value.
@@ -70,7 +83,7 @@ class Metrics:
         )
         self._loop_lag = Histogram(
             "hadelect_loop_lag_seconds",
-            "How late the daemon's loop was woken.",
+            "How late the daemon's main loop woke up.",
             buckets=LAG_BUCKETS,
             registry=self.registry,
         )
@@ -79,9 +92,9 @@ class Metrics:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=self.registry)
 
-        self._term = gauge("replica_term", "The term of this copy's version: 64 for 64.42.")
+        self._term = gauge("replica_term", "The first part of this copy's version: 64 for 64.42.")
         self._sequence = gauge(
-            "replica_sequence", "The number of this copy's version: 42 for 64.42."
+            "replica_sequence", "The second part of this copy's version: 42 for 64.42."
         )
         self._lag = gauge(
             "replica_lag_seconds", "Seconds of changes that a failover to this member could lose."
@@ -93,15 +106,17 @@ class Metrics:
             "replica_asides_alarming", "Saved copies on this member that have an alarm."
         )
         self._warnings = gauge("replica_warnings", "Warnings about this member's copy.")
-        self.had_up = gauge("replica_had_up", "1 while the HAD beside this daemon is connected.")
+        self.had_up = gauge(
+            "replica_had_up", "1 while this daemon is connected to the HAD on the same machine."
+        )
         self.peer_up = gauge(
             "replica_peer_up", "1 while the peer's replication daemon is connected.", "peer"
         )
-        self.memory = gauge("replica_memory_bytes", "Resident memory of this daemon, at its peak.")
-        self.reload_failed = gauge("config_reload_failed", "1: the last reload was refused.")
+        self.memory = gauge("replica_memory_bytes", "The peak resident memory of this daemon.")
+        self.reload_failed = gauge("config_reload_failed", "1 if the last reload was refused.")
         self.certificate = gauge(
             "certificate_expiry_timestamp_seconds",
-            "When the certificate expires; +Inf without TLS.",
+            "When the certificate in use expires, or +Inf without TLS.",
         )
         self.certificate.set(NEVER)
         self.lines_dropped = gauge("lines_dropped", "Lines that this daemon could not write.", "of")

@@ -9,11 +9,11 @@ import importlib
 import json
 import pkgutil
 import typing
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import click
 from google.protobuf import descriptor_pb2 as proto
-from prometheus_client import Counter, Gauge, Histogram
+from prometheus_client import Counter, Gauge, Histogram, Metric
 
 from hadelect import pb
 from hadelect.cli import activate
@@ -108,12 +108,17 @@ def add_variables(listing: Listing) -> None:
 # --- Metrics ---
 
 
-def add_metrics(listing: Listing, daemon: str, metrics) -> None:
+def families(metrics) -> Iterable[Metric]:
+    """Return the metrics of a daemon, each with a sample that shows its labels."""
     for metric in _metrics_in(metrics):
         for count in range(1, MOST_LABELS):
             with contextlib.suppress(ValueError):  # Only the right number of labels is taken.
                 metric.labels(*[ANY] * count)
-    for family in metrics.registry.collect():
+    return metrics.registry.collect()
+
+
+def add_metrics(listing: Listing, daemon: str, metrics) -> None:
+    for family in families(metrics):
         assert family.samples, f"the labels of {family.name} cannot be found"
         for sample in family.samples:
             thing = f"metric {daemon} {sample.name}"

@@ -62,20 +62,36 @@ class Metrics:
             "elections", "How often this member has tried to become the leader.", "cause"
         )
         self.transitions = counter(
-            "role_transitions", "Role changes of this member.", "from", "to", "cause"
+            "role_transitions", "How often this member has changed its role.", "from", "to", "cause"
         )
         self.split_brain = counter(
-            "split_brain", "How often this leader has found a second leader."
+            "split_brain", "How often this member, as the leader, has found a second leader."
         )
         self.messages = counter(
-            "messages", "Messages between this member and its peers.", "kind", "direction", "result"
+            "messages",
+            "Messages between this member and its peers. `kind` is the name of the message, or"
+            " `unknown` if it could not be read. `direction` is `in` or `out`. The `result` is"
+            " usually `ok`. `dropped` means that there was no connection to the peer. `overflow`"
+            " means that the peer has stopped reading. `refused` means that the message was"
+            " damaged, or that its sender is not a member. `ignored` means that only a later"
+            " release knows this kind of message.",
+            "kind",
+            "direction",
+            "result",
         )
         self._messages = cache(self.messages.labels)
         self.restarts = counter(
-            "controllee_restarts", "Restarts of the scheduler on this member.", "cause"
+            "controllee_restarts",
+            "Restarts of the scheduler on this member. `cause` is `exit` if the scheduler"
+            " exited, or `check` if its probe failed.",
+            "cause",
         )
-        self.check_failures = counter("controllee_check_failures", "Failed health probes.")
-        self.hook_failures = counter("hook_failures", "Hooks that failed.", "hook")
+        self.check_failures = counter(
+            "controllee_check_failures", "Failed probes of the scheduler."
+        )
+        self.hook_failures = counter(
+            "hook_failures", f"Failed hooks. `hook` is one of these: {', '.join(HOOKS)}.", "hook"
+        )
         # Create these series with the value 0. Otherwise Prometheus would miss their first
         # increase.
         for hook in HOOKS:
@@ -87,7 +103,7 @@ class Metrics:
             self.transitions.labels(Role.ELECTION.value, Role.LEADER.value, cause.value)
         self.loop_lag = Histogram(
             "hadelect_loop_lag_seconds",
-            "How late HAD's main loop woke up.",
+            "How late the daemon's main loop woke up. High values mean that the machine is busy.",
             buckets=LAG_BUCKETS,
             registry=self.registry,
         )
@@ -103,64 +119,103 @@ class Metrics:
             return Gauge(f"hadelect_{name}", help_, labels, registry=self.registry)
 
         self.is_leader = gauge("is_leader", "1 on the leader.")
-        self.term = gauge("term", "The term that this member leads or follows.")
-        self.role = gauge("role", "1 for the present role.", "role")
-        self.leaders_seen = gauge("leaders_seen", "Members that say they lead, as heard here.")
+        self.term = gauge("term", "The term of the leader, as this member knows it.")
+        self.role = gauge(
+            "role",
+            "1 for this member's role: `PRE` (starting), `PASSIVE`, `ELECTION` or `LEADER`.",
+            "role",
+        )
+        self.leaders_seen = gauge(
+            "leaders_seen", "How many members say that they lead, including this member."
+        )
         self.peer_up = gauge(
-            "peer_up", "1 if the peer has sent a message within one lease.", "peer"
+            "peer_up",
+            "1 if a message from the peer has arrived within the length of one lease.",
+            "peer",
         )
         self.peer_heard = gauge(
-            "peer_last_heard_seconds", "Time since the peer's last message.", "peer"
+            "peer_last_heard_seconds",
+            "Time since the peer's last message, or +Inf if none has ever arrived.",
+            "peer",
         )
         self.members_fit = gauge(
             "members_fit", "Head nodes that could lead, including this member."
         )
-        self.pool_status = gauge("pool_status", f"The exit code of `{HADELECT} status` here.")
+        self.pool_status = gauge(
+            "pool_status",
+            f"The exit code of `{HADELECT} status`, as this member sees the pool: 0 is OK, 1 is"
+            " degraded, and 2 is no leader or several.",
+        )
         self.fault = gauge(
             "fault",
-            f"1 for each fault in `{HADELECT} status` here.",
+            f"1 for each fault in `{HADELECT} status` on this member. `member` is empty for a"
+            " fault of the whole pool.",
             *("name", "member", "severity", "effect"),
         )
-        self.users_served = gauge("users_served", "0 while this member finds that users wait.")
-        self.redundancy = gauge("redundancy", "How many more members may fail.")
+        self.users_served = gauge(
+            "users_served",
+            "0 while this member finds a fault with the effect `outage`. A member that is cut"
+            " off from the pool reports 0, too.",
+        )
+        self.redundancy = gauge(
+            "redundancy",
+            "How many more members may fail before no head node can run the scheduler. A"
+            " standby without a usable copy is not counted as a head node. A member whose vote"
+            " is not valid yet is treated as failed.",
+        )
         self.lease_remaining = gauge(
-            "lease_remaining_seconds", "Time until the leader's lease ends; 0 on other members."
+            "lease_remaining_seconds",
+            "Time until the leader's lease ends, or 0 if this member is not the leader.",
         )
         self.controllee_up = gauge("controllee_up", "1 while the scheduler runs on this member.")
-        self.stop_failed = gauge("stop_failed", "1 while the scheduler here cannot be killed.")
+        self.stop_failed = gauge(
+            "stop_failed",
+            "1 while the scheduler on this member, or a process left from an earlier scheduler,"
+            " cannot be killed.",
+        )
         self.foreign = gauge(
             "foreign_controllee", "1 while a scheduler runs here that hadelect did not start."
         )
         self._peer_gauges(gauge)
         self.replicas = ReplicaMetrics(self.registry)
-        self.drained = gauge("drained", "1 while drained.")
+        self.drained = gauge("drained", "1 while this member is drained.")
         self.paused = gauge("paused", "1 while the pool is paused or disabled.")
         self.paused_until = gauge(
             "paused_until_timestamp_seconds",
-            "When the pause ends; +Inf if it has no time limit.",
+            "When the pause ends, or +Inf if it has no time limit. The metric exists only while"
+            " the pool is paused or disabled. `holder` is the head node that has the scheduler."
+            " `because` has the reason and the operator's name.",
             "holder",
             "because",
         )
-        self.mismatch = gauge("config_mismatch", "1: this peer's configuration differs.", "peer")
-        self.reload_failed = gauge("config_reload_failed", "1: the last reload was refused.")
+        self.mismatch = gauge(
+            "config_mismatch",
+            "1 if the peer has a different configuration, or if the peer and this member refuse"
+            " each other.",
+            "peer",
+        )
+        self.reload_failed = gauge("config_reload_failed", "1 if the last reload was refused.")
         self.certificate = gauge(
             "certificate_expiry_timestamp_seconds",
-            "When the certificate expires; +Inf without TLS.",
+            "When the certificate in use expires, or +Inf without TLS.",
         )
         self.certificate.set(NEVER)
         self.proved = gauge(
             "drill_passed_timestamp_seconds",
-            "When the head node last passed a drill; 0 if it never did.",
+            "When the head node last passed a drill, or 0 if it never did.",
             "member",
         )
         self.lines_dropped = gauge(
             "lines_dropped",
-            "Lines of the log or history, or blocks of the flight record, that were not written.",
+            "What the daemon could not write since its start, because the disk was slow or"
+            " full. `of` is `log` or `history` for lines, and `flight` for blocks of the flight"
+            " record.",
             "of",
         )
         self.member_info = gauge(
             "member_info",
-            "Always 1. The labels name this member, and the command for its pool.",
+            "Always 1. `member` is this member's name. `command` is the command for its pool,"
+            " with --pool-name if the pool has a name.",
             *("member", "command"),
         )
         info = gauge("build_info", "Always 1. The label has the release of hadelect.", "version")
@@ -169,7 +224,7 @@ class Metrics:
     def _peer_gauges(self, gauge: Callable[..., Gauge]) -> None:
         """Create the gauges for each peer's last report. They are 0 for an unreachable peer."""
         self.peer_leads = gauge("peer_is_leader", "1 if the peer says that it leads.", "peer")
-        self.peer_term = gauge("peer_term", "The term that the peer leads or follows.", "peer")
+        self.peer_term = gauge("peer_term", "The term of the leader, as the peer knows it.", "peer")
         self.peer_fit = gauge("peer_fit", "1 if the peer could lead.", "peer")
         self.peer_drained = gauge("peer_drained", "1 if the peer is drained.", "peer")
         self.peer_controllee_up = gauge(
@@ -295,12 +350,14 @@ class ReplicaMetrics:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=registry)
 
-        self._term = gauge("replica_term", "The term of this copy's version: 64 for 64.42.")
+        self._term = gauge("replica_term", "The first part of this copy's version: 64 for 64.42.")
         self._sequence = gauge(
-            "replica_sequence", "The number of this copy's version: 42 for 64.42."
+            "replica_sequence", "The second part of this copy's version: 42 for 64.42."
         )
         self._lag = gauge(
-            "replica_lag_seconds", "Seconds of changes that a failover to this member could lose."
+            "replica_lag_seconds",
+            "Seconds of changes that a failover to this member could lose. A lag of one year"
+            " means that hadelect cannot tell the lag.",
         )
         self._problem = gauge("replica_problem", "1 if no scheduler should start on this copy.")
         self._asides = gauge("replica_asides", "Saved copies on this member.")
@@ -317,14 +374,17 @@ class ReplicaMetrics:
             "peer",
         )
         self._peer_problem = gauge(
-            "peer_replica_problem", "1: no scheduler should start on this peer's copy.", "peer"
+            "peer_replica_problem", "1 if no scheduler should start on the peer's copy.", "peer"
         )
         self._peer_unreachable = gauge(
-            "peer_replica_unreachable", "1: its replication daemon and ours cannot talk.", "peer"
+            "peer_replica_unreachable",
+            "1 if the replication daemons of the peer and of this member cannot connect to each"
+            " other.",
+            "peer",
         )
         self._bytes = Counter(
             "hadelect_replica_bytes",
-            "Bytes that the replication daemon has sent and received.",
+            "Bytes that the replication daemon has received (`in`) and sent (`out`).",
             ("direction",),
             registry=registry,
         )
@@ -335,7 +395,11 @@ class ReplicaMetrics:
         )
         self._refused = Counter(
             "hadelect_replica_refused",
-            "Data and connections that the replication daemon has refused.",
+            "Data and connections that the replication daemon has refused. `junk` is a damaged"
+            " message. `unwelcome` is a daemon that is not a member, or whose key, certificate,"
+            " pool or release does not fit. `transfer` is a version whose content differs from"
+            " what its sender has announced. `rot` is a block that has changed by itself on this"
+            " machine's disk. The daemon fetches that block again.",
             ("what",),
             registry=registry,
         )
