@@ -129,6 +129,8 @@ proto: dev
 # Pages of the manual that come from the code and the tests; tests prove them current.
 docs: dev
 	$(PYTHON) -m tests.config.variables_page docs/reference/variables.md
+	$(PYTHON) -m tests.cli.commands_page docs/reference/commands.md
+	$(PYTHON) -m tests.metrics_page docs/reference/metrics.md
 	$(PYTHON) -m tests.faults.messages_page docs/reference/messages.md
 	$(PYTHON) -m tests.e2e.fault_page docs/developer/faults.md
 

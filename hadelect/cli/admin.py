@@ -64,6 +64,11 @@ ORDER_SECONDS = 60.0
 # Longer than a member may need to read its files, and then to agree on a new lease.
 RELOAD_SECONDS = 20.0
 
+ORDER_EXIT_CODES = (
+    "The exit code is 0 if the command is done, 1 if it was refused or has not finished in time,"
+    " and 3 if no daemon answers on this machine."
+)
+
 dry_run_option = click.option(
     "--dry-run", is_flag=True, help="Only check whether this is possible. Change nothing."
 )
@@ -95,10 +100,7 @@ def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderR
 
 def with_exit_codes(command: Command) -> Command:
     """Append a paragraph about the exit codes to the command's help text."""
-    command.__doc__ = (
-        f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
-        " refused or has not finished in time, and 3 if no daemon answers on this machine."
-    )
+    command.__doc__ = f"{inspect.getdoc(command)}\n\n{ORDER_EXIT_CODES}"
     return command
 
 
@@ -210,7 +212,11 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """Move the scheduler to the head node MEMBER, in a planned move.
 
     The leader stops the scheduler, copies the last changes of the state, and hands over. Then the
-    new leader starts the scheduler.
+    new leader starts the scheduler. The command returns when the scheduler has run there for 2 s.
+
+    The command is refused if MEMBER cannot take the service address or the state. With
+    HAD_SCHEDULER, it has more reasons to refuse, such as a slurm.conf that differs. These refusals
+    never block a failover, or the move that follows when you stop the leader's HAD.
     """
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
@@ -336,14 +342,15 @@ def _leader(answers: Answers) -> MemberStatus | None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Drain even if no other head node could lead, or the last changes of the state would"
-    " be lost.",
+    help="Drain even if no other head node could lead or take the service address, or the last"
+    " changes of the state would be lost.",
 )
 @order
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:
     """Tell the head node MEMBER not to lead until you run `hadelect undrain`.
 
-    If MEMBER is the leader, it hands over first. A drained head node still votes.
+    If MEMBER is the leader, it hands over first. A drained head node still votes, and stays drained
+    after a restart.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
@@ -371,7 +378,8 @@ async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
     """Make the head node MEMBER fit again, after you have repaired the cause of its failures.
 
     MEMBER reads its configuration again, forgets the failures of its scheduler, and ends its
-    cooldown. The default is the member on this machine.
+    cooldown. If MEMBER is waiting to restart the scheduler, it does so at once. The default is the
+    member on this machine.
     """
     pool = pool_to_change(source)
     return await send(pool, RetryRequest(member=await entry_of(pool, member), reason=reason))
@@ -388,9 +396,12 @@ async def restart(
 ) -> CommandReply:
     """Stop the scheduler, and start it again on the leader.
 
-    The leader stays the same, and the restart is not counted as a failure. If you name MEMBER, the
-    command is refused unless MEMBER is the leader. If you have changed hadelect.conf, run `hadelect
-    reload` first.
+    The hooks run as in a planned move, and the restart is not counted as a failure. If you name
+    MEMBER, the command is refused unless MEMBER is the leader. If you have changed hadelect.conf,
+    run `hadelect reload` first.
+
+    The command is refused if hadelect finds that the scheduler would not serve again, for example
+    because its disk is full. hadelect does not find every mistake in the scheduler's configuration.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
@@ -412,7 +423,8 @@ def reload(source: ConfigSource, form: str) -> None:
 
     The scheduler does not move. If the file has a mistake, the member refuses the whole file, and
     goes on with its old configuration. The command says of each change whether it is applied or
-    needs a restart.
+    needs a restart. If you have changed the lease since the last reload, the whole pool takes the
+    new lease.
 
     The exit code is 0 if the file was accepted, 1 if it was refused, and 3 if no member answers on
     this machine.

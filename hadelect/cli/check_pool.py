@@ -63,12 +63,14 @@ def pool_command(source: ConfigSource, form: str, within: float) -> None:
     """Check the running pool: all members, their differences, and all copies of the state.
 
     The command asks all members and all replication daemons. If HTCondor is installed here, the
-    command also checks that each HTCondor machine is configured for all head nodes.
+    command also checks that each HTCondor machine is configured for all head nodes. It does not
+    test the UDP ports.
 
     The exit code is 0 if all is well, 1 if there are warnings, 2 if a fault is critical, and 3 if
     the configuration has an error. It is critical if no member answers, if there is no leader or
     more than one, if the scheduler is stopped (even in a pause), or if two copies of the same
-    version differ.
+    version differ. It is also critical if HTCondor's DAEMON_LIST starts a negotiator or a
+    condor_had.
     """
     try:
         report = asyncio.run(_check(pool_of(source), within))

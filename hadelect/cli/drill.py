@@ -99,10 +99,14 @@ class CannotBegin(Exception):
 def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) -> NoReturn:
     """Test that each head node can run the scheduler.
 
-    The drill first saves a copy of the state. Then it moves the scheduler to each head node in
-    turn, and at last back to the present leader. A head node passes if the scheduler keeps running
-    there and the probe succeeds. After the first failure, the drill moves the scheduler back at
-    once. Each move is a planned move, and is never forced.
+    The drill stops and starts the real scheduler. If all head nodes have the same mistake, for
+    example in slurm.conf, the scheduler stays down, as after any restart.
+
+    The drill begins only if `hadelect status` exits with 0. It first saves a copy of the state.
+    Then it moves the scheduler to each head node in turn, and at last back to the present leader. A
+    head node passes if the scheduler keeps running there and the probe succeeds. After the first
+    failure, or if you press Ctrl-C, the drill moves the scheduler back at once. Each move is a
+    planned move, and is never forced.
 
     The exit code is 0 if all head nodes have passed, 1 if they have passed with a warning, 2 if a
     head node has failed, and 3 if the drill could not begin or finish.

@@ -60,11 +60,14 @@ def had(
     there.
 
     After SIGTERM, a leader stops the scheduler and hands over, and HAD exits with 0. After SIGHUP,
-    HAD reads its configuration again.
+    HAD reads its configuration again. The options -f and -t of condor_had are accepted, and have no
+    effect.
 
     With --reset-membership, HAD is not started, unless systemd runs the command.
 
-    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
+    The exit code is 78 if the configuration has errors. It is 75 if the next start may succeed, for
+    example because a host name does not resolve at the moment. hadelect's systemd units start the
+    daemon again after 75, but not after 78.
     """
     if because := lacks():
         raise Failure(because, Exit.CONFIG)
@@ -90,7 +93,7 @@ def replication(source: ConfigSource, port: int | None, member: str | None, **_:
     After SIGTERM, the daemon exits. After SIGHUP, it reads its configuration again. Neither signal
     moves the scheduler.
 
-    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
+    The exit code is 78 if the configuration has errors. It is 75 if the next start may succeed.
     """
     exec_module("hadelect.replication", *_arguments(port, replace(source, member=member)))
 

@@ -95,7 +95,11 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """Show what has changed, when, and why.
 
     By default, the command shows the history of the member on this machine, even if HAD does not
-    run. Times are in UTC, by the clock of the member that wrote the entry.
+    run. Times are in UTC, by the clock of the member that wrote the entry. Only --moves corrects
+    the times if the members' clocks differ.
+
+    With --moves, the time without a scheduler runs from the exit of the old scheduler to the start
+    of the new one. If the old leader just fell silent, the time runs from its last message.
 
     The exit code is 0, or 3 if no history could be read.
     """

@@ -53,7 +53,8 @@ lost_option = click.option(
     "--lost",
     metavar="MEMBER",
     default="",
-    help="Go on without this head node, which had the scheduler and is switched off.",
+    help="Go on without this head node, which had the scheduler and is switched off. It must have"
+    " been silent for 15 s, and a majority of the members must answer.",
 )
 
 

@@ -63,7 +63,8 @@ class Report:
     "--members",
     metavar="HOSTS",
     help="Name the head nodes, highest priority first, such as cm1,cm2 or cm1:51450,cm2:51450."
-    "  [default: the hosts in the scheduler's configuration]",
+    "  [default: the hosts in Slurm's SlurmctldHost, in HTCondor's HAD_LIST or COLLECTOR_HOST, or"
+    " in TORQUE's server_name]",
 )
 @click.option(
     "--witness",
@@ -73,7 +74,8 @@ class Report:
 @click.option(
     "--address",
     metavar="IP/PREFIX",
-    help="Set the service address, which only the leader has, such as 10.0.0.100/24.",
+    help="Set the service address, which only the leader has, such as 10.0.0.100/24. The schedulers"
+    " slurm and schedd need this option.",
 )
 @click.option(
     "--state",
@@ -85,7 +87,8 @@ class Report:
     "--state-is",
     type=click.Choice(["local", "shared"]),
     help="Say whether the state is on a local disk or on a shared one. hadelect replicates"
-    " only a local state.  [default: judged by the file system]",
+    " only a local state. On a machine that exports the state to the others, the disk looks local,"
+    " so choose `shared` there.  [default: shared on NFS, SMB or a cluster file system]",
 )
 @click.option(
     "--lock-file",
@@ -105,7 +108,11 @@ class Report:
     metavar="FILE",
     help="Set up this member from the file that the first head node has written for it.",
 )
-@click.option("--force", is_flag=True, help="Replace existing files that have another content.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Replace existing files that have another content. The certificate authority stays.",
+)
 @click.option("--dry-run", is_flag=True, help="Only say which files would be written.")
 @click.option(
     "--root",
@@ -122,10 +129,13 @@ def init(
     First run the command with its options on one head node. It writes one file for each other
     member. Copy each file to its member, and run `hadelect init --from FILE` there.
 
-    The command starts nothing. It reads the scheduler's configuration, but never changes it. On a
-    terminal, it asks for missing options. At the end, it checks the new configuration and prints
-    the next steps. It refuses to create a pool if a member already runs hadelect with certificates
-    from another authority.
+    The command starts nothing. It reads slurm.conf, condor_config or TORQUE's server_name, but
+    never changes them. If these files are in an unusual place, set $SLURM_CONF, $CONDOR_CONFIG or
+    $PBS_HOME.
+
+    On a terminal, the command asks for missing options. It writes all its files or none, and a
+    second run with the same options changes nothing. It refuses to create a pool if a member
+    already runs hadelect with certificates from another authority.
 
     With --pool-name, the command sets up one more pool on the same machines, and chooses free ports
     for it. It refuses a port, a path or an address that another pool of this machine is configured

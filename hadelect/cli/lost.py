@@ -44,6 +44,10 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
     which jobs finished anyway, ran twice or are stuck, and prints the commands that repair this.
     hadelect records losses only if HAD_SCHEDULER is set.
 
+    Only operators see the user, the directory, the DAG and the script of a lost job, here and in
+    `hadelect history`. An operator is anybody who may use a member's Unix socket, or read a
+    member's TLS key.
+
     The exit code is 0, or 3 if no history could be read.
     """
     pool = pool_to_ask(source)

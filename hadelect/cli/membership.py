@@ -345,7 +345,8 @@ def apply(agreed: Agreement) -> PoolProposal:
 
     Use this command if a tool such as Ansible or Puppet writes your files. First write the file on
     all members. Then run `hadelect reload` on all members. Then run this command once. The command
-    is refused if the file has changed since the last reload.
+    is refused if the file has changed since the last reload. If HAD runs with --set options, give
+    this command the same options.
     """
     return agreed.file
 
@@ -528,7 +529,7 @@ def _known(given: str, now: PoolProposal) -> str:
 class Result:
     """The pool after a change of its members, and what the administrator must still do.
 
-    Its fields are keys of the JSON output, which docs/reference/commands.md explains.
+    Its fields are keys of the JSON output, which docs/reference/json.md explains.
     """
 
     dry_run: bool

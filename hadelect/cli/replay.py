@@ -71,8 +71,13 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
     directory, or a file from it. Without FILE, the command reads the records of the member on this
     machine.
 
-    The command computes each decision again, and compares it with the recorded one. If another
-    release has written the file and decided differently, the rest is shown as it was recorded.
+    You can replay the files on any machine. They contain the reasons that operators gave, the
+    owners and directories of lost jobs, and the last output of a scheduler that failed. They
+    contain no passwords from the configuration.
+
+    The command computes each decision again, and compares it with the recorded one. If this release
+    has written the file, a difference is a bug. If another release has written the file and decided
+    differently, the rest is shown as it was recorded.
 
     The exit code is 0 if everything was shown, 1 if the command has stopped at a different
     decision, and 66 if a file cannot be read.

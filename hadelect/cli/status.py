@@ -68,13 +68,25 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     """Show the leader, all members, and what is wrong with the pool.
 
     The command asks the member on this machine. If that member does not answer or knows no leader,
-    the command asks all members. The column COPY shows the version of each head node's copy of the
-    state, and its lag. The column TAKES OVER says whether a standby would start the scheduler if
-    the leader failed now. Each fault has a name in brackets, which `hadelect help NAME` explains.
+    the command asks all members. The answer comes within 2 s. Each fault has a name in brackets,
+    which `hadelect help NAME` explains. The table has these columns:
+
+    \b
+    MEMBER      The member's entry in HAD_LIST or HAD_WITNESS_LIST.
+    PRIO        Its priority. The first head node has the highest number.
+    ROLE        LEADER, PASSIVE (a standby or a witness), ELECTION (it asks
+                for votes), PRE (it is starting) or UNREACHABLE.
+    TERM        The term of the leader that this member knows.
+    SCHEDULER   Whether the scheduler runs there, and its pid.
+    COPY        The version of its copy of the state. A lag is in brackets.
+    TAKES OVER  Whether it would start the scheduler if the leader failed
+                now: yes, last resort (if no other head node can) or no.
+    HEARD       The time since its last message.
 
     The exit code is 0 if all is well, 1 if the pool is degraded, 2 if there is no leader or more
-    than one, and 3 if no member has answered.
-    """
+    than one, and 3 if no member has answered. With exit code 0, users are served, and each standby
+    would take over without your consent.
+    """  # noqa: D301 - click needs the character \b itself.
     pool = pool_to_ask(source)
     if watch:
         watch_pool(pool, form)
@@ -176,8 +188,8 @@ def watch_screen(newest: Answers | None, silent_since: float | None, now: float)
 def explain(source: ConfigSource, member: str, form: str) -> None:
     """Explain why MEMBER is or is not the leader, and what would have to happen for a failover.
 
-    Without MEMBER, the command explains the member on this machine. The first line says what the
-    member does. A ! marks each obstacle.
+    Without MEMBER, the command explains the member on this machine. If MEMBER does not answer,
+    another member says what it knows about MEMBER. A ! marks each obstacle.
 
     The exit code is 0, or 3 if no member has answered.
     """

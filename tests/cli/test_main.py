@@ -2,7 +2,6 @@
 
 import re
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
@@ -11,7 +10,8 @@ from click.testing import CliRunner
 
 from hadelect import __version__
 from hadelect.cli.main import COMMANDS, cli, main
-from tests.processes import completed, typed
+from tests.cli.commands_page import below, page
+from tests.processes import ROOT, completed, typed
 
 
 def test_help_names_every_command() -> None:
@@ -31,18 +31,16 @@ def test_help_groups_the_commands_by_task() -> None:
     assert [name for section in names.values() for name in section] == list(COMMANDS)
 
 
-def all_commands(context: click.Context) -> Iterator[click.Context]:
-    yield context
-    group = context.command
-    for name in group.list_commands(context) if isinstance(group, click.Group) else ():
-        yield from all_commands(click.Context(group.get_command(context, name), context, name))
+def test_the_reference_page_is_current() -> None:
+    """`make docs` writes it."""
+    assert (ROOT / "docs/reference/commands.md").read_text() == page()
 
 
 def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:
     """At 80 columns, no summary is shortened, and no word or option is divided."""
     flaw = re.compile(r"central manager|voter|controllee|leadership|\w\.\.\.$|\w-$", re.MULTILINE)
     top = click.Context(cli, info_name="hadelect", terminal_width=78)
-    found = {one.command_path: flaw.findall(one.get_help()) for one in all_commands(top)}
+    found = {one.command_path: flaw.findall(one.get_help()) for one in (top, *below(top))}
     assert {path: flaws for path, flaws in found.items() if flaws} == {}
 
 
