@@ -30,6 +30,11 @@ def test_every_link_leads_somewhere() -> None:
     assert dead == []
 
 
+def test_the_links_of_earlier_releases_lead_somewhere() -> None:
+    _, *pages = (ROOT / "tests/released_links.txt").read_text().splitlines()
+    assert [page for page in pages if not (ROOT / page).exists()] == []
+
+
 def test_the_page_of_metrics_and_alerts_is_current() -> None:
     """`make docs` writes it."""
     assert (ROOT / "docs/reference/metrics.md").read_text() == metrics_page.page()

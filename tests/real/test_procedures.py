@@ -56,22 +56,22 @@ def cluster(root, package, tmp_path_factory):
 
 def reload(members):
     for machine in members:
-        machine.sh(manual.typed("install.md", "hadelect reload"))
+        machine.sh(manual.typed("members.md", "hadelect reload"))
         if "active" in machine.sh("systemctl is-active hadelect-replication", code=None).split():
-            machine.sh(manual.typed("install.md", "systemctl reload hadelect-replication"))
+            machine.sh(manual.typed("members.md", "systemctl reload hadelect-replication"))
 
 
 def replace_authority(signer, members):
-    signer.sh(f"cd; {manual.typed('install.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
-    append = manual.typed("install.md", f"cat new-ca.pem >>{TLS}/ca.pem")
+    signer.sh(f"cd; {manual.typed('members.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
+    append = manual.typed("members.md", f"cat new-ca.pem >>{TLS}/ca.pem")
     on_all(members, f"cd /shared; {append}")
     reload(members)
-    signer.sh("cd; " + manual.typed("install.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
+    signer.sh("cd; " + manual.typed("members.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
     enter, *commands = printed_commands(signer.sh("hadelect certs renew"))
     for machine in set(members) - {signer}:
         signer.sh(f"{enter}; {manual.among(commands, f'scp {machine}.json')}")
     print(signer.sh("hadelect certs"))
-    on_all(members, "cd /shared; " + manual.typed("install.md", f"cp new-ca.pem {TLS}/ca.pem"))
+    on_all(members, "cd /shared; " + manual.typed("members.md", f"cp new-ca.pem {TLS}/ca.pem"))
     reload(members)
 
 
@@ -137,7 +137,7 @@ def test_without_a_backup_of_the_key_another_machine_takes_its_place(cluster, pa
     third.sh("systemctl enable --now munge")
     replace_authority(first, [first, login])
     bring_in(first, third)
-    replace = manual.typed("operate.md", "hadelect member replace cm2:51450 cm3:51450")
+    replace = manual.typed("members.md", "hadelect member replace cm2:51450 cm3:51450")
     assert "cm3" in change_members(cluster, first, replace)
     serves_on(cluster, third)
 
@@ -145,7 +145,7 @@ def test_without_a_backup_of_the_key_another_machine_takes_its_place(cluster, pa
 def test_the_witness_becomes_a_head_node(cluster):
     first, _, login, _ = cluster.machines
     change_members(cluster, first, "hadelect member remove login:51450")
-    login.sh(manual.typed("operate.md", "systemctl disable --now hadelect-had"))
+    login.sh(manual.typed("members.md", "systemctl disable --now hadelect-had"))
     bring_in(first, login, "--force")
     change_members(cluster, first, "hadelect member add login:51450")
     manual.all_ok(first)
