@@ -126,7 +126,7 @@ def test_a_handover_loses_nothing(cluster: Cluster) -> None:
     with story(cluster, "five handovers", may_lose_seconds=0) as (_, judge):
         for _ in range(5):
             leader = cluster.controllers.leader()
-            leader.sh(typed("hadelect handover --reason trial"))
+            leader.sh(typed("hadelect handover"))
             judge.serves()
             assert cluster.controllers.leader() is not leader
     assert not judge.errors

@@ -234,13 +234,13 @@ def test_moving_the_state_to_another_disk(cluster: Cluster) -> None:
     """A directory of the host's own file system stands for the disk."""
     cm1 = cluster.heads[0]
     with judged(cluster, "another disk") as judge:
-        cm1.sh(typed("hadelect drain cm1"))
-        cm1.sh(typed("systemctl stop hadelect-had\nsystemctl stop hadelect-replication"))
+        cm1.sh(moving("hadelect drain cm1"))
+        cm1.sh(moving("systemctl stop hadelect-had\nsystemctl stop hadelect-replication"))
         cm1.sh("mkdir /shared/disk; mount --bind /shared/disk /mnt")
-        cm1.sh(typed("cp -a /var/lib/slurm/. /mnt/"))
+        cm1.sh(moving("cp -a /var/lib/slurm/. /mnt/"))
         cm1.sh("umount /mnt; mount --bind /shared/disk /var/lib/slurm")
         judge.serves()
-        cm1.sh(typed("systemctl start hadelect-replication hadelect-had\nhadelect undrain cm1"))
+        cm1.sh(moving("systemctl start hadelect-replication hadelect-had\nhadelect undrain cm1"))
         all_ok(cm1)
         cm1.sh("hadelect handover --to cm1")
     assert not judge.errors
@@ -267,21 +267,25 @@ def test_repairing_a_wrong_bind_mount(cluster: Cluster) -> None:
     print(leader.sh("hadelect status", code=1))
     leader.wait_for("hadelect state backup /root/state.tar 2>&1 | grep 'no backup was written'")
 
-    leader.sh(moving("hadelect pause --reason 'wrong bind mount'"))
-    leader.sh(moving("scontrol shutdown slurmctld"))
+    leader.sh(repair("hadelect pause --reason 'wrong bind mount'"))
+    leader.sh(repair("scontrol shutdown slurmctld"))
     leader.wait_for(stopped)
-    leader.sh(moving(f"umount /jail{STATE}\nmount --bind /var/lib/slurm /jail/var/lib/slurm"))
+    leader.sh(repair(f"umount /jail{STATE}\nmount --bind /var/lib/slurm /jail/var/lib/slurm"))
     status = leader.sh("hadelect status", code=1)
     print(status)
     name = re.findall(r"state restore (\S+-written)", status)[0]
-    restore = moving("hadelect state restore 64.42-written --reason 'wrong bind mount'")
+    restore = repair("hadelect state restore 64.42-written --reason 'wrong bind mount'")
     print(leader.sh(restore.replace("64.42-written", name)))
-    leader.sh(moving("hadelect resume"))
+    leader.sh(repair("hadelect resume"))
     cluster.answers()
     all_ok(cluster.login)
     assert cluster.queue() == before
     cluster.runs(max(before.keys() - {"next"}, key=before.__getitem__))
     leader.sh(f"rm {jailed}; hadelect reload; hadelect restart; umount /jail/var/lib/slurm")
+
+
+def repair(command: str) -> str:
+    return manual.typed("../reference/messages.md", command)
 
 
 def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
@@ -308,7 +312,7 @@ def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
 
 
 def moving(command: str) -> str:
-    return manual.typed("other-files.md", command)
+    return manual.typed("replication.md", command)
 
 
 def test_a_backup_is_restored_on_a_pool_that_was_set_up_anew(cluster: Cluster) -> None:
