@@ -4,6 +4,7 @@ import ast
 import re
 import shutil
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,8 @@ from hadelect.system.manual import PACKAGED, manual
 from tests.processes import ROOT, completed
 
 DOCS = ROOT / "docs"
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+SHARED_DATA = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["shared-data"]
 CALL = re.compile(r"""\bmanual\(["']([\w/.-]+)["'](?:,\s+["']([^"']+)["'])?""")
 MENTION = re.compile(r'(?:"([^"]+)" in )?(\S*docs)/(\S+\.md)')
 
@@ -43,12 +46,19 @@ def test_the_manual_of_an_installation_without_a_clone(tmp_path: Path, is_by_pip
     module = tmp_path / "site-packages/hadelect/system/manual.py"
     module.parent.mkdir(parents=True)
     shutil.copy(ROOT / "hadelect/system/manual.py", module)
-    beside = tmp_path / "share/doc/hadelect"
+    beside = tmp_path / SHARED_DATA["docs"]
     if is_by_pip:
         shutil.copytree(DOCS / "reference", beside / "reference")
     script = f"import sys; sys.prefix = '{tmp_path}'; import manual; print(manual.manual())"
     printed = completed([sys.executable, "-c", script], PYTHONPATH=str(module.parent)).stdout
     assert printed == f"{beside if is_by_pip else PACKAGED}\n"
+
+
+def test_the_wheel_has_the_manual_in_the_layout_of_the_package() -> None:
+    """The pages in docs/ link to the pages at the top, and the other way round."""
+    top = PACKAGED.parent.relative_to("/usr")
+    names = ("docs", "README.md", "CHANGELOG.md", "CONTRIBUTING.md")
+    assert [SHARED_DATA.get(name) for name in names] == [str(top / name) for name in names]
 
 
 def test_the_messages_name_sections_that_exist() -> None:

@@ -9,7 +9,7 @@ PACKAGED = Path("/usr/share/doc/hadelect/docs")
 
 def _installed() -> Path:
     """Return the manual of the clone, of an installation by pip, or else of the package."""
-    places = (Path(__file__).parents[2] / "docs", Path(sys.prefix, "share/doc/hadelect"))
+    places = (Path(__file__).parents[2] / "docs", Path(sys.prefix, "share/doc/hadelect/docs"))
     found = (place for place in places if os.access(place / "reference/messages.md", os.F_OK))
     return next(found, PACKAGED)
 
