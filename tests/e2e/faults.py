@@ -19,15 +19,16 @@ class HowLong(Enum):
     """Until one scheduler runs again: in words, in leases, and seconds besides."""
 
     NOTHING = "nothing stops", 0.0, 0.0
-    AT_ONCE = "at once: milliseconds, less than a lease", 1.0, 0.0
-    RESTART = "at once; the next time the backoff of a local restart", 0.0, 1.0
-    PROBES = "its failed probes, then its stop time and a local restart", 0.0, 4.0
-    STOP = "its own stop time", 0.0, 8.0  # Less than the lease that the tests take: not by that.
-    LEASE = "after the lease", 1.01, 1.0
+    AT_ONCE = "milliseconds, and always less than a lease", 1.0, 0.0
+    RESTART = "no wait at the first restart, and a growing wait at later ones", 0.0, 1.0
+    PROBES = "until the probes have failed, and the scheduler has stopped", 0.0, 4.0
+    # The seconds are less than the lease in these tests, so the lease cannot have ended the wait.
+    STOP = "as long as the scheduler needs to stop", 0.0, 8.0
+    LEASE = "until the lease has ended", 1.01, 1.0
     START = "less than two leases", 2.0, 1.0
-    SILENCE = "15 s, the longest lease of any pool", 0.0, 15.0
-    PAUSE = "the rest of the pause, and a fifth of its length", 1.0, 12.0
-    REPAIR = "until it is repaired", 0.0, 0.0
+    SILENCE = "15 s, which is the longest lease that is allowed", 0.0, 15.0
+    PAUSE = "the rest of the pause, plus a fifth of the whole pause", 1.0, 12.0
+    REPAIR = "until you have repaired the fault", 0.0, 0.0
 
     def __init__(self, words: str, leases: float, seconds: float) -> None:
         self.words, self.leases, self.seconds = words, leases, seconds
@@ -50,7 +51,7 @@ class Fault:
 
 
 NOT_SIMULATED = "not simulated: "
-BY_SEEDS = "simulated under seeds: `python -m tests.simulator --replicates`"
+BY_SEEDS = "no trace, but among the random faults of `python -m tests.simulator --replicates`"
 REMARKS = (NOT_SIMULATED, BY_SEEDS)  # In the place of a trace.
 
 
