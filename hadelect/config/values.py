@@ -120,7 +120,7 @@ def size(text: str) -> int:
         if found < 0:
             raise ValueError("no size")
         return int(found)
-    except (InvalidValue, ValueError) as error:
+    except (InvalidValue, ValueError, OverflowError) as error:
         raise InvalidValue("must be bytes, such as 640000 or 10 MB", usual_remedy(text)) from error
 
 

@@ -93,6 +93,7 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         (['NEGOTIATOR_ARGS="'], "a quote is not closed"),
         (["HAD_ARBITRATION=majority", "HAD_FENCE_TREE=subreaper"], "which mode majority needs"),
         (["MAX_HAD_LOG=-1"], "must be bytes, such as 640000 or 10 MB"),
+        (["MAX_HAD_LOG=" + "9" * 310], "must be bytes, such as 640000 or 10 MB"),
         (["HAD_LOG=/tmp"], "HAD_LOG = /tmp: must be a file, this is a directory"),
         (["HAD_STATE_DIR=here"], "HAD_STATE_DIR = here: must be an absolute path"),
         (["HAD_CONTROL_SOCKET=/" + "a" * 200], "must be at most 107 bytes"),
