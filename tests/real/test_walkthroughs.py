@@ -126,7 +126,8 @@ def leaders_by_prometheus(machine: Machine) -> str:
         shutil.copy(program(name), machine.site.shared)
     machine.sh(f"""
         cp {manual.DEPLOY}/prometheus/hadelect.rules.yml /root
-        systemd-run --working-directory /root /shared/prometheus""")
+        systemd-run /shared/prometheus --config.file /root/prometheus.yml \\
+            --storage.tsdb.path /root/data""")
     ask = "/shared/promtool query instant http://localhost:9090"
     machine.wait_for(f"{ask} 'sum(up) == 3' | grep 3", 120)
     return machine.sh(f"{ask} '{manual.typed(IN_README, 'hadelect_is_leader == 1')}'")
