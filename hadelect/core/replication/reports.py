@@ -61,9 +61,11 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
     complete = sure and not state.awaits_had and not is_cut
     # A restore may use a term that nobody has led yet, and our scheduler can still start in it. So
-    # our term is over only once the state mark, which records the last start, has reached it.
+    # our term is over only once the state mark, which records the last start, has reached it, and
+    # we do not lead in it. The mark is stored before the start.
     mark, record = state.had.update.mark, state.provenance
-    is_spent = mark is not None and mark.term >= record.term
+    is_led = state.leads and state.had.update.term == record.term
+    is_spent = mark is not None and mark.term >= record.term and not is_led
     is_over = complete and is_spent and record.phase is not Phase.RUNNING
     return Advert(
         lineage=state.held,

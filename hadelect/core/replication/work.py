@@ -34,7 +34,14 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import AskRestore
 from hadelect.core.replication.records import Phase
 from hadelect.core.replication.state import Activity, Draft, ReplicationRules, State
-from hadelect.core.replication.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
+from hadelect.core.replication.versions import (
+    ENDS_KEPT,
+    BreakCause,
+    Lineage,
+    Origin,
+    break_after,
+    newer,
+)
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 # Builds a piece of work from the id that `begin` gives it.
@@ -237,10 +244,11 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
         saving.how_to_save_held(rules, state, lineage),
     )
     is_owed = lacks_planned_end(state, lineage)
+    cause = break_after(lineage, state.held) if state.held else None
     if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
-        live = after_planned_end(live)
+        live = after_planned_end(live, cause)
     if held and is_owed:
-        held = after_planned_end(held)
+        held = after_planned_end(held, cause)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, lineage, live, held, unsaved)
 
@@ -255,9 +263,14 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
     return term in lacking and not is_too_old_to_tell
 
 
-def after_planned_end(save: Save) -> Save:
-    """Give a saved copy of the last writes an alarm, because a planned move must lose nothing."""
-    if save.concern is not Concern.LEFTOVER:
+def after_planned_end(save: Save, cause: BreakCause | None) -> Save:
+    """Give a saved copy of the last writes an alarm, because a planned move must lose nothing.
+
+    `cause` is that of a later break in the state. After any break but UNWATCHED, the copy has an
+    alarm already, or an operator has replaced the writes on purpose.
+    """
+    is_unwatched = save.concern is Concern.KEPT and cause is BreakCause.UNWATCHED
+    if save.concern is not Concern.LEFTOVER and not is_unwatched:
         return save
     return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 

@@ -9,6 +9,7 @@ from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import (
     NO_MARK,
     UNREPLICATED,
+    BreakCause,
     Lineage,
     Origin,
     StateMark,
@@ -209,6 +210,32 @@ def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_
     assert pool.saved(A) == [([1, 2], concern)]
 
 
+@pytest.mark.parametrize("is_taken", [True, False])
+def test_those_writes_raise_the_alarm_also_if_the_successor_has_written_unwatched(is_taken) -> None:
+    pool = running()
+    pool.wait(12_000)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.daemons[A].write(2, seen=is_taken)
+    pool.running.discard(A)
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, mark=MARKED, planned_end=FIRST))
+    pool.run(work=is_taken)
+    pool.reboot(A)
+    assert asks(pool, B, SECOND, MARKED).ok
+    pool.running.add(B)
+    tell(pool, B, SECOND, StateMark(SECOND, 0, ID))
+    pool.daemons[B].write(3, seen=False)
+    pool.stop(B)
+    pool.running.discard(B)
+    pool.start(B)
+    tell(pool, None, SECOND, StateMark(SECOND, 0, ID))
+    pool.wait(7_000)
+    assert pool.disks[B].held.last_break.cause is BreakCause.UNWATCHED
+    pool.start(A)
+    pool.wait(7_000)
+    assert ([1, 2], Concern.ALARM) in pool.saved(A)
+
+
 def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_member() -> None:
     """In mode none cm1 comes back and leads again, and then gives way to cm2 behind a split."""
     pool = running()
@@ -233,7 +260,12 @@ def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_
 
 def test_a_copy_that_raises_an_alarm_anyway_keeps_its_reason_after_a_planned_stop() -> None:
     changed = Save("somebody changed these files", Concern.ALARM)
-    assert after_planned_end(changed) == changed
+    assert after_planned_end(changed, None) == changed
+
+
+def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() -> None:
+    replaced = Save("130.1 went on without it", Concern.KEPT)
+    assert after_planned_end(replaced, BreakCause.RESTORED) == replaced
 
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
@@ -277,6 +309,24 @@ def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
     advert = pool.daemons[B].announced[-1].advert
     assert advert.wrote > FIRST
     assert not advert.is_final
+
+
+def test_an_adoption_between_the_election_and_the_start_is_not_final() -> None:
+    """The voters have stored the mark already, but the scheduler of this term has yet to write."""
+    pool = running()
+    pool.running.discard(A)
+    tell(pool, B, SECOND, MARKED, started=False)
+    assert pool.restore(B, None).ok
+    assert pool.disks[B].held.version.term == SECOND
+    mark = StateMark(SECOND, 0, pool.disks[B].held.origin.state_id)
+    tell(pool, B, SECOND, mark, started=False)
+    pool.wait(6_000)
+    pool.running.add(B)
+    tell(pool, B, SECOND, mark)
+    pool.cut(B, C)
+    pool.write(B, 2)
+    pool.wait(10_000)
+    assert lag(pool, C) >= 10_000
 
 
 def test_a_line_that_an_earlier_release_passed_on_is_still_ours() -> None:
