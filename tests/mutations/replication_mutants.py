@@ -112,7 +112,7 @@ REPLICATION = (
     Mutant(
         "the last writes of a planned move are a leftover",
         "core/replication/work.py",
-        "if save.concern is not Concern.LEFTOVER:",
+        "if save.concern is not Concern.LEFTOVER and not is_unwatched:",
         "if True:",
         "acknowledged jobs are gone, and `status` is OK",
         test(

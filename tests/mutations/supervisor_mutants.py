@@ -179,8 +179,8 @@ INIT = (
     Mutant(
         "a script's child is reported during the stop",
         "supervisor/init.py",
-        "        if self._stopping:  # A report would",
-        "        if False:  # A report would",
+        "        if self._stopping:\n            self._follow(",
+        "        if False:\n            self._follow(",
         "a planned restart counts as a crash, and HAD_POST_START runs during the stop",
         test(
             "supervisor/test_controllee.py::test_only_the_children_of_a_script_get_its_stop_signal"
@@ -269,9 +269,9 @@ DAEMON = (
     Mutant(
         "the daemon says STOPPED without a look",
         "had/supervision/client.py",
-        "        if self._fence is None:  # What may run",
+        "        if self._fence is None:\n",
         "        if self._fence:\n            return self._on_killed(because)\n"
-        "        if self._fence is None:  # What may run",
+        "        if self._fence is None:\n",
         "it resigns beside a living tree",
         test("supervisor/test_daemon_lives.py::test_frozen_supervisor_and_init"),
     ),
