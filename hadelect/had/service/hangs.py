@@ -107,12 +107,13 @@ class HangWatch:
             if is_served() or rules.paused or not is_ours:
                 self._end_silence()
                 continue
-            if served_peers(rules, self._driver.state):
-                self._end_silence()
             sign, patience = (
                 await call(self._thread_watch().look),
                 await call(self._service.patience),
             )
+            # After the two calls, which may have taken long.
+            if served_peers(rules, self._driver.state):
+                self._end_silence()
             is_overdue = not isinstance(patience, Exception) and (
                 time.monotonic() - self._silent_since > max(patience, self._timing.hung)
             )

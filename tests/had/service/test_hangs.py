@@ -1,8 +1,10 @@
 """Real members whose scheduler is a real process. The test chooses the results of the queries."""
 
 import signal
+import time
 from contextlib import asynccontextmanager
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +13,7 @@ from hadelect.core.events import ControlleeChanged
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Outcome
 from hadelect.had import member
+from hadelect.had.service import hangs
 from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.hangs import Remedy, remedy_for
 from hadelect.had.service.stuck import SAMPLES, Sign
@@ -21,11 +24,14 @@ from tests.had.service.test_stuck_scheduler import running, tell
 from tests.had.service.test_watch import Module, report
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
+# For a standby that is answered. On a busy machine, its answers may be later than FAST allows.
+ANSWERED = replace(FAST, unserved=3600)
 
 
 class Silent(Module):
-    def __init__(self):
+    def __init__(self, timing=FAST):
         super().__init__()
+        self.timing = timing
         self.silent_for = set()  # True stands for the leader, and False for the others.
         self.looks = self.wait = 0
 
@@ -50,7 +56,7 @@ async def pool_with(process, module, home, monkeypatch, count):
 
     monkeypatch.setattr(StandInSupervisor, "start", start)
     monkeypatch.setattr(member, "service_of", lambda _: module)
-    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=FAST))
+    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=module.timing))
     (home / "slurmctld").symlink_to("/bin/true")
 
     def with_module(config):
@@ -63,6 +69,20 @@ async def pool_with(process, module, home, monkeypatch, count):
         await until(lambda: leader.member._service._hangs._threads._healthy)
         starts.clear()
         yield pool, leader, starts
+
+
+@pytest.mark.full
+async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_path, monkeypatch):
+    """The clock of the watch passes the time limit during each look."""
+    module = Silent(ANSWERED)
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 3600 * module.looks)
+    with running() as process:
+        async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
+            monkeypatch.setattr(hangs, "time", clock)
+            module.silent_for, module.looks = {True}, 0
+            tell(process, "deadlock")
+            await until(lambda: starts or module.looks > 3 * SAMPLES)
+            assert not starts
 
 
 @pytest.mark.full
@@ -83,7 +103,7 @@ async def test_one_restart_and_one_move_are_tried(tmp_path, monkeypatch):
     ids=["no second sign", "another member is answered", "its own limit is longer"],
 )
 async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order, silent_for, wait):
-    module = Silent()
+    module = Silent(FAST if False in silent_for else ANSWERED)
     with running() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
             module.silent_for, module.wait, module.looks = silent_for, wait, 0
