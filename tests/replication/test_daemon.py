@@ -11,6 +11,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from hadelect.core.replication.effects import Cancel, Scan
 from hadelect.core.replication.events import Failure, LeaderUpdate
 from hadelect.core.replication.versions import Lineage
 from hadelect.net.wire import ProtocolError
@@ -73,6 +74,14 @@ async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) 
         assert "wrong digest" in backup.state.failures[0].because
         assert content(backup) == {}
         assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
+
+
+async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
+    async with pool(tmp_path, 1) as (one,):
+        one.daemon.files.begin(Scan(999))
+        one.daemon.files.cancel(Cancel(999))
+        counted = b'replica_work_total{result="cancelled",work="look"} 1.0'
+        await until(lambda: counted in one.daemon._metrics_text())
 
 
 async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:

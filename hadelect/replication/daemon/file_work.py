@@ -157,6 +157,9 @@ class FileWork:
             whole = await self._whole_version() if failure is Failure.EMPTY else None
             errno = error.__cause__.errno if isinstance(error.__cause__, OSError) else None
             return Failed(effect.id, failure, str(error), whole, errno)
+        except asyncio.CancelledError:
+            result = Failure.CANCELLED.value
+            raise
         finally:
             seconds = asyncio.get_running_loop().time() - began
             self._tools.metrics.worked(work, result, seconds)
