@@ -37,6 +37,7 @@ from hadelect.demo.journal import (
 )
 from hadelect.demo.pool import DemoPool
 from hadelect.faults.health import HealthCode, judge_pool
+from hadelect.faults.notices import put_notices
 
 START_SECONDS = 20.0  # The demo fails if no scheduler has started within this time.
 TAKE_OVER_SECONDS = 10.0  # After a fault, the demo waits at most this long for a new scheduler.
@@ -167,7 +168,7 @@ class Demonstration:
         """Keep redrawing the table of members below the log lines, if the output is a terminal."""
         while self.console.is_terminal:
             view = merge_answers(await ask_all(self.config, ANSWER_SECONDS))
-            del view.warnings[:]  # The log lines already say what the demo does to the members.
+            put_notices(view, ())  # The log lines already say what the demo does to the members.
             table.update(pool_table(view, judge_pool(view)), refresh=True)
             await asyncio.sleep(REFRESH_SECONDS)
 
