@@ -349,10 +349,14 @@ def _notices(
 def _notices_of_this_machine(answers: Answers) -> Iterator[Notice]:
     refusals = refused_start.problems(answers.pool.state_dir)
     texts = [f"HAD on this machine has refused to start: {text}" for text in refusals]
-    if texts or not answers.replies:
+    if refusals:
         texts.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
-    if not refusals and not answers.replies:
-        texts.append(f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then")
+    elif not answers.replies:
+        texts = [
+            f"if the pool is new, start it with `{HADELECT} activate` on each member",
+            f"if the pool has run before, start HAD on each member: `systemctl start {HAD_UNIT}`",
+            f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then",
+        ]
     name = FaultName.HAD_REFUSED_START if refusals else FaultName.NOBODY_ANSWERS
     return (Notice(name=name, text=text) for text in dict.fromkeys(texts))
 

@@ -223,7 +223,8 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
     }
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        f"commands are given on a member: run `systemctl start {HAD_UNIT}` there, or name its"
-        " configuration with --config or --set HAD_STATE_DIR=…",
+        f"commands are given on a member: run `systemctl start {HAD_UNIT}` there"
+        f" (in a new pool, run `{HADELECT} activate` instead), or name its configuration with"
+        " --config or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

@@ -208,7 +208,7 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
     elif not Path(program).is_file():
-        remedy = f"correct {name}; arguments go to {name}_ARGS"
+        remedy = f"install it on this machine, or correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
         settings.absence_error(name, "this program does not exist", remedy)

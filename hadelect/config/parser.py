@@ -858,7 +858,10 @@ def _files(
     if named is not None or main.exists():
         return main, beside
     if nothing_else and not any(file.suffix == ".conf" for file in beside):
-        text = f"{main}: does not exist; write it, or name a file: --config FILE"
+        text = (
+            f"{main}: does not exist; `{pool_name.HADELECT} init --help` says how to set this"
+            " machine up. Or name a file: --config FILE"
+        )
         if others := [name for name in places.pool_names() if name != pool_name.chosen()]:
             text += f", or a pool of this machine: {pool_name.OPTION} {' or '.join(others)}"
         raise ConfigError([text], unreadable=True)

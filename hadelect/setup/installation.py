@@ -167,14 +167,14 @@ def _existing_identity(layout: Layout, host: str) -> Identity | None:
     return identity if identity.is_whole_for(host) else None
 
 
-def own_entry_among(entries: tuple[Address, ...]) -> Address:
+def own_entry_among(entries: tuple[Address, ...], remedy: str = "correct the names") -> Address:
     """Return the entry that stands for this machine. Raises SetupError if there is none."""
     try:
         return own_entry.find(entries, None, own_entry.this_host())
     except InvalidValue as refused:
         hosts = " or ".join(entry.host for entry in entries)
         raise SetupError(
-            f"this machine is not {hosts}; correct the names, or run this there ({refused})"
+            f"this machine is not {hosts}; {remedy}, or run this there ({refused})"
         ) from refused
 
 
@@ -192,7 +192,7 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
         return Installation(files, [steps.ask()])
     pool = Pool.of(settings)
     named = tuple(entry for entry in pool.voters if entry.host.lower() == carried.host.lower())
-    me = own_entry_among(named or pool.voters)
+    me = own_entry_among(named or pool.voters, "use the file that is named after this machine")
     if any(file.change is not Change.UNCHANGED for file in identity):
         carried.identity.require_usable([me.host])
     _require_free_address(in_force, me)

@@ -262,6 +262,7 @@ def test_orders_need_a_member_here(pool: Pool, hadelect: Terminal, words: list[s
     (line,) = answer.err.splitlines()
     assert line.startswith(f"hadelect: no member runs here: {pool.socket} does not exist; ")
     assert "`systemctl start hadelect-had` there" in line
+    assert "in a new pool, run `hadelect activate`" in line
 
 
 def test_a_socket_that_was_left_behind(pool: Pool, hadelect: Terminal) -> None:

@@ -168,6 +168,7 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
     assert answer.out.startswith("pool hadelect: NOBODY ANSWERED")
     assert answer.out.count("UNREACHABLE") == 3
     assert answer.out.count("connection refused") == 3
+    assert answer.out.index("hadelect activate") < answer.out.index("systemctl start")
     told = hadelect("status", "--format", "json").json
     assert (told["leader"], told["answered_by"]) == (None, None)
     assert [m["role"] for m in told["members"]] == ["UNREACHABLE"] * 3

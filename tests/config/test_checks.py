@@ -83,7 +83,7 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         ([REMOTE, "HOSTALLOW_DAEMON=*", "HAD_ALLOW_INSECURE=false"], "need TLS"),
         (["HAD_TLS_CERT=/etc/passwd"], "needs HAD_TLS_KEY, HAD_TLS_CA too"),
         (["HAD_TLS_CERT=/none"], "must be a file that can be read"),
-        (["NEGOTIATOR=/none"], "this program does not exist; correct NEGOTIATOR"),
+        (["NEGOTIATOR=/none"], "does not exist; install it on this machine, or correct NEGOTIATOR"),
         (["NEGOTIATOR="], "name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"),
         (["NEGOTIATOR=/etc"], "this program does not exist"),
         (["NEGOTIATOR=/etc/passwd"], "this program is not executable; chmod +x /etc/passwd"),

@@ -262,7 +262,7 @@ def test_member_is_named_outright(good: Path) -> None:
 def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Without any configuration the error names the file that is looked for."""
     monkeypatch.setattr(places, "DEFAULT_PATH", tmp_path / "hadelect.conf")
-    with pytest.raises(ConfigError, match="hadelect.conf: does not exist; write it, or name"):
+    with pytest.raises(ConfigError, match="hadelect.conf: does not exist; `hadelect init"):
         load(None, [], {})
     (tmp_path / "config.d").mkdir()
     (tmp_path / "config.d" / "had.conf").write_text("HAD_LIST = 127.0.0.1:7\n")

@@ -308,7 +308,9 @@ def test_a_damaged_one_changes_nothing(machine: Machine, parcel: Path):
 def test_that_of_another_machine_is_refused(machine: Machine):
     machine.init(*PROGRAM, *MEMBERS)
     wrong = machine.etc / "carry/10.77.0.2.json"
-    assert "is not 10.77.0.2" in machine.init("--from", wrong, "--force", code=1).stderr
+    assert (
+        "is not 10.77.0.2; use the file" in machine.init("--from", wrong, "--force", code=1).stderr
+    )
 
 
 def test_that_of_a_client_does_not_replace_a_members_key(machine: Machine):
