@@ -192,7 +192,7 @@ def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build
     site.lost_nothing()
 
 
-@pytest.mark.parametrize("then", ["it returns", "it is given up"])
+@pytest.mark.parametrize("then", ["it returns", "it returns after a crash", "it is given up"])
 def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) -> None:
     """Its replication daemon was down during the move, and the old leader is switched off."""
     site = Site(build)
@@ -209,7 +209,15 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
 
     until(lambda: warning in status(), 30 + END, status)  # It waits 30 s for the old leader.
     assert standby.cli("status").returncode == 1
-    if then == "it returns":
+    if then == "it returns after a crash":
+        standby.replication.kill()
+        standby.replication.wait(END)
+        written = len(site.log.receipts())
+        until(lambda: len(site.log.receipts()) > written, END, status)
+        standby.power_off()
+        site.start(standby)
+        assert site.lab.settled() is standby
+    if then != "it is given up":
         site.start(leader)
         until(lambda: "a planned move did not carry the last writes" in status(), END, status)
     else:
