@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.certificates import certify
 from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.reinstall import allow_ssh, reinstall
@@ -16,6 +17,8 @@ NEW_AUTHORITY = (
     "openssl req -x509 -newkey rsa:3072 -nodes -days 10950 -subj /CN=hadelect-new"
     " -keyout new-ca-key.pem -out new-ca.pem"
 )
+BOTH_AUTHORITIES = f"cat new-ca.pem >>{TLS}/ca.pem"
+ONLY_THE_NEW_ONE = f"cp new-ca.pem {TLS}/ca.pem"
 
 
 def printed_commands(text):
@@ -61,18 +64,20 @@ def reload(members):
             machine.sh(manual.typed("members.md", "systemctl reload hadelect-replication"))
 
 
+def trust(members, command):
+    on_all(members, "cd /shared; " + manual.typed("members.md", command))
+    reload(members)
+
+
 def replace_authority(signer, members):
     signer.sh(f"cd; {manual.typed('members.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
-    append = manual.typed("members.md", f"cat new-ca.pem >>{TLS}/ca.pem")
-    on_all(members, f"cd /shared; {append}")
-    reload(members)
+    trust(members, BOTH_AUTHORITIES)
     signer.sh("cd; " + manual.typed("members.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
     enter, *commands = printed_commands(signer.sh("hadelect certs renew"))
     for machine in set(members) - {signer}:
         signer.sh(f"{enter}; {manual.among(commands, f'scp {machine}.json')}")
     print(signer.sh("hadelect certs"))
-    on_all(members, "cd /shared; " + manual.typed("members.md", f"cp new-ca.pem {TLS}/ca.pem"))
-    reload(members)
+    trust(members, ONLY_THE_NEW_ONE)
 
 
 def bring_in(signer, new, options=""):
@@ -151,6 +156,24 @@ def test_the_witness_becomes_a_head_node(cluster):
     manual.all_ok(first)
     first.sh("hadelect drill --yes")
     serves_on(cluster, login)
+
+
+def test_the_pool_changes_to_the_certificates_of_the_site(cluster, tmp_path):
+    first, _, login, third = cluster.machines
+    members, leader = [first, login, third], cluster.controllers.leader()
+    pids = leader.pids_of("slurmctld")
+    issued = {one: certify(tmp_path, f"DNS:{one}", days=90, key="rsa:2048") for one in members}
+    first.write("/shared/new-ca.pem", issued[first].ca.read_text())
+    trust(members, BOTH_AUTHORITIES)
+    for machine, files in issued.items():
+        machine.write(f"{TLS}/cert.pem", files.cert.read_text())
+        machine.write(f"{TLS}/key.pem", files.key.read_text())
+        reload([machine])
+    print(first.sh("hadelect certs"))
+    trust(members, ONLY_THE_NEW_ONE)
+    assert leader.pids_of("slurmctld") == pids
+    third.sh(manual.restart())
+    serves_on(cluster, third)
 
 
 def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, package, tmp_path):

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,13 @@ echo "${HADELECT_POOL_NAME:-none} on $(hostname)" >> "$1/starts"
 while :; do sleep 1; done
 """
 DAEMONS = "pgrep -f 'hadelect[.](supervisor|replication)|queue[d] '"
+REMOVE_PLAIN = """
+systemctl disable --now hadelect-monitor.timer hadelect-had hadelect-replication
+rm -f /etc/hadelect/hadelect.conf
+rm -rf /etc/hadelect/config.d /etc/hadelect/tls /etc/hadelect/carry
+rm -rf /var/lib/hadelect
+rm -rf /etc/systemd/system/hadelect-had.service.d
+"""
 
 
 @dataclass(frozen=True)
@@ -156,6 +164,33 @@ def test_a_reboot_brings_both_back(site: Site) -> None:
         leader.sh(f"systemctl is-active hadelect-replication{pool.instance}")
         leader.sh(f"{pool.hadelect} handover --to {leader}")
         assert pool.program(site)[0] is leader
+
+
+def test_the_pool_without_a_name_is_removed_and_the_other_stays(site: Site) -> None:
+    *heads, login = site.machines
+    (leader, _), before = PLAIN.program(site), QUEUE.program(site)
+    for machine in (leader, *set(heads) - {leader}, login):
+        machine.sh(manual.typed("operate.md", "systemctl stop hadelect-had"))
+    on_all(site.machines, manual.typed(PAGE, REMOVE_PLAIN))
+    on_all(heads, "rm -r /var/lib/.plain.hadelect")
+    on_all(heads, f"grep before {PLAIN.state}/jobs; ! pgrep -f 'queue[d] {PLAIN.state}'")
+    login.reboot()
+    login.sh("systemctl is-active hadelect-had", code=3)
+    QUEUE.all_ok(site)
+    assert QUEUE.program(site) == before
+
+
+def test_a_pool_starts_without_activate(site: Site) -> None:
+    """The right files are on the second head node, and the first one has old files."""
+    first, second, login = site.machines
+    typed = partial(manual.typed, "other-set-ups.md")
+    second.sh(f"echo the newest job >> {PLAIN.state}/jobs")
+    manual.init(first, {"cm2": second, "login": login}, PLAIN.init)
+    on_all([first, second], typed("systemctl enable --now hadelect-replication"))
+    second.sh(typed("hadelect state adopt --reason 'first start'"))
+    on_all(site.machines, typed("systemctl enable --now hadelect-had"))
+    PLAIN.all_ok(site)
+    PLAIN.program(site)[0].sh(f"grep newest {PLAIN.state}/jobs")
 
 
 def test_an_upgrade_names_the_restart_of_each_pool(site: Site, later_package: Path) -> None:
