@@ -67,7 +67,7 @@ class BindMount:
         undo = "End that process or its container" if self.pid else "Unmount it"
         return (
             f"STATE_FILE: {self.point} is a bind mount of {self.root}{where}. After every second"
-            " update it shows a hidden copy, and what a scheduler writes there is not replicated."
+            " update it shows the second copy, and what a scheduler writes there is not replicated."
             f" {undo}, and mount the directory {self.root.parent} instead"
         )
 

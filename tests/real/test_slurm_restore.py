@@ -247,7 +247,7 @@ def test_moving_the_state_to_another_disk(cluster: Cluster) -> None:
 
 
 def test_repairing_a_wrong_bind_mount(cluster: Cluster) -> None:
-    """Slurmctld runs in a chroot, where the mount shows the hidden copy, as after an update."""
+    """Slurmctld runs in a chroot, where the mount shows the second copy, as after an update."""
     leader, jailed = cluster.controllers.leader(), "/etc/hadelect/config.d/jail.conf"
     stopped = "hadelect status | grep 'SLURMCTLD stopped'"
     leader.write(
