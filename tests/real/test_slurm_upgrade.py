@@ -10,9 +10,12 @@ from tests.real import manual, packages, slurm_site
 from tests.real.faults import is_degraded
 from tests.real.judge import Judge
 from tests.real.machines import on_all
+from tests.real.slurm import STATE
 
 pytestmark = pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
 NAMES = ("slurmctld", "slurmd", "slurm-client")
+# The upgrade also replaces or removes these, and the machines reach no mirror.
+REPLACED = ("slurm-wlm-basic-plugins", "libpmix2t64", "libhwloc15", "libhwloc-plugins")
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io"
 UPGRADE = f"cd /shared/newer; {INSTALL} $(ls ./*.deb | grep -v -e slurmdbd -e mysql-plugin); sync"
 
@@ -35,8 +38,7 @@ def judge(cluster):
     with judge.watching():
         judge.serves(20)
         with judge.fault(outages, may_lose=False):
-            cluster.db.sh(f"cd /shared/newer; {INSTALL} ./*.deb; systemctl restart slurmdbd")
-            cluster.db.wait_for("sacctmgr show cluster")
+            upgrade_slurmdbd(cluster)
             yield judge
     print(f"{outages[0]}, of {len(judge.jobs)} jobs")
     assert "no loss" in cluster.desk.sh("hadelect lost")
@@ -46,6 +48,11 @@ def judge(cluster):
     ids = ",".join(str(job.id) for job in judge.jobs)
     known = f"sacct -a -X -nP -o JobID -j {ids} | cut -d_ -f1 | sort -u | wc -l"
     cluster.db.wait_for(f"[ $({known}) = {len(judge.jobs)} ]")
+
+
+def upgrade_slurmdbd(cluster):
+    cluster.db.sh(f"cd /shared/newer; {INSTALL} ./*.deb; systemctl restart slurmdbd")
+    cluster.db.wait_for("sacctmgr show cluster")
 
 
 def moves_forward_only(judge, old, new):
@@ -94,3 +101,32 @@ def test_the_leader_gets_it_first_and_is_reconfigured(judge, cluster):
     judge.is_served_again()
     cannot_move_back(judge, standby, leader)
     standby.sh(UPGRADE)
+
+
+def test_going_back_to_the_old_release(cluster, stable_root):
+    """Slurmdbd keeps its new release. The queue is that of the backup, and no id comes twice."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    older = packages.downloaded(stable_root, "--reinstall", *NAMES, *REPLACED)
+    shutil.copytree(older, leader.site.shared / "older")
+    cluster.submit(3)
+    before = cluster.queue()
+    leader.wait_for(f"grep job2 {STATE}/job_state")
+    leader.sh("hadelect state backup /root/state.tar")
+    upgrade_slurmdbd(cluster)
+    upgrade_by_the_manual(standby)
+    leader.sh("hadelect handover")
+    upgrade_by_the_manual(leader)
+    cluster.submit(1)
+    last_id = cluster.queue()["job3"]
+
+    on_all(cluster.heads, f"cd /shared/older; {INSTALL} --allow-downgrades ./*.deb")
+    print(leader.sh("hadelect state restore /root/state.tar --reason 'going back' --yes"))
+    cluster.answers()
+    assert cluster.queue() == before
+    release = cluster.node.sh("squeue --version").split()[-1]
+    assert release in cluster.node.sh("scontrol show config | grep SLURM_VERSION")
+    cluster.runs("job0")
+    cluster.submit(1)
+    assert cluster.queue()["job4"] > last_id
+    manual.all_ok(leader)
+    leader.sh("hadelect drill --yes")
