@@ -187,6 +187,10 @@ def test_the_primary_returns(pool: Pool) -> None:
         assert pool.next_match() is not primary
         pool.fill_collectors()
         until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+    primary.sh(manual.typed("htcondor.md", "hadelect drain cm1"))
+    pool.next_match(besides=primary)
+    primary.sh(manual.typed("htcondor.md", "hadelect undrain cm1"))
+    until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
     pool.configure("HAD_USE_PRIMARY = false")
     heal(pool)
 
