@@ -89,8 +89,9 @@ def _situation(reply: StatusReply) -> Situation:
 def _banner(reply: StatusReply, situation: Situation, health: Health) -> Iterator[BannerLine]:
     """Yield what to do, and the degrading faults that the headline does not state."""
     if situation is Situation.NO_LEADER and not all(row.reachable for row in reply.members):
-        text = "Switch on what is off, then there:"
-        yield BannerLine(text, command=f"systemctl start {HAD_UNIT}")
+        is_new = not reply.HasField("agreed")
+        start = f"{HADELECT} activate" if is_new else f"systemctl start {HAD_UNIT}"
+        yield BannerLine("Switch on each unreachable machine, and run this there:", command=start)
     if situation is Situation.PAUSED:
         end = f"{HADELECT} {'resume' if reply.paused.untouched else 'enable'}"
         yield BannerLine("To end this, on any member:", command=end)

@@ -286,6 +286,14 @@ def test_replication_daemons_that_cannot_talk() -> None:
     assert not [fault for fault in judge_pool(view).faults if "cannot talk" in fault]
 
 
+def test_the_banner_of_a_new_pool_advises_activate() -> None:
+    """`systemctl start` would skip the checks for a second scheduler."""
+    view = status_of(FACTS, {}, boot(RULES, None, False, NOW).state, NOW)
+    assert status_dict(view)["page"]["banner"][0]["command"] == "hadelect activate"
+    view.agreed.number = 1
+    assert status_dict(view)["page"]["banner"][0]["command"] == "systemctl start hadelect-had"
+
+
 def test_the_banner_has_kinds_and_causes() -> None:
     """A warning that gives the cause of a fault stands in the banner, and not below it."""
     own = replace(OWN, unreachable=((A, "cut"),))

@@ -243,7 +243,7 @@ def test_nobody_leads(look: Open, serve: Serve, options: dict[str, Any]) -> None
         "lines": [{"text": "hears 1 of 3 voters: 2 must agree", "holds_back": True}],
     }
     web = WebView(explain=lambda: why, timeline=lambda: told)
-    page = look(serve(status(*rows, warnings=[warning]), web=web), **options)
+    page = look(serve(status(*rows, warnings=[warning], agreed={"number": 1}), web=web), **options)
     has(page, "h1", "Nobody leads")
     has(page, "#todo", "cm1 is unreachable", "cm2 is unreachable", "systemctl start hadelect-had")
     has(page, "#todo", "hadelect undrain cm3", "cm3: hears 1 of 3", "hadelect explain")
