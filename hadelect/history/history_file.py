@@ -124,6 +124,8 @@ class History:
 # One read returns at most this many bytes, far less than a gRPC message may hold.
 LIMIT = 1_000_000
 LONGEST_REPLY = 2 * LIMIT
+# One read skips about this many bytes of old lines at most, because its client has a time limit.
+LONGEST_SKIP = 5 * LIMIT
 LINE_START = b'{"time":"'
 WAITING = 8  # At most this many readers may wait for the thread.
 ROLES = frozenset(role.value for role in Role)
@@ -241,23 +243,28 @@ def _opened(path: Path) -> list[BinaryIO]:
     return files
 
 
-def _first_since(file: BinaryIO, offset: int, since: str) -> int:
-    """Return the offset of the first line, from `offset` on, whose time is not before `since`.
+def _old_bytes(file: BinaryIO, offset: int, since: str) -> int:
+    """Return the length of the lines at `offset` that are older than `since`, up to LONGEST_SKIP.
 
     The lines are compared as bytes, without parsing them. A binary search would be wrong, because
     the clock may have been set back.
     """
     file.seek(offset)
-    earliest = LINE_START + since.encode()
+    earliest, length = LINE_START + since.encode(), 0
     while (line := file.readline(LIMIT)).endswith(b"\n") and LINE_START <= line < earliest:
-        offset += len(line)
-    return offset
+        length += len(line)
+        if length >= LONGEST_SKIP:
+            break
+    return length
 
 
 def _read(file: BinaryIO, offset: int, since: str, limit: int) -> Excerpt:
     size = os.fstat(file.fileno()).st_size
     offset = offset if offset <= size else 0  # The file was emptied.
-    offset = _first_since(file, offset, since)
+    skipped = _old_bytes(file, offset, since)
+    offset += skipped
+    if skipped >= LONGEST_SKIP:
+        return Excerpt(cursor=f"{_inode(file)}:{offset}", more=True)
     file.seek(offset)
     chunk = file.read(limit)
     end = chunk.rfind(b"\n") + 1

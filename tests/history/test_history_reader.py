@@ -72,6 +72,17 @@ def test_since_skips_no_line_that_is_wanted(tmp_path: Path) -> None:
     assert seen == [15, 16, 17, 18, 19, 20]
 
 
+def test_one_read_skips_only_a_part_of_a_long_past(tmp_path: Path) -> None:
+    """Each read has the same time limit, however long the history is."""
+    path = tmp_path / "history"
+    old, new = (json.dumps(entry(number), separators=(",", ":")) + "\n" for number in (1, 20))
+    path.write_text(old * (8_000_000 // len(old)) + new)
+    first = excerpt(path, since="2026-01-01T10:15")
+    assert (first.lines, first.more) == ((), True)
+    rest = excerpt(path, first.cursor, since="2026-01-01T10:15")
+    assert (terms(rest.lines), rest.more, rest.damaged) == ([20], False, 0)
+
+
 def test_a_cursor_of_another_file_begins_anew(tmp_path: Path) -> None:
     """Nonsense, a file that was removed, a file that was emptied."""
     path = tmp_path / "history"
