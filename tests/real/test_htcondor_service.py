@@ -122,7 +122,10 @@ def test_a_dag_and_its_slots_work_again_within_a_minute_of_a_planned_move(judge,
 
 
 def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
-    """The job has a submitter of its own, so that no other job takes its claim."""
+    """The job `keeps` has a submitter of its own, so that no other job takes its claim."""
+    script = "echo >> /shared/neighbour; until [ -e /shared/freed ]; do sleep 1; done; exit 45"
+    job = cluster.login.sh(cluster.alice(submit("neighbour", script, is_held=False))).split()[-1]
+    cluster.login.wait_for("test -e /shared/neighbour")
     keeps = ("keep_claim_idle = 900", "accounting_group_user = keeper", "log = keeps.log")
     text = description("keeps", "true", *keeps)
     cluster.login.sh(cluster.alice(f"echo {text} | condor_submit -terse; condor_wait keeps.log"))
@@ -130,6 +133,11 @@ def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
         cluster.login.sh("condor_status -direct $(hostname -f) -af State | grep ^Claimed")
         is_degraded(judge, "slots_blocked")
+    cluster.login.sh("touch /shared/freed")
+    cluster.login.wait_for(
+        cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 45")
+    )
+    assert cluster.login.sh("cat /shared/neighbour") == "\n", "another slot was vacated, too"
     cluster.node_works()
 
 

@@ -129,9 +129,11 @@ def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstac
     collector = max(known, key=lambda one: len(known[one]), default="")
     if slots := known.get(collector):
         pool = f"-pool {shlex.quote(collector)}"
+        # condor_vacate looks the slot up at the slot's own startd, because the collector of
+        # HTCondor 23.9 finds only whole machines. With -addr, it would vacate all slots there.
         command = (
             f"condor_status {pool} {_first(slots)} -constraint 'EnteredCurrentActivity <="
-            f" {started_at}' -af Name | xargs -r condor_vacate {pool} -fast"
+            f" {started_at}' -af MyAddress Name | xargs -rn2 condor_vacate -fast -pool"
         )
         named = _fitting(slots)
         freed = "them" if named == len(slots) else f"{named} of them; then ask for the status again"
