@@ -142,6 +142,26 @@ def test_a_slurmdbd_that_is_down_is_asked_again():
     assert slurm.survey() == ["21 lost"]
 
 
+@pytest.mark.parametrize("is_down_at_first", [False, True])
+def test_records_that_have_waited_for_a_locked_database_are_added(is_down_at_first):
+    slurm = Slurm("20 20 RUNNING -6 -4 None")
+    slurm.aftermath.read_early(lambda: False)
+    if is_down_at_first:
+        slurm.records = None
+        assert slurm.survey() == ["20 lost"]
+        assert slurm.aftermath.survey(has_accounting=True).is_provisional
+    slurm.records = "20 20 COMPLETED -6 -4 -2\n21 21 PENDING -2 None None"
+    assert slurm.survey() == ["20 finished", "21 lost"]
+    assert not slurm.aftermath.survey(has_accounting=True).is_provisional
+
+
+def test_records_that_were_mended_before_the_first_survey_change_no_fate():
+    slurm = Slurm(VOID)
+    slurm.aftermath.read_early(lambda: False)
+    slurm.records = MENDED
+    assert slurm.survey() == FATES
+
+
 def test_a_job_that_started_in_the_lost_seconds_runs_twice():
     records = """
         7 7 RUNNING -60 -50 None

@@ -6,8 +6,8 @@ although slurmctld no longer has the job.
 
 slurmdbd gets each record at once, so it knows the lost seconds. But the next slurmctld overwrites
 the record of a job that it starts again, and `sacctmgr show runawayjobs` marks lost jobs as
-completed. So the records are read once, while the next slurmctld starts. Later surveys compare
-them with the queue.
+completed. So the records are read while the next slurmctld starts. Later surveys compare them with
+the queue.
 """
 
 import threading
@@ -56,6 +56,7 @@ class Aftermath:
         self._reading = threading.Lock()
         self._records: list[ListedJob] | None = None
         self._is_late = True
+        self._was_read_after_start = False
         self._gap = ""
 
     def read_early(self, has_answered: Callable[[], bool], mended_until: int = 0) -> None:
@@ -91,7 +92,8 @@ class Aftermath:
         stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
         was_read = self._records is not None
-        is_provisional = (has_accounting and not was_read) or _second_start_may_fail(harmed, queue)
+        lacks_records = has_accounting and not self._was_read_after_start
+        is_provisional = lacks_records or _second_start_may_fail(harmed, queue)
         runaway = [RUNAWAY] if was_read and self._has_runaways(records, by_id) else []
         return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
 
@@ -103,9 +105,22 @@ class Aftermath:
             try:
                 if self._records is None:
                     self._records = self._with_void(self._ran(), self._loss.at)
+                elif not self._was_read_after_start:
+                    self._records = self._with_delayed(self._records)
             except OSError as error:
-                return [], f"slurmdbd has not answered yet ({error})"
+                return self._records or [], f"slurmdbd has not answered yet ({error})"
+            self._was_read_after_start = True
             return self._records, self._gap or READ_LATE * self._is_late
+
+    def _with_delayed(self, early: Sequence[ListedJob]) -> list[ListedJob]:
+        """Return the `early` records, updated with those of void jobs that were stored since.
+
+        If the database was locked or slow, the old slurmctld's last records were still waiting.
+        """
+        known = {job.id for job in early}
+        void = self._with_void((), self._loss.at)
+        new = {job.id: job for job in void if job.id not in known or job.state != UNKNOWN}
+        return [*(job for job in early if job.id not in new), *new.values()]
 
     @property
     def _window(self) -> tuple[int, int]:
