@@ -3,7 +3,7 @@
 import pytest
 
 from tests.real.faults import is_degraded
-from tests.real.slurm_faults import FAULTS, judged_pool
+from tests.real.slurm_faults import FAULTS, judged_pool, locked_database
 from tests.real.slurm_site import as_user
 
 TRIALS = {"power_loss": 5, "handover": 5}
@@ -95,6 +95,20 @@ def test_lost_tells_the_fate_of_each_job(judge, cluster):
     assert twice in fates["ran_twice"]
     assert {ghost, dependent} <= fates["stuck"]
     login.wait_for("test -e /shared/dependent")
+
+
+def test_lost_names_the_jobs_whose_records_have_waited_for_the_database(judge, cluster):
+    """The old leader stays off until the comparison, because its disk names these jobs, too."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    with judge.fault([], may_lose=True):
+        leader.sh("systemctl kill --signal=STOP hadelect-replication")
+        with locked_database(judge):
+            judge.serves(10)
+            leader.power_off()
+            standby.wait_for("hadelect status | grep 'users are not served.*slurmdbd hangs'", 90)
+        judge.is_served_again()
+        assert any(judge.report.agrees_with_sacct().values()), "sacct knows no lost job"
+        leader.boot()
 
 
 # Each job that waits for `lag` ends in the lost seconds, and so does the middle of the chain.
