@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.faults import is_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
@@ -199,17 +200,25 @@ def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
     restore = f"{SCHEDD} state restore /root/old.tar --reason trial"
     assert "DAGs that have ended" in leader.tried(f"{restore} 2>&1 </dev/null").stdout
     on_all(cluster.heads, manual.typed("restore.md", f"printf '{lines}\\n' > {file}"))
-    print(leader.sh(f"{restore} --yes"))
-    login.wait_for(cluster.alice(f"condor_q {dag} -af ClusterId | grep -x {dag}"))
-    leader.wait_for(f"{SCHEDD} status", 180)
+    with judge.fault([], may_lose=True):  # The backup lacks the jobs that were submitted since.
+        print(leader.sh(f"{restore} --yes"))
+        login.wait_for(cluster.alice(f"condor_q {dag} -af ClusterId | grep -x {dag}"))
     login.sh(cluster.alice(f"condor_rm {dag}"))
     on_all(cluster.heads, f"rm {file}")
+    is_old = f'RemoteScheddName == "ha-schedd@" && EnteredCurrentActivity <= {time.time():.0f}'
     leader.sh(f"{SCHEDD} restart")
     login.sh(cluster.alice(submit("after", "touch /shared/after", is_held=False)))
     login.wait_for("test -e /shared/after")
     queued = f"condor_q -constraint 'ClusterId == {dag} || DAGManJobId == {dag}' -af JobStatus"
     login.wait_for(cluster.alice(f'left=$({queued}); [ -z "$left" ]'))
     assert login.sh("cat /shared/old") == "a\nb\n"
+
+    def slots_are_free() -> bool:
+        blocked = login.sh(f"condor_status -constraint '{is_old}' -af Name; sleep 1")
+        judge.recovers(may_lose=False)
+        return not blocked
+
+    until(slots_are_free, 120, lambda: "`status` does not name the slots of the dropped jobs")
 
 
 def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):
