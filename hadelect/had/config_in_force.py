@@ -1,6 +1,6 @@
 """The configuration that a running member uses, and how a reload replaces it.
 
-startup/reload.py reads and checks the files, for HAD and for the replication daemon.
+reload.py reads and checks the files, for HAD and for the replication daemon.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.log import Log
 from hadelect.net.tls import Credentials
 from hadelect.net.wire import Wire
-from hadelect.startup.reload import NewConfig, ReloadResult, differences, with_agreed_lists
+from hadelect.reload import NewConfig, ReloadResult, differences, with_agreed_lists
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import file_of, own_rules, warning_if_lists_differ
 from hadelect.state_dir.record_codec import Voters

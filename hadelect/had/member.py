@@ -54,8 +54,8 @@ from hadelect.net.ports import PortError
 from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.net.wire import Wire
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
+from hadelect.reload import Reloader
 from hadelect.schedulers.table import service_of
-from hadelect.startup.reload import Reloader
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import own_rules
 from hadelect.supervisor.linux import Notifier

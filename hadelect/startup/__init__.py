@@ -1,1 +1,1 @@
-"""Checks the configuration and opens what a daemon needs, at its start and at a reload."""
+"""Checks the configuration, and opens what a daemon needs to start."""

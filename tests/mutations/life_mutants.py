@@ -138,15 +138,15 @@ RELOADS = (
         'words=("none", "majority", "lock"), change=NEVER,',
         'words=("none", "majority", "lock"), change=LIVE,',
         "one member counts votes by other rules than those who give them",
-        test("startup/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "what must be equal is not refused",
-        "startup/reload.py",
+        "reload.py",
         "    if never:\n",
         "    if never is None:\n",
         "half of a file is taken whose other half is another pool's",
-        test("startup/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "a new primary asks for its place at once",

@@ -12,6 +12,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from hadelect import reload
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, LogSpec, TlsSpec
 from hadelect.core.frozen import replace
@@ -21,7 +22,6 @@ from hadelect.net.transport import Endpoint, reason
 from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.replication.daemon import daemon
-from hadelect.startup import reload
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating

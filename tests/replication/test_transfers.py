@@ -30,7 +30,7 @@ from hadelect.replication.network.peers import (
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from tests.certificates import certify
 from tests.replication.daemons import Had, Running, Settings, pool, until
-from tests.startup.test_reload import written
+from tests.test_reload import written
 
 MIB = 1 << 20
 

@@ -72,7 +72,7 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
-from hadelect.startup.reload import ReloadResult
+from hadelect.reload import ReloadResult
 from hadelect.startup.start_needs import why_no_start
 from hadelect.status.explanation import explain_reply
 from hadelect.status.pool_warnings import held_in_words

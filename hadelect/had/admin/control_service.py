@@ -43,7 +43,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
-from hadelect.startup.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult, outcome, remedy
+from hadelect.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult, outcome, remedy
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
 # At most this many history replies are being sent over TCP at a time: in all, and to one address.

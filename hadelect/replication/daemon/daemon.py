@@ -39,6 +39,7 @@ from hadelect.net.tls import Credentials, TlsError, credentials
 from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
+from hadelect.reload import NewConfig, Reloader, ReloadResult
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.catch_up_task import CatchUpTask
@@ -69,7 +70,6 @@ from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
-from hadelect.startup.reload import NewConfig, Reloader, ReloadResult
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
 from hadelect.system.threads import in_a_thread
@@ -614,7 +614,7 @@ class Daemon:
             refused=metrics.refusals,
         )
 
-    # --- A reload: startup.reload.Reloadable ---
+    # --- A reload: reload.Reloadable ---
 
     def reload(self, operator: str) -> None:
         """Begin to reload the configuration in the background. `operator` says who has asked."""

@@ -13,7 +13,7 @@ from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.had.members import LONG, Running, addresses, agreed, led, pool_of, until
 from tests.had.test_member import unix
-from tests.startup.test_reload import asked, written
+from tests.test_reload import asked, written
 
 
 async def send(running: Running, request: ChangeMembersRequest) -> CommandReply:

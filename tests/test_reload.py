@@ -13,6 +13,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from hadelect import reload as reload_module
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
 from hadelect.config.model import ActionSpec, CheckSpec, Config, LogSpec
@@ -22,7 +23,6 @@ from hadelect.core.vocabulary import ActionKind, Role
 from hadelect.had.admin import commands
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.startup import reload as reload_module
 from hadelect.status.status_json import status_dict
 from tests.certificates import certify
 from tests.had.members import LONG, Running, addresses, config_of, led, pool_of, until
