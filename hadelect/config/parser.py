@@ -462,12 +462,12 @@ class Language:
                 "these templates are not understood",
                 f"write out what it sets (`condor_config_val use {wanted}` prints it)",
             )
-        known: dict[str, str] = {}
+        is_trust = False
         for template in _TEMPLATE.findall(templates):
             known = schema.TEMPLATES.get((category.lower(), template.lower()), {})
             for name, text in known.items():
                 self.macros.define(name, text, place)
-        is_trust = any(name.startswith("ALLOW_") for name in known)
+                is_trust |= name.startswith("ALLOW_")
         if not is_trust and place.source not in self.htcondors:
             message = f"{_short(f'use {category} : {templates}')}: sets nothing that hadelect reads"
             self.warnings.append(Finding(place, message, "remove it from this file"))

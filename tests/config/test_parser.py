@@ -210,6 +210,14 @@ def test_include_of_a_computed_name() -> None:
     assert language.macros.expand("$(X)") == "2"
 
 
+@pytest.mark.parametrize(
+    ("templates", "warnings"), [("host_based, strong", 0), ("strong, host_based", 0), ("strong", 1)]
+)
+def test_templates_that_allow_hosts_are_needed(templates: str, warnings: int) -> None:
+    """Nobody is told to remove them: without them, a pool that has no TLS would not start."""
+    assert len(read(f"use SECURITY : {templates}").warnings) == warnings
+
+
 def test_warning_statement() -> None:
     """`warning :` is said and stops nothing."""
     language = read("A = 5\nwarning : A is $(A)")
