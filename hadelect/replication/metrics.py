@@ -65,7 +65,7 @@ class Metrics:
             " `mark` creates a new leader's first version. `snapshot` records a new version."
             " `fetch` downloads a version. `install` replaces the files by a version. `restore`"
             " restores a saved copy or an older version. `comparison` is the periodic comparison"
-            " of the whole state, which runs only with HAD_SCHEDULER for HTCondor.",
+            " of the whole state, which runs only with HAD_SCHEDULER for HTCondor or Slurm.",
             "work",
             "result",
         )

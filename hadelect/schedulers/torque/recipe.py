@@ -51,7 +51,7 @@ class TorqueRecipe(Recipe):
             self._servers = servers_in(self._home)
         except (OSError, ValueError):
             raise SetupError(
-                f"{self._home / SERVER_NAME} cannot be read; or set PBS_HOME"
+                f"{self._home / SERVER_NAME} cannot be read; correct that file, or set PBS_HOME"
             ) from None
         self._port = "".join(one.removeprefix(host_in(one)) for one in self._servers[:1])
         self.members = list(map(host_in, self._servers)) if len(self._servers) > 1 else []
