@@ -166,8 +166,9 @@ class ControlleeChanged:
     # if the supervisor has answered.
     secret: str = ""
     next_secret_hash: str = ""  # With `asked`, the new hash for this member's next leadership.
-    # Why the scheduler was killed, or "" if it has ended by itself or by its stop signal. With
-    # `asked`, `because` only says why the stop was ordered. After a kill, `since` is its time.
+    # Why the scheduler was killed, or "" if it has ended by itself or by its stop signal. If
+    # `asked` is set, `because` does not tell of the kill, but only why the stop was ordered. If
+    # `killed` is set, `since` is the time of the kill.
     killed: str = ""
 
 

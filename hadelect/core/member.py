@@ -171,10 +171,11 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
         started_without_record=started_without_record and max(record.term, record.led) == NO_TERM,
         embargo_until=Millis(now + silence) if embargoed and not needs_nobody else LONG_AGO,
         report_due=now,
-        # An earlier election would fail, because members that have just started cannot vote yet.
+        # An election before this time would fail: members that have just started cannot vote yet.
         patience_until=Millis(now + listens),
         peers=tuple(PeerView(name) for name in rules.peers),
-        # A record of an unclean stop is on disk, and already names the leader with our promise.
+        # After an unclean stop, the record on disk already names the leader with our promise. So
+        # our acks for that leader need not wait for the first write, which has the serial 1.
         promise_serial=0 if found and not found.clean else 1,
         replica=UNKNOWN_YET if rules.replicates and not rules.witness else None,
         config_serial=0 if found else 1,
@@ -484,8 +485,8 @@ def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
     The file is taken for a copy if it shows no leader for two leases, although we hear a leader's
     heartbeats. The member is fit again when the file shows that leader.
     """
-    # A leader renews the lock within every lease, even a lock that was restored from a backup. Only
-    # during a pause or disable it need not.
+    # A leader renews the lock within every lease, even a lock that was restored from a backup. The
+    # only exception is a pause or disable, in which the leader needs no lock.
     before = state.peer(LOCK).peer_state
     if (lock.leader and lock.term >= state.term) or (before and before.lock != lock.lock):
         state.lock_idle_since, state.lock_is_copy = None, False
@@ -705,9 +706,10 @@ def listens_until(rules: Rules, state: State) -> Millis:
     The wait after a start is shorter if all peers have answered, and their answers show that nobody
     leads.
     """
-    # The answers show that in three cases. First, no peer ever knew a leader. Second, a pause or
-    # disable keeps the scheduler on this member, and no peer has ended it. Third, nobody has the
-    # lock. The lock alone is not enough, because it may be an older copy.
+    # There are three cases in which the answers show that nobody leads. First, no peer ever knew a
+    # leader. Second, a pause or disable keeps the scheduler on this member, and no peer has ended
+    # it. Third, nobody has the lock. In the third case we need the answers of the other members,
+    # too, because our lock file may be an older copy.
     heard_of_one = state.term != NO_TERM or state.leader is not None or state.told_at > LONG_AGO
     if heard_of_one or not state.peers:
         return state.patience_until

@@ -49,6 +49,7 @@ Named = tuple[str, str]  # The name of a fault, and its sentence.
 
 NOT_UP = (ControlleeState.STOPPED, ControlleeState.STARTING)
 # After repeated exits, a scheduler that runs again counts as failing for a while (`is_failing`).
+# Each exit after the first adds PROOF_MS to that time, up to LONGEST_PROOF_MS.
 PROOF_MS, LONGEST_PROOF_MS = 10_000, 60_000
 # The texts for the fault GIVES_NO_VOTE. MUTE needs none, because `role` or `vote_embargoed` in the
 # report already shows it.

@@ -273,8 +273,8 @@ class LeaderState:
     # `rival_at`, with no gap longer than a lease.
     rival_since: Millis | None = None
     rival_at: Millis = LONG_AGO
-    # In mode none, a leader of higher priority that only other members have reported, and when that
-    # leader had been heard according to their first report.
+    # In mode none, a second leader of higher priority that we know only from other members'
+    # reports. The time is when that leader was last heard, according to the first such report.
     told_of: tuple[Name, Millis] | None = None
     change: ConfigChange | None = None  # At most one change is under way.
     offer: Offer | None = None  # The configuration that the peers are asked to store now.
@@ -460,13 +460,13 @@ class State(Frozen):
     mark_serial: int = 0
     # Since this time, the lock has shown no current holder although we hear a leader.
     lock_idle_since: Millis | None = None
-    # The lock has shown no such holder for two leases. So the leader renews another lock file, and
-    # this member is unfit.
+    # The lock has shown no current holder for two leases, although we hear a leader. So our lock
+    # file is only a copy of the one that the leader renews, and this member is unfit.
     lock_is_copy: bool = False
     # A peer has refused this process, because it heard another one under our name. It stays True.
     was_double: bool = False
-    # After such a refusal, we were offered a configuration by which we would need no votes. We have
-    # not taken the configuration, and must run no scheduler.
+    # After `was_double` was set, a peer sent us a configuration by which we could lead without
+    # votes. We may be a clone, so we have not taken that configuration, and must run no scheduler.
     may_be_clone: bool = False
     lease_proposal: LeaseProposal | None = None
     leaderless: LeaderlessHold | None = None

@@ -399,9 +399,9 @@ class Rules:
     @cached_property
     def probing_ms(self) -> Millis:
         """Return for how long a standby probes a silent leader, just before the lease ends."""
-        # This time is shorter than the smallest margin, which is a sixth of the lease. Each
-        # Probe also replaces the connection to the leader, and that must not happen while the
-        # leader could still renew its lease.
+        # Each Probe also replaces the connection to the leader, and that must not happen while the
+        # leader could still renew its lease. So this time is shorter than the smallest margin,
+        # which is a sixth of the lease.
         return Millis(self.probe_count * self.probe_gap_ms)
 
     @cached_property

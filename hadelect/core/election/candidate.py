@@ -414,8 +414,9 @@ def tick_election(rules: Rules, state: Draft) -> None:
 #    a higher priority delays the candidate only until the end of the round.
 # 2. In mode none, every peer that we reach and that may vote must grant, and none may refuse. A
 #    peer that was heard within a lease but does not answer may still be on our side of a split. So
-#    we ask it again, for at most one lease since we became a candidate. If the silent leader speaks
-#    again, it has only one round to answer, because it needs our grant to be elected again.
+#    we ask it again, for at most one lease since we became a candidate. The exception is the old
+#    leader whose silence caused the election. Even if we hear it again, we wait only one round for
+#    its answer, because it cannot be elected again without our grant.
 
 # These denials come from members that cannot vote at present, for any candidate.
 NOT_VOTING = frozenset((VoteDenial.MUTE, VoteDenial.BLANK, VoteDenial.NO_STORE))

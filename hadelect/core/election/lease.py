@@ -216,7 +216,7 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
     longest = longest_owed(state, alive.lease_ms)
     state.promise = Promise(alive.term, leader, until, state.peer(leader).life)
     record = marks.with_mark_of(state.record, alive)
-    if record is not state.record:  # Both paths below write the changed record.
+    if record is not state.record:  # Both paths below write the new mark, with the next serial.
         state.mark_serial = record.serial + 1
     written = (record.promised_term, record.promised_to) == (alive.term, leader)
     written = written and alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))

@@ -24,10 +24,11 @@ member has its own `Lock` object, which plays that peer.
 #    rename, and not from an earlier one that gave less time. So no number is used twice, not even
 #    by two runs of one member's daemon. For that, each run has a random suffix (see MARKS).
 # 6. A name with a lower number than one seen before belongs to an older copy of the directory. It
-#    says nothing about the present holder. That holder takes the lock at once, and all other
-#    members wait for a lease.
-# 7. A standby writes into the directory once in a lease, to prove that it could take the lock. So
-#    does a member whose rename has failed, because a write makes its machine forget an old listing.
+#    says nothing about the present holder. The present holder may take the lock in that copy at
+#    once, and all other members wait for a lease.
+# 7. A standby writes into the directory once in a lease, to prove that it could take the lock. A
+#    member whose rename has failed writes there, too. That write makes its machine drop the cached
+#    listing of the directory, which may be out of date (rule 4).
 # 8. A second file has the state mark (scheduler/marks.py) in its name. The holder renames that file
 #    before it renames the lock. So a member that sees the lock's new name sees the mark, too.
 # 9. A `disable` may begin while the file server is away. When the server is back, any member that
@@ -343,7 +344,8 @@ class Lock:
         for _ in range(TRIES):
             is_ours = self._is_ours(self._newest) and self._now < self._owed_until
             if alive.term < self._current.term or (self._denial(None) and not is_ours):
-                # Only a request updates `_now`, and shows whether the file system still works.
+                # We do not rename, but still make a request. Only a request updates `_now`, and
+                # shows whether the file system still works.
                 yield from self._ask(Touch())
                 break
             if (

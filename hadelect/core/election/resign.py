@@ -479,7 +479,7 @@ def on_proven_end(
     followed = state.leader and Leadership(state.term, state.leader) in state.released
     if state.role is Role.LEADER or not (freed or followed) or leader_lives(state, state.now):
         return
-    # A member that waits for a named successor must not object to it either.
+    # If the leader has named another successor, `objected` keeps us from objecting to that one.
     state.leader, state.objected = None, delay > 0
     to_passive(rules, state, candidacy.cause, candidacy.reason)
     schedule(rules, state, candidacy, delay)

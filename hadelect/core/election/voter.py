@@ -194,7 +194,8 @@ def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
     bound = promise is not None and promise.leader != theirs.leader
     if bound and (rules.counts_votes or state.leader is None):
         return False  # Another leader may still count on our promise, whatever the terms are.
-    # If we have voted in a later term than this leadership's, our promise is for that term.
+    # If we have voted in a later term than this leadership's, our promise is for that later term.
+    # So we must not follow this leadership.
     if rules.counts_votes:
         return theirs.term >= max(state.term, promise.term if promise else state.term)
     if state.leader in (None, theirs.leader):

@@ -16,16 +16,16 @@ members that the operator has called lost, with --lost.
 #    any change of the voters' list. The holder leads whatever the network does, even after a
 #    restart.
 # 3. A hold with a time limit is one long lease. The holder needs no acks for that time, counted
-#    from before it told anybody. The others wait a fifth longer, counted from when they heard of
-#    the hold. After a reboot, such a member begins its wait again, and a holder needs acks. Every
-#    election needs the usual votes.
+#    from before it told anybody. The other members wait a fifth longer, counted from when they
+#    heard of the hold. If one of them reboots, it begins its wait again. If the holder reboots, it
+#    needs acks again. Every election needs the usual votes.
 # 4. The holder never resigns because its scheduler fails. In a pause, it does not restart the
 #    scheduler either.
 # 5. Only the holder ends its hold early. If the holder's machine is gone for good, an operator must
 #    vouch for that.
-# 6. The configuration that ends a hold has a higher number than the hold, and stays the newer one.
-#    The reason is that a holder takes every newer configuration, and writes none unless the usual
-#    voters answer.
+# 6. A holder cannot overrule the end of its hold. The configuration that ends the hold has a higher
+#    number than the hold, and the holder takes every newer configuration. The holder writes no
+#    configuration of its own unless the usual voters answer (`may_be_outdated` in pool_config.py).
 # 7. If no leader can be elected, the member that shall keep the scheduler begins a `disable`
 #    itself.
 

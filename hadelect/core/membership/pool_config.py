@@ -233,8 +233,9 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
         return  # An earlier leader has abandoned this offer. Our next offer will replace it.
     if leading and leading.offer and is_own_offer(leading.offer.config, config):
         return  # We take our own offer only when enough peers have it.
-    # Example: cm1 removes cm2 and cm3. These two stop hearing cm1, so they accept a clone of cm1,
-    # and tell the clone that cm1 is a pool of one.
+    # A clone must not take a configuration by which it could lead without votes. Example: cm1
+    # removes cm2 and cm3. These two stop hearing cm1, so they accept a clone of cm1, and tell the
+    # clone that cm1 is a pool of one.
     state.may_be_clone = state.was_double and with_config(own, config).is_alone
     if not state.may_be_clone:
         take(own, state, sender, config)
@@ -296,8 +297,8 @@ def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
 
 def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
     """Adapt or cancel this leader's unfinished change, because `sender`'s `config` is newer."""
-    # This matters in mode none, where the leader may stay. An operator's order was meant for the
-    # old list.
+    # This matters in mode none, where the leader may stay. A change that an operator has ordered is
+    # cancelled, because the order was meant for the old list.
     leading = state.leading
     change = leading.change if leading else None
     if leading is None or change is None:
@@ -317,9 +318,9 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
     Another pool may list this member by mistake. So a sender that is neither our voter nor the lock
     is believed only if our own list may be out of date, for example because we lost our record.
     """
-    # In mode none, a member that one side of a split has removed may have the newer configuration.
-    # And if nobody in our own list answers, all other members may have been replaced while this
-    # member was off.
+    # Our list may be out of date in two more cases. In mode none, our side of a split may have
+    # removed the sender, although the sender has the newer configuration. And if nobody in our own
+    # list answers, all other members may have been replaced while this member was off.
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
     if (
@@ -353,7 +354,8 @@ def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:
     The caller must then call `write_config`.
     """
     record = with_hold_time(own.me, state.record, config, state.now)
-    # Keep the old agreed lease, so that an ack may promise it before this record is on disk.
+    # `agreed_lease` returns 0 until this record is on disk. Put the old agreed lease into
+    # `longest_lease_ms`, so that our acks can go on promising that lease meanwhile.
     owed = Millis(max(record.longest_lease_ms, agreed_lease(state)))
     mode = record.mode or own.identity.arbitration.value
     state.record = replace(record, config=config, longest_lease_ms=owed, mode=mode)
@@ -769,7 +771,8 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     # A longer lease can be promised only by a member that has stored it.
     if new.lease_ms > rules_in_force(own, state).lease_ms:
         acked = tuple([ack for ack in acked if ack[0] in offer.holders])
-    # The leader's lease may rely on acks from the old lists alone, and the next step drops these.
+    # So far, the leader's lease may rely on acks from the old lists alone. The next step drops the
+    # old lists, so the acks from the new lists must cover the whole lease, too.
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 
@@ -789,7 +792,8 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
     assert leading is not None
     change, is_everywhere = leading.change, not still_required(own, leading, offer)
     is_done = old is not None and config.number > old.number and config.before is None
-    # If the settings differ, an earlier change has ended, and `change` has yet to begin.
+    # If `config` has other settings than `change`, it completes an earlier change, and `change` has
+    # yet to begin.
     over = change if is_done and change and change.settings == config.now else None
     leading = replace(leading, offer=None, change=None if over else change)
     if config.now.lease_ms != rules_in_force(own, state).lease_ms:

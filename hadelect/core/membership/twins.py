@@ -34,8 +34,8 @@ def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
 
     While the pool switches from one machine to the other, the id is NEITHER.
     """
-    # The member that keeps the scheduler in a pause or disable is left out, because nobody could
-    # lead in its place.
+    # The holder of a pause or disable is left out, so that no machine is refused under its name. If
+    # the holder were refused, nobody could lead in its place.
     if config is None or rules.identity.arbitration is not Arbitration.MAJORITY:
         return ()
     counted = dict(config.before.machines if config.before else ())

@@ -119,7 +119,8 @@ def asks_until(rules: Rules, state: State) -> Millis:
 
 def was_stalled(rules: Rules, state: State, now: Millis) -> bool:
     """Return whether this member is no leader, and has just been frozen for a lease or longer."""
-    # The Tick that reports such a stall may come only after other events.
+    # The Tick that reports such a stall may come only after other events. So we recognize the stall
+    # by how late our next Report is.
     return state.role is not Role.LEADER and now - state.report_due >= rules.lease_ms
 
 

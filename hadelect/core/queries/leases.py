@@ -59,7 +59,8 @@ def longest_lease(rules: Rules, state: State) -> Millis:
 
     This can be longer than the lease in `rules` while a new lease is being introduced.
     """
-    leading = state.leading  # A leader's own earlier promises are over.
+    # A leader ignores the lease in its record, because its own earlier promises are over.
+    leading = state.leading
     own = leading.longest_ms if leading else state.record.longest_lease_ms
     # Votes for the lease that we have asked for may be on their way.
     claimed = state.candidacy.lease_ms if state.candidacy else 0

@@ -24,8 +24,8 @@ from hadelect.core.vocabulary import (
 # run a scheduler beside ours, and no vote or Alive would show that. So these rules apply:
 #
 # 1. In mode none, no member becomes a candidate or votes while an incompatible peer leads, or could
-#    be elected without us. Such peers in mode none need only each other for that. Such peers in
-#    mode majority need a majority of the list.
+#    be elected without us. An incompatible peer that is in mode none, too, can always be elected
+#    without us. Incompatible peers in mode majority can if they are a majority of the list.
 # 2. In modes majority and lock, no member becomes a candidate or votes while an incompatible peer
 #    leads, or while one in another mode is a candidate. A candidate in our own mode is no danger,
 #    because it needs voters that are bound by a promise to us.

@@ -33,7 +33,8 @@ def electors_heard(rules: Rules, state: State, now: Millis) -> int:
 
 def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
     """Return whether the member `name` reports that it hears enough voters to be elected."""
-    # A member in its vote embargo has just started, and has not yet said which peers it hears.
+    # A member in its vote embargo has just started, and has not yet said which peers it hears. So
+    # we assume that it hears enough voters.
     if not rules.counts_votes or peer_state.vote_embargoed:
         return True
     return rules.has_majority((name, *peer_state.hears))

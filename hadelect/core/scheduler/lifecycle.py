@@ -49,7 +49,8 @@ from hadelect.core.vocabulary import (
 # The wait before the second restart. The first restart comes at once.
 RESTART_SECOND_MS = 250
 RESTART_LONGEST_MS = 30_000
-# If no other head node could lead, the backoff is at least that of the restart with this number.
+# A leader whose scheduler has failed, but that has no successor, tries again (`try_again`). It
+# first waits at least `backoff_ms(RESTARTS_ALONE)`.
 RESTARTS_ALONE = 5
 
 

@@ -63,7 +63,7 @@ def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
     If so, and no newer mark is known, there was no such start. Rule 4 lists the exceptions.
     """
     # An agreed configuration with a later term than `mark` may have ended a pause or disable, or
-    # removed members by force.
+    # removed members by force. In both cases, our voters may have missed the mark of a start.
     config = state.record.config
     if not needs_voters(rules) or (config is not None and config.term > mark.term):
         return False

@@ -380,7 +380,8 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
 def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
     """Return whether a start on a standby's copy could be refused if the leader failed now."""
     lease_ms = longest_lease(rules, state)
-    # A standby reads the lock only with each report, so it sees the last renewal that much later.
+    # A standby reads the lock only when it sends a Report. So it may see the leader's last renewal
+    # up to `report_ms` late.
     missed_ms = Millis(promise_length(lease_ms) + (rules.report_ms if rules.uses_lock else 0))
     runs_out = copy.lag_ms + growth_ms(missed_ms) > rules.max_lag_ms
     if copy.needs_consent is None:  # Releases before 0.5.0 do not say.
@@ -417,8 +418,8 @@ def successor(rules: Rules, state: State) -> Name | None:
 def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
     """Return another head node that could start the scheduler on its own copy, or None."""
     # A replication daemon that has heard of our leadership stops calling its copy ready, because we
-    # might have written since. So it is also enough that our copy has a problem and that head
-    # node's copy has none.
+    # might have written since. So if our own copy has a problem, that head node's copy need not be
+    # ready. But that copy must have a version, and no problem of its own.
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
     held = [mine.version, *(copy.version for _, copy in copies)]
