@@ -23,7 +23,8 @@ ALARMING_SHARE = 1 / 2
 # A file that is not empty counts as shrunk only if it held this share of the state's bytes.
 NOTABLE_SHARE = 1 / 4
 LARGE = 1 << 20  # In bytes.
-HABIT = 20  # Once this many alarms have the same cause from GUESSED, that cause raises no more.
+# A cause in GUESSED raises no further alarm once this many saved copies have an alarm for it.
+HABIT = 20
 GUESSED = (BreakCause.VANISHED, BreakCause.ROLLED_BACK)
 
 

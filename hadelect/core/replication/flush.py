@@ -31,8 +31,8 @@ def failed(because: str) -> FlushOutcome:
 
 
 def on_flush(state: Draft, asked: Flush) -> None:
-    # HAD repeats its request if this daemon was restarted, and the leader may have a new term by
-    # then.
+    # The term in the request may be outdated. HAD repeats its request after a restart of this
+    # daemon, and the leader may have got a new term since the first request.
     term = state.had.update.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
     state.had = replace(state.had, flushing=replace(flushing, patience_ms=asked.patience_ms))

@@ -80,8 +80,8 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
     If the last known scheduler ran on this very copy, only the writes that a power cut may have
     lost are counted.
     """
-    # A silent head node may have led since. But in mode majority the voters would have reported
-    # such a leader, and mode none never waits for a silent member.
+    # Unlike `lag_ms`, this ignores that a silent head node may have led after us. In mode majority
+    # the voters would have reported such a leader, and mode none never waits for a silent member.
     is_own = wrote_newest(state) and not is_other_state(state)
     return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
 
@@ -89,8 +89,9 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
 def growth_ms(missed_ms: Millis) -> Millis:
     """Return by how much a standby's lag may still grow after the leader has lost power.
 
-    HAD misses the leader after `missed_ms`. The lag grows until this daemon misses it, too
-    (`terms.update_writer`). Also, a lag that is reported as 0 may really be up to FRESH_MS.
+    The lag grows until both HAD and this daemon have noticed that the leader is gone
+    (`terms.update_writer`). HAD needs `missed_ms` for that, and this daemon needs SILENT_MS. Also,
+    a lag that is reported as 0 may really be up to FRESH_MS.
     """
     return Millis(max(missed_ms, SILENT_MS) + FRESH_MS)
 
@@ -231,7 +232,8 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
     Call this before `provenance.on_started`, which overwrites what is known about the files.
     """
     update = state.had.update
-    # A restarted daemon may find a scheduler that has run ever since the election.
+    # A restarted daemon may find a scheduler that has run ever since the election. So unless more
+    # is known, the held version is assumed to have only the writes from before the election.
     at = update.since or LONG_AGO
     if state.clean and state.provenance.phase is not Phase.RUNNING:
         at = max(at, state.live.checked_at)
@@ -302,7 +304,7 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
     others = [one for one in state.proofs if one.peer != proof.peer or one.lineage != proof.lineage]
     proofs, work = (*others, proof), state.job.work
     # During a slow fetch, a busy leader may take more than PROOFS_KEPT versions. The proofs about
-    # the version that is being fetched or installed must not be dropped for those.
+    # the version that is being fetched or installed must not be dropped for newer proofs.
     coming = work.lineage if isinstance(work, Fetch | Install) else state.received
     awaited = [one for one in proofs[:-PROOFS_KEPT] if one.lineage == coming]
     state.proofs = (*awaited, *proofs[-PROOFS_KEPT:])

@@ -59,9 +59,10 @@ def remedy_for(asked: AskRestore) -> str:
 
 
 def _ask_had() -> str:
-    """Return the advice for a `state restore` that came directly although the pool has a leader.
+    """Return the advice for a `state restore` that was sent to this daemon instead of to HAD.
 
-    A restore must then go through the leader's HAD, which stops the scheduler first.
+    While the pool has a leader, a restore must go through the leader's HAD, which stops the
+    scheduler first.
     """
     return (
         "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"

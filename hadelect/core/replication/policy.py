@@ -160,7 +160,8 @@ def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
     reports.persist(state)
     work.begin_next(rules, state)
     reports.send_reports(rules, state)
-    # HAD acts on an answer at once, so it must have the report of this step before.
+    # Put each ActionDone last. HAD acts on that answer at once, so HAD must get the report of this
+    # step first.
     state.effects = tuple(sorted(state.effects, key=lambda effect: type(effect) is ActionDone))
     return state.decision()
 
@@ -313,7 +314,8 @@ def on_controllee_started(state: Draft) -> None:
 def on_controllee_ended(state: Draft) -> None:
     """Make a version due at once, because the scheduler's last writes may be in no version yet."""
     state.writer = replace(state.writer, own_end=state.now)
-    # Until that version is taken, anybody's changes would be mistaken for the scheduler's.
+    # End any wait after a failure. Until the version is taken, anybody's changes would be mistaken
+    # for the scheduler's.
     state.job = replace(state.job, again_at=state.now)
     if state.shares_with and not state.writes:
         state.provenance = Provenance()
@@ -330,8 +332,8 @@ def on_controllee_ended(state: Draft) -> None:
 def on_changed(state: Draft, event: Changed) -> None:
     """Record a write to the live files.
 
-    If no scheduler runs here, the files should not change. They must then be compared fully again
-    before any start.
+    If no scheduler runs here, the write is unexpected. After such a write, the files must be
+    compared fully again before any start.
     """
     live = state.live
     scanned = live.scanned and state.activity is Activity.WRITING
@@ -404,7 +406,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
         heard_at=state.now,
         asked=max(peer.asked, advert.asks),
         owed=peer.owed or advert.asks > peer.asked,
-        # The failed fetch was of another version, so the new version may be fetched at once.
+        # A new version may be fetched at once, even if the fetch of an earlier one has just failed.
         avoid_until=LONG_AGO if is_news else peer.avoid_until,
     )
     state.update_peer(peer)

@@ -159,7 +159,9 @@ def needs_consent(rules: ReplicationRules, state: State) -> bool:
     if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
         return False
     if state.held is None and not (state.writes or state.shares_with):
-        return True  # The pool's first scheduler may start before anybody reads our report.
+        # A new pool needs no copy. But its first scheduler may start before anybody reads our
+        # report, and from then on a start without a copy needs consent.
+        return True
     return bool(what_would_be_lost(rules, state, Preparing(0, 0, state.now)))
 
 
@@ -180,8 +182,10 @@ def began_empty(state: State) -> bool:
 def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
     """Return whether a start should wait for a newer version whose fetch has failed.
 
-    There is no hope left once each source has failed `work.TRIES` times, and no other head node
-    took over when this one refused to start.
+    The wait ends when both of these hold:
+
+    1. The fetch has failed `work.TRIES` times from each source.
+    2. This head node has refused a start, and no other head node has taken over.
     """
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
@@ -246,7 +250,8 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
         state.warn(Matter.LOSS, because, state.known)
     if must_repair(state) and not state.shares_with:
         because = start_unrepaired(state)
-    # Normally the start of a new term ends the consent, but a restart stays in the same term.
+    # Normally the start of a new term ends the consent. A restart of the scheduler stays in the
+    # same term, so its consent must end here.
     if state.writes:
         state.consent = replace(state.consent, loss="", empty="")
     given_up = state.known if lost else None

@@ -34,7 +34,7 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 #     COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
 #                        │                                         │                      │
 #                        ├── power cut, and the held version ──────┴──▶ CRASHED           │
-#                        │   is of its last seconds                                       │
+#                        │   lacks only the last seconds                                  │
 #                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
 #
 # If the files are missing when HAD begins to stop the scheduler, they go from RUNNING to REPLACED.
@@ -47,7 +47,8 @@ def may_become_version(state: State) -> bool:
     """Return whether the live files may be recorded as a new version of the state.
 
     They may if our scheduler was the last to run on them, and they are still in the same directory.
-    But a former leader's files may not if somebody has edited them and a newer version is known.
+    There is one exception. Once a newer version is known, files that somebody has edited on a
+    former leader do not become a version.
     """
     phase = state.provenance.phase
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
@@ -152,7 +153,7 @@ def have_vanished(state: State) -> bool:
 
 
 def on_stop_begun(state: Draft) -> None:
-    """Keep what a stopping scheduler writes into a deleted state from becoming a version.
+    """Make sure that no version is made of a stopping scheduler's writes into a deleted state.
 
     Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
     scripts. A start on those files would fail every pending job.
@@ -210,7 +211,7 @@ def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
     positive, the files are kept, and the held version becomes a saved copy.
     """
     record = state.provenance
-    # An earlier boot has already decided for the files.
+    # After an earlier boot, the daemon has already decided to keep the live files.
     decided = record.phase is Phase.EDITED and record.gap is not None
     if beyond_ms <= 0 and not decided:
         state.provenance = replace(record, phase=Phase.CRASHED)

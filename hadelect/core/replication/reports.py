@@ -60,9 +60,9 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     # A power cut may have left writes that the held version lacks.
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
     complete = sure and not state.awaits_had and not is_cut
-    # A restore may use a term that nobody has led yet, and our scheduler can still start in it. So
-    # our term is over only once the state mark, which records the last start, has reached it, and
-    # we do not lead in it. The mark is stored before the start.
+    # A restore may use a term that nobody has led yet, and our scheduler can still start in that
+    # term. So our term is over only once the state mark, which records the last start, has reached
+    # the term. But the mark is stored before the start, so we must also not be leading that term.
     mark, record = state.had.update.mark, state.provenance
     is_led = state.leads and state.had.update.term == record.term
     is_spent = mark is not None and mark.term >= record.term and not is_led
@@ -134,8 +134,9 @@ def forgotten_term(rules: ReplicationRules, state: State) -> Term:
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
     """Return whether to send the report `new`, which differs from `old` at most in the lag.
 
-    Between two reports, HAD adds the time that passes to the lag (`queries.aged`). So a report is
-    due at once if the lag becomes 0, if it stops being 0, or if the leader disappears.
+    Between two reports, HAD adds the time that passes to the lag (`with_current_lag` in
+    core/queries/copies.py). HAD does not do so for a lag of 0, or while there is no leader. So a
+    report is due at once if the lag becomes 0, if it stops being 0, or if the leader disappears.
     """
     is_time = state.now >= state.sent.report_due
     if (new.lag_ms == 0) != (old.lag_ms == 0):

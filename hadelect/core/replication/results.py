@@ -228,7 +228,8 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     state.job = replace(state.job, failures=failures, trouble=because, again_at=again_at)
     was_damaged = state.held_is_damaged
     learn_from_failure(state, work, event)
-    # If the damage has only just been found, a peer or an operator's consent may still help.
+    # If this failure has just revealed that the held version is damaged, an open Prepare goes on,
+    # because a peer or an operator's consent may still help.
     if was_damaged or not state.held_is_damaged:
         fail_preparation(state, work, event)
 
@@ -255,8 +256,9 @@ def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
-    # The snapshot after a power cut first repairs the emptied files, on which a scheduler would
-    # crash. These two failures can occur only after that repair.
+    # A start can normally go on after a failed snapshot. But the snapshot after a power cut must
+    # first repair the emptied files, on which a scheduler would crash. These two failures can occur
+    # only after that repair.
     is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))

@@ -148,7 +148,7 @@ class Preparing:
     """The progress of a Prepare that is not answered yet."""
 
     id: int
-    ask: int  # The value of `asks` that the peers must echo.
+    ask: int  # The value of our `Advert.asks` that the peers must echo.
     until: Millis  # The deadline for the peers' answers.
     # The id of the last work that began before the Prepare. A failure of that work does not fail
     # the Prepare, because the work is tried again.
@@ -246,8 +246,8 @@ class Writer:
 
     exists: bool = False
     lost_at: Millis = LONG_AGO
-    # The last term is known to have ended at `lost_at`. Otherwise `lost_at` may be just the time at
-    # which this daemon started.
+    # If True, the last term is known to have ended at `lost_at`. If False, `lost_at` may be just
+    # the time at which this daemon started.
     end_seen: bool = False
     # When our last scheduler ended, or LONG_AGO if this run has not seen that.
     own_end: Millis = LONG_AGO

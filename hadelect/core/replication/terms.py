@@ -83,8 +83,8 @@ def others_led_since(state: State) -> bool:
 def update_writer(rules: ReplicationRules, state: Draft) -> None:
     """Record whether the pool has a leader whose scheduler may be writing.
 
-    A leader that neither the local HAD nor a peer reports any more may only be cut off. So its term
-    is recorded as ended only if the local HAD had known of that term.
+    If neither the local HAD nor a peer reports a leader any more, that leader may be cut off and
+    still be writing. So its term is recorded as ended only if the local HAD had known of that term.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.advert and peer.advert.leads for peer, _ in lineages.reachable(rules, state))

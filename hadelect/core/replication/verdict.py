@@ -17,7 +17,7 @@ from hadelect.core.texts.pool_name import HADELECT
 class CopyVerdict:
     """Whether a scheduler could start on the files here now.
 
-    A start can be impossible without a problem, for example while a newer version is being fetched.
+    `ready` can be False although `problem` is empty, for example during the fetch of a version.
     """
 
     ready: bool
@@ -36,7 +36,7 @@ def verdict(rules: ReplicationRules, state: State) -> CopyVerdict:
 
 
 def judge_start(rules: ReplicationRules, state: State) -> CopyVerdict:
-    """Return the verdict, with its problem even if `hadelect state accept` has accepted that."""
+    """Return the verdict, including a problem that `hadelect state accept` has accepted."""
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
         return NOT_YET  # Prepare finds out whether the last leader wrote to these shared files.
@@ -101,9 +101,9 @@ def must_repair(state: State) -> bool:
 
 
 def why_unrepaired(state: State) -> str:
-    """Return the last failure of a standby whose files differ from its version, or "".
+    """Return why the last work failed, if this standby's files differ from its version, or "".
 
-    The lag is that of the version, so it says nothing about a start on such files.
+    The lag does not show this fault, because it describes the held version, not the live files.
     """
     return state.job.trouble if state.live.dirty and not state.writes else ""
 

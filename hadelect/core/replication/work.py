@@ -266,8 +266,9 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
 def after_planned_end(save: Save, cause: BreakCause | None) -> Save:
     """Give a saved copy of the last writes an alarm, because a planned move must lose nothing.
 
-    `cause` is that of a later break in the state. After any break but UNWATCHED, the copy has an
-    alarm already, or an operator has replaced the writes on purpose.
+    `cause` is the cause of a break in the state after the held version, if there is such a break.
+    After any break but UNWATCHED, `save` stays as it is. It has an alarm already, or an operator
+    has replaced the writes on purpose.
     """
     is_unwatched = save.concern is Concern.KEPT and cause is BreakCause.UNWATCHED
     if save.concern is not Concern.LEFTOVER and not is_unwatched:
@@ -328,8 +329,9 @@ def fetch(source: Name, lineage: Lineage) -> Make:
 def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
     term = term_to_restore_in(rules, state)
     onto, unsaved = lineages.lineage_to_continue(rules, state, term), bool(state.consent.unsaved)
-    # A leader writes a state mark for the new state at once. Without that mark, `replaces` must
-    # show the next leader that an operator has chosen this state.
+    # The next leader must learn that an operator has chosen this state. A leader that has started
+    # its scheduler writes a state mark for the new state at once. If no such mark is written,
+    # `replaces` records the choice.
     is_marked = state.writes and state.had.update.mark is not None
     origin = Origin("", replaces=NO_TERM if is_marked else state.terms.last_start)
     return lambda number: Restore(number, asked.source, onto, term, unsaved, origin)

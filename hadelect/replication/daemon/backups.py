@@ -69,7 +69,8 @@ class Backups:
         if replica.version is None:
             raise NoBackup(f"{self.driver.rules.me} has no copy of the state yet")
         # The lag is 0 on a leader that can take no version, and stands still on a standby that is
-        # cut off. The age grows in both cases, but also in a pool that is merely stopped.
+        # cut off. The age grows in both cases, but also in a pool that is merely stopped. So the
+        # age is used only on a leader that has started its scheduler, or if a peer is unreachable.
         lag_ms = replica.lag_ms
         if (leads and self.local.update.started) or replica.unreachable:
             lag_ms = max(lag_ms, self.driver.age_ms)
@@ -84,7 +85,8 @@ class Backups:
         # the scheduler, which does not help with a backup.
         if replica.problem:
             raise NoBackup(replica.problem)
-        # With such a warning, the scheduler may be writing to files that are not replicated.
+        # A hindrance that is also shown as a warning means that the scheduler may be writing to
+        # files that are not replicated.
         if leads and replica.hindrance in replica.warnings:
             raise NoBackup(replica.hindrance)
         return lag_ms

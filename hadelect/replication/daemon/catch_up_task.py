@@ -33,9 +33,9 @@ class CatchUpTask:
     async def run(self, *, scans_all: bool) -> None:
         """Keep the shadow up to date with the live files, until this task is cancelled.
 
-        With `scans_all`, also search all of the shadow for changes every SURVEY_SECONDS. That is
-        not needed if the periodic comparison of all files runs in the background, because it covers
-        the shadow.
+        With `scans_all`, also search all of the shadow for changes every SURVEY_SECONDS. This
+        search is not needed if the periodic comparison of all files runs in the background, because
+        that comparison covers the shadow.
         """
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:

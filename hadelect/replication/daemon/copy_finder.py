@@ -1,7 +1,7 @@
 """Finds the copy that an operator wants to restore on any head node, fetches it, and verifies it.
 
-The names of copies are not unique in a pool. For example, `7.42-files` has other files on each head
-node. So all reachable head nodes are asked, and the operator must choose if their copies differ.
+The names of copies are not unique in a pool. For example, `7.42-files` has different files on each
+head node. So all reachable head nodes are asked. If their copies differ, the operator must choose.
 """
 
 import asyncio

@@ -237,7 +237,8 @@ class FileWork:
         try:
             in_use, lineage = await tools.worker.do(snapshot)
         finally:
-            if not effect.full:  # Full snapshots are rare, so the next snapshot need not wait.
+            # `cost` delays the next snapshot. A full snapshot is rare, so no pause follows it.
+            if not effect.full:
                 tools.trigger.cost(asyncio.get_running_loop().time() - began)
         self._warn(tools.store.warnings)
         self._show_not_copied(tools.store.not_copied)
@@ -249,8 +250,9 @@ class FileWork:
         try:
             await self._tools.downloads.fetch(effect.source, effect.lineage)
         except asyncio.CancelledError:
+            # A fetch that was already complete is answered as a success.
             if self._tools.store.received != effect.lineage:
-                raise  # A fetch that was already complete is answered as a success.
+                raise
         finally:
             ticker.cancel()
             self._report_rot()

@@ -1,7 +1,7 @@
 """Carries out `hadelect state forget NAME --pool`.
 
-One name may stand for other files on each head node, and a deletion cannot be undone. So the copy
-on the head node where the command is typed decides: only copies with its content are deleted.
+One name may stand for different files on each head node, and a deletion cannot be undone. So the
+copy on the head node where the command is typed decides: only copies with its content are deleted.
 """
 
 import asyncio

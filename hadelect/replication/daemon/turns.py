@@ -8,7 +8,8 @@ lock:
 1. The real daemon has the lock only while it starts. If a stand-in runs, the daemon waits for it.
 2. The stand-in has the lock until it exits. It waits some seconds for a daemon that is stopping.
 
-A second real daemon is still refused, because the first one has released the lock.
+A second real daemon does not wait for a running one, which has released the lock. The second daemon
+finds the port in use, and is refused.
 """
 
 import contextlib

@@ -53,7 +53,7 @@ class ViewTiming:
     # A file that the scheduler has closed stays open here for this long, because the scheduler may
     # be ending.
     keep: float = 2.0
-    mounts: float = 7.0  # The time between two searches for bind mounts that find none.
+    mounts: float = 7.0  # The time between two searches for bind mounts, while none is found.
     retry: float = 30.0  # The time between two attempts to save a copy.
 
 
@@ -282,7 +282,8 @@ class ViewWatch:
             return
         self._mounts_at, roots = time.monotonic(), self._roots
         found = await in_a_daemon_thread("view", lambda: _bind_mounts(roots))
-        # Nothing is installed on a leader, so there a mount of the live files goes on showing them.
+        # On a leader, a mount of the live files needs no warning. No version is installed there, so
+        # the mount goes on showing the live files.
         leads, before = self._deps.local.update.leads, self._mounts
         self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
         lasting = tuple(text for point, text in self._mounts.items() if point in before)

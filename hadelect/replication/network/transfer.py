@@ -35,7 +35,7 @@ from hadelect.replication.store.version_store import Store
 # 2. A small message is sent at once, and delays later messages instead. So a change of a few bytes
 #    does not wait for the gigabyte that another member gets.
 
-BURST_SECONDS = 0.1  # While nothing is transferred, at most this much of the allowance is saved.
+BURST_SECONDS = 0.1  # After an idle time, this many seconds' worth of bytes pass without a wait.
 STEP_SECONDS = 1.0
 SMALL = 64 << 10  # A message of up to this many bytes is small.
 MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small messages wait too.
@@ -53,7 +53,9 @@ class RateLimit:
 
     async def take(self, size: int) -> None:
         """Wait until the rate limit allows `size` more bytes to be transferred."""
-        self._paid_by_now()  # Call this before `_asked` grows, so that idle time saves one burst.
+        # Call this before `_asked` grows. Otherwise a long idle time would pay for all of `size`,
+        # instead of for at most BURST_SECONDS.
+        self._paid_by_now()
         self._asked += size
         mine = self._asked
         allowed = MAX_BACKLOG if size <= SMALL else 0
@@ -113,7 +115,7 @@ class TransferDeps:
     rate: RateLimit
     rate_in: RateLimit
     metrics: Metrics
-    packed: Callable[[], bool]  # Returns REPLICATION_COMPRESSION.
+    packed: Callable[[], bool]  # Returns whether REPLICATION_COMPRESSION is zstd.
     lifetime: Callable[[], float]  # Returns MAX_TRANSFER_LIFETIME.
 
 
