@@ -152,7 +152,7 @@ class ExpectedBlocks:
     seed: int
 
     def matches(self, data: bytes | memoryview) -> bool:
-        """Return whether each block of `data` has the expected checksum, or else the digest."""
+        """Return whether each block of `data` has the expected checksum or the expected digest."""
         view, count = memoryview(data), blocks_of(len(data))
         if len(self.digests) != count * DIGEST:
             return False
@@ -265,8 +265,8 @@ class Packs:
     def has(self, digest: bytes, since: int) -> bool:
         """Return whether a pack with a higher number than `since` has this block.
 
-        The other packs are not enough for version `since`, because they are deleted with the
-        versions before it.
+        A pack with the number `since` or lower is not enough for version `since`, because such a
+        pack is deleted together with the versions before `since`.
         """
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
@@ -354,7 +354,7 @@ class Packs:
         return {pack: holes if pack in left else [] for pack, holes in waste.items()}
 
     def free(self, waste: Waste) -> None:
-        """Give the unused ranges that drop_unneeded() has returned back to the file system."""
+        """Free the disk space of the unneeded ranges that drop_unneeded() has returned."""
         for pack, holes in waste.items():
             if not holes:
                 self.drop(pack)

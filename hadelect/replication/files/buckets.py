@@ -9,7 +9,8 @@ from collections.abc import Callable
 
 from hadelect.replication.files.manifest import bucket_digest
 
-# A bucket with so many changes is read from the catalog again, so further changes are not recorded.
+# After this many changes, a bucket is read from the catalog again. So its further changes need not
+# be recorded.
 MOST_CHANGES = 256
 
 Changes = list[tuple[bytes, bool]]  # An entry's digest, and True if added or False if removed.

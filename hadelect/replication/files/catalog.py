@@ -489,7 +489,7 @@ class Rows:
         yield from self._load(query, (number, least))
 
     def largest(self, number: int, root: int, since: int) -> Row | None:
-        """Return the largest entry of version `number` that was born in `since` or later."""
+        """Return the largest entry of version `number` among those with `born` >= `since`."""
         path, _ = self.db.execute(
             "SELECT path, max(size) FROM entries "
             "WHERE +root = ?1 AND born BETWEEN ?2 AND ?3 AND died > ?3",
@@ -735,7 +735,7 @@ class PendingVersion:
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
         """Add or replace an entry. Return whether it is new, or more than its time has changed.
 
-        `digest` is that of the whole entry. `file` is Row.file, or 0 if the entry is no file.
+        `digest` covers the whole entry. `file` is Row.file, or 0 for a directory or a link.
         """
         old = self.at(change.root, change.path)
         if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:

@@ -2,8 +2,9 @@
 
 It also has the thread for disk work (Worker), and StoreError with its subclasses.
 
-1. The store changes files only through these functions. Those that change a file of the state first
-   call the hook `before`, which tests replace to kill the process at every step.
+1. The store changes the live files and the shadow copy only through these functions. The functions
+   call the hook `before` ahead of a change. Tests replace the hook, to kill the process at every
+   step.
 2. No symbolic link within the state is followed. The functions take an open directory and one name,
    and file_tree.py opens the components of a path one by one.
 """

@@ -119,7 +119,7 @@ class Tree:
         self._location = os.fsencode(location)
         self._is_shadow = is_shadow
         self._names: list[bytes] = []  # The names of the last path, from the top down.
-        self._fds: list[int] = []  # The descriptors of the last few of these names.
+        self._fds: list[int] = []  # The descriptors of up to MAX_OPEN names at the end of `_names`.
         self._path: bytes | None = None  # The path of the last open directory.
 
     def forget(self) -> None:
@@ -289,8 +289,8 @@ class Root:
 
 # --- Where a file tree differs from the rows of a version, by one stat() of each entry ---
 #
-# Names are listed and compared one directory at a time. So only the names of one directory are in
-# memory, and the rows of the directories that are still to be entered.
+# Names are listed and compared one directory at a time. So a scan needs memory only for the names
+# of one directory, and for the rows of the directories that are still to be entered.
 
 NOT_PERMITTED = "the replication daemon may not read it; change its mode or owner"
 

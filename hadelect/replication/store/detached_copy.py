@@ -114,7 +114,7 @@ def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
             del entries[root, path]
     for key, entry in theirs.items():
         other = entries.get(key)
-        if other is None:  # The change time also shows a file that was renamed.
+        if other is None:  # Use the change time, because a rename does not alter the mtime.
             is_news = entry.found.st_ctime_ns >= since_ns
         else:
             is_newer = entry.found.st_mtime_ns > other.found.st_mtime_ns

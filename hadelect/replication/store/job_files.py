@@ -2,8 +2,8 @@
 
 Only the other files, such as Slurm's job_state, must be unchanged for an instant. The jobs' files
 that were written until that instant are read afterwards. So the version has the files of each job
-that its job_state names. If a job's files have vanished by then, they stay in the version, because
-its job_state may still name that job.
+that its job_state names. If a job's files are found deleted in this last step, they stay in the
+version, because the version's job_state may still name that job.
 """
 
 import os

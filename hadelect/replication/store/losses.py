@@ -29,7 +29,7 @@ from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 SECOND_NS = 1_000_000_000
 COMPRESSED = (b".gz", b".bz2", b".xz", b".zst", b".lz4")
-SAME_DELETION_SECONDS = 5.0  # Losses of files at most so far apart count as one deletion.
+SAME_DELETION_SECONDS = 5.0  # Two losses of files within this time belong to the same deletion.
 MOST_COMPARED = 20  # The most files that _is_rotated() examines for one file that has shrunk.
 
 
@@ -71,8 +71,9 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
     """Return the last whole version, after somebody has just deleted the live files.
 
     An `rm -rf` takes time, so the newest versions may already lack files. The search goes back from
-    the held version, as long as each version has fewer files than the one before it, and the
-    deletion went on within SAME_DELETION_SECONDS. Return None if the held version is whole.
+    the held version, as long as each version has fewer files than the one before it. The search
+    also stops at a version that was taken more than SAME_DELETION_SECONDS before the next version
+    (for the held version: before now). Return None if the held version is whole.
     """
     recent, went_on_at, whole = recent_versions(parts), time.time(), None
     for later, earlier in itertools.pairwise(recent):
@@ -108,7 +109,8 @@ class Inodes:
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
-        # The catalog does not know the inode of a file that was being written when it was read.
+        # Pairs of (version, root, path) and inode. They are needed because the catalog does not
+        # know the inode of a file that was being written when a snapshot read it.
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
     def note(self, pending: PendingVersion) -> None:
@@ -189,8 +191,9 @@ class LossFinder:
         older = self._changed("new.digest != old.digest AND new.mtime_ns < old.mtime_ns")
         for old in older:
             found = self._parts.roots[old.root].live.stat(old.path)
-            # A write after the clock was set back gives the file equal modification and change
-            # times. If the file is then renamed, its change time is still before `old.mtime_ns`.
+            # This test excludes a normal write after the clock was set back. Such a write gives
+            # the file equal modification and change times. A later rename makes these two times
+            # differ, but the change time is still before `old.mtime_ns`.
             if found and found.st_ctime_ns >= max(old.mtime_ns, found.st_mtime_ns + SECOND_NS):
                 return True
         return False
@@ -222,7 +225,8 @@ class LossFinder:
         for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
                 yield row
-        # A busy scheduler appends to an emptied log before a snapshot sees it empty.
+        # Also check files that are not empty, because a busy scheduler appends to an emptied log
+        # before a snapshot sees the log empty.
         halved = f"new.size > 0 AND 2 * new.size < old.size AND old.size >= {self._notable}"
         yield from filter(self._is_cut, self._changed(halved))
 

@@ -203,7 +203,8 @@ class ReadOnlyStore:
                     return data
         try:
             return self._reader.read(number, ref)
-        # Perhaps the live files and the shadow copy were exchanged between the two reads.
+        # Reader.read() tries the shadow copy, and then the live files. If the two were exchanged in
+        # between, it has read the same side twice. So try once more.
         except GoneError:
             self._reader.forget()
             return self._reader.read(number, ref)

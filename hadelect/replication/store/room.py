@@ -351,7 +351,8 @@ class Room:
         known = rows.at(number, root, path), rows.largest(number, root, since)
         row = max(filter(None, known), key=attrgetter("size"), default=None)
         # Search all rows if the last largest file has shrunk or gone, and no new file is as large.
-        # Also do so if version `since` is gone: if abandoned, it may have lacked a larger file.
+        # Also do so if the last search was in a version that is gone. That version may have been
+        # abandoned, and then an older, larger file that it had removed is in the state again.
         if row is None or row.size < size or self._catalog.version(since) is None:
             row = rows.largest(number, root, NOTHING)
         if row is None:

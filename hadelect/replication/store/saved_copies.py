@@ -63,7 +63,7 @@ class SavedCopy:
     size: int = 0  # About the disk space in bytes. Earlier releases did not record it.
     # The cause of the break that replaced the saved state, if that is known.
     cause: BreakCause | None = None
-    # Known only for a copy of a version that was made by release 0.5.0 or later.
+    # Known only if the copy is of a version, and release 0.5.0 or later has saved the copy.
     position: Position = field(default_factory=Position)
 
     @property

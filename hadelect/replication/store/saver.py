@@ -183,7 +183,8 @@ class Saver:
         whole = before_deletion(self._parts)
         if whole is None:
             return None
-        # The alarm must be raised here, because no new version is taken of empty files.
+        # Normally the next version raises the alarm, in before_version(). But no version is taken
+        # of a missing or empty state, so the alarm must be raised here.
         with contextlib.suppress(NoRoomToSaveError, OSError), self.piece_of_work(waived=False):
             self.version(whole, saving.before_break(BreakCause.VANISHED), BreakCause.VANISHED)
         return whole.lineage.version
@@ -196,8 +197,8 @@ class Saver:
         alarm has all the lost files.
         """
         last, rows = held.lineage.last_break, self._parts.reader.rows
-        # A saved copy that is younger than `held` comes from an attempt that failed, so no other
-        # member knows of that deletion.
+        # Ignore a saved copy that is younger than `held`. It comes from a snapshot that failed, so
+        # no version has told the other members of that deletion.
         alarms = [one for one in self._copies.all() if one.alarms and one.taken_at <= held.taken_at]
         if last is None or last.cause is not BreakCause.VANISHED or not alarms:
             return False
@@ -328,7 +329,8 @@ class Saver:
         """
         try:
             copy = self._copies.save(source(), how, cause)
-        # Only an operator may decide to lose an unreadable file.
+        # Treat an unreadable file like lack of room, because only an operator may decide to lose
+        # that file.
         except (NoRoomToSaveError, PermissionError) as error:
             if self._waived:
                 return False

@@ -396,13 +396,15 @@ class Shadow:
                         fds.append(fd)
                     self._set(row, fd)
             is_locked = self._lock_directories()
-            # Our scheduler may have written a file in `_intact`, and never synced it.
+            # The files in `_intact` need a sync too, although this update has not written them. Our
+            # scheduler may have written them while they were live, and never synced them.
             is_many = self.is_many or names + sum(1 for _ in self.unwanted()) > FEW
             if is_locked or self._intact or is_many:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)
                 return
-            # The first fsync commits the file system's journal, also for the other files.
+            # The first fsync commits the file system's journal, also for the other files. So the
+            # later calls cost less.
             for fd in fds:
                 disk.sync(fd)
             self._sync_directories()
@@ -496,9 +498,9 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
 #
 # Before a received version is written to the shadow copy, the next AT_ONCE bytes of the shadow copy
-# are verified. A smaller state is verified completely. So in a state of n times AT_ONCE bytes, a
-# damaged file can be installed as a live file in at most n versions. Rot is never sent to a peer,
-# because files/blocks.py checks each block.
+# are verified, in at most FILES files. A smaller state is verified completely. If a state needs n
+# such checks, a damaged file can be installed as a live file in at most n versions before a check
+# finds it. Rot is never sent to a peer, because files/blocks.py checks each block.
 #
 # A version in which only journals grow verifies nothing. The periodic comparison reads both copies
 # instead (background_comparison.py).

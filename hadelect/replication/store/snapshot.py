@@ -10,8 +10,8 @@ The files of single jobs may keep changing too, if the scheduler's module names 
 
 Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
 new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
-is verified. If a block has changed meanwhile, the attempt is repeated, except under a scheduler
-with such directories of jobs.
+is verified. If a block has changed since it was hashed, the snapshot begins again. It does not
+begin again while a scheduler with directories of jobs runs, because that could go on for ever.
 """
 
 import contextlib
@@ -452,7 +452,8 @@ class SnapshotTaker:
         self.side = parts.catalog.live
         self.pending = PendingVersion(parts.catalog)
         self.held = parts.catalog.version_of(self.side)
-        # The shadow copy has a version that was received but not installed.
+        # The pending version begins as the newest version. If that version was received but not
+        # installed, go back to the held version.
         if parts.catalog.version_of(1 - self.side) > self.held:
             self.pending.rewind_to(self.held)
         self.trees = trees or [root.live for root in parts.roots]
@@ -469,7 +470,7 @@ class SnapshotTaker:
         self._vanished: set[EntryPath] = set()
 
     def prepare_copy(self, habits: Habits) -> None:
-        """Prepare for a snapshot whose version will be copied, unlike that of a mere comparison.
+        """Prepare for a snapshot whose files will be copied, and not only compared.
 
         Such a snapshot may skip the middle of a journal. watching/journals.py lists the conditions.
         """
@@ -522,7 +523,7 @@ class SnapshotTaker:
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
                 self._add_jobs()
-                # A scan may have seen an entry, but not its directory.
+                # A scan may have added an entry without its directory. Peers refuse such a version.
                 if self.pending.orphan() is not None:
                     self._collector.drop_orphans()
                 return True
@@ -734,8 +735,9 @@ def _finish_without_shadow(parts: StoreParts) -> None:
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     """List the live files in the catalog as a new version, but do not copy them yet.
 
-    The result has no `shadow` if there is no new version, or while room is short. The content that
-    the copying will overwrite is put aside first, because older versions need it.
+    The result has no `shadow` if there is no new version, or if Room.is_shadow_stopped is true.
+    The blocks that the copying will overwrite are stored in a pack, because older versions need
+    them.
     """
     snapshot = SnapshotTaker(parts, parts.early_copies)
     snapshot.prepare_copy(order.habits)

@@ -166,8 +166,8 @@ class StoreParts:
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
         replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
-        # A peer may be about to request a version that was just replaced. It may also be the last
-        # version before an accident (losses.py).
+        # Keep a version that was just replaced, because a peer may be about to request it. Such a
+        # version may also be the last one before an accident (losses.py).
         young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
         # A version whose blocks are gone is still useful as a base: a peer that has this version
@@ -205,8 +205,8 @@ class StoreParts:
 # --- Catch-up: the shadow copy is updated to the held version, a piece at a time ---
 #
 # After an installation the shadow copy is one version behind, and only the live files have the new
-# blocks. Once a scheduler overwrites these blocks, that version can be neither served nor restored.
-# Also, the next installation would have to copy the whole difference first.
+# blocks. Without a catch-up, the held version could be neither served nor restored once a scheduler
+# overwrites these blocks. Also, the next installation would have to copy the whole difference.
 #
 # 1. A catch-up is recorded in the catalog before it changes the shadow copy. After an interruption,
 #    all entries that it may have changed are hashed again.

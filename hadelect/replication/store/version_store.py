@@ -191,8 +191,9 @@ class ExpectedFiles:
     def write(self, *, seen: bool = True) -> None:
         """List the roots that the held version has. After a write error, the old list stays.
 
-        Pass `seen` as false if the live files were not just checked. Then a start after a reboot is
-        still refused if a power cut has emptied one of these files.
+        After a reboot, the supervisor also refuses a start if a root that is a single file has
+        become empty, as after a power cut. This call ends that extra check, unless `seen` is false.
+        So pass `seen` as false if the live files were not just checked.
         """
         parts = self._parts
         held = parts.catalog.live_number
@@ -407,8 +408,8 @@ class Store:
     def _after_new_version(self, *, seen: bool = True) -> None:
         """Do the bookkeeping after a version was taken, installed or copied to the shadow copy.
 
-        Pass `seen` as false if the live files were not just checked. Otherwise their directory is
-        recorded as the one that has the held version.
+        `seen` means that the live files were just checked. Only then is their directory recorded as
+        the one that has the held version.
         """
         self._read_held()
         self.expected_files.write(seen=seen)
@@ -420,8 +421,8 @@ class Store:
 
     def _note_directory(self, *, for_good: bool = False) -> None:
         if self.held is not None:
-            # After an error, the next run of the daemon takes the files for those of another
-            # directory, and saves them.
+            # An error can be ignored. At worst, the next run of the daemon believes that the live
+            # files are in another directory, and makes a saved copy of them.
             with contextlib.suppress(OSError):
                 self.provenance_file.note_held_version_here(for_good=for_good)
 
@@ -557,7 +558,8 @@ class Store:
             self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
-        # Only adopt() sets `always`. It holds state.lock, which would look like a scheduler's lock.
+        # Skip this check in adopt(), which alone sets `always`. adopt() has locked state.lock, so
+        # the check would believe that a scheduler runs.
         if not order.always and self._is_shadow_in_the_way():
             self._give_up_shadow()
         return taken.lineage

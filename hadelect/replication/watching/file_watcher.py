@@ -28,11 +28,11 @@ from hadelect.system.clock import boottime_ms
 # A snapshot is due after REPLICATION_SETTLE without a write. Under steady writes, MAX_SETTLES and
 # MAX_DELAY limit the wait. No snapshot is due during the pause after the last one (PAUSE_FACTOR).
 #
-# The first write after a comparison or a snapshot began is reported at once, because the held
+# Once a comparison or a snapshot has begun, the next write is reported at once, because the held
 # version may lack that write. The store's own installation of a version is not reported as a write.
 #
-# A line in a journal does not wait for REPLICATION_SETTLE, and its pause is shorter, because the
-# scheduler has told a user that this line is safe.
+# A new line in a journal is urgent, because the scheduler has told a user that this line is safe.
+# So its snapshot does not wait for REPLICATION_SETTLE, and follows a shorter pause (JOURNAL_PAUSE).
 #
 # The silence of inotify proves nothing by itself. While a scheduler may run, LiveWatch.check()
 # looks for all other writes. Only after that does the policy get the event Checked.
@@ -54,11 +54,12 @@ MAX_PAUSE_WITH_JOBS = 0.9
 JOURNAL_PAUSE = 0.05
 CHECK_SECONDS = 0.5  # The time between two checks while a scheduler may run.
 STANDBY_CHECK_SECONDS = 1.0
-# Checks take at most this share of one processor. Costly checks are made more rarely, and the lag
-# shows that.
+# Checks take at most this share of one processor. Costly checks are made more rarely. The lag then
+# grows, because it is measured from the last check.
 CHECK_SHARE = 0.05
-# The CPU time that the kernel reports for a running process may be out of date by this much. So a
-# check may miss the writes of its last TICK_MS (open_files.py).
+# The CPU time that the kernel reports for a running process may be out of date by this much. A
+# check does not inspect a process whose CPU time is unchanged (open_files.py). So the check may
+# miss what that process wrote in the last TICK_MS.
 TICK_MS = 10
 
 
@@ -324,7 +325,9 @@ class LiveWatch:
             self._silent = SilentFiles(self._paths, self._watches.unseen, self._job_directories)
         try:
             is_written = may_run and bool(self._silent.changed())
-            if not self._was_complete:  # The first check costs much more than the next ones.
+            # Leave the first search out of `cpu_seconds`, because it costs much more than the next
+            # ones, and would cause a long pause.
+            if not self._was_complete:
                 began = time.thread_time()
             is_written |= self._check_watches()
         except OSError as error:

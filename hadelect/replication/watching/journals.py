@@ -5,7 +5,8 @@ journal is skipped only while all of this is true:
 
 1. This process has read the whole file before, and the catalog has what was read last. Nothing
    about journals is stored on disk, so after a restart or a power cut the whole file is read.
-2. It is still the same file. An inotify watch shows that, because inode numbers are used again.
+2. It is still the same file. The number of its inotify watch shows that. The inode number would
+   not, because a new file may get the inode number of a deleted one.
 3. No process has closed the file after opening it for writing, as `cp`, `dd` and editors do.
 4. The file has grown, or it has not changed at all.
 5. Its first block and its last two blocks are unchanged. store/snapshot.py checks this.

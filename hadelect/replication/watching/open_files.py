@@ -1,7 +1,7 @@
 """Finds the files that other processes can write to right now, according to /proc.
 
-It only reads /proc, and takes no lock or lease on a file. A process that we may not inspect shows
-no files. If we are not root, that applies to the processes of other users.
+It only reads /proc, and takes no file lock or file lease (fcntl). No files are found for a process
+that we may not inspect. If we are not root, that applies to the processes of other users.
 """
 
 import contextlib
@@ -34,8 +34,8 @@ class OpenFiles:
 class Processes:
     """Finds the files that other processes have mapped or open for writing.
 
-    A process is inspected again only if it has used CPU time since. Otherwise the process has
-    written nothing.
+    A process is inspected again only if it has used CPU time since its last inspection. A process
+    that has not run cannot have opened, mapped or written a file.
     """
 
     def __init__(self, prefixes: tuple[bytes, ...]) -> None:

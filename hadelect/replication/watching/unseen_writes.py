@@ -233,8 +233,8 @@ class SilentFiles:
     def was_written_while_open(self, path: bytes) -> bool:
         """Return whether a file that was just closed has a recent change that may be unreported.
 
-        A change is recent if it came after the third-last call of changed() began. These calls have
-        already found any older change.
+        Only a change since the start of the last three calls of changed() is recent. These three
+        calls have already found any older change.
         """
         return _changed_since(_lstat(path), self._checks_ns[0])
 

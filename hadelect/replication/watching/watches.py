@@ -132,7 +132,7 @@ class Side:
         # The paths that the store was told of, but has not dealt with yet.
         self.taken: Paths = EVERYWHERE
         self._places = Places()
-        # The directories that we may not read. Each reading tries them again.
+        # The directories that we may not read. Each read() tries again to watch them.
         self._locked: set[EntryPath] = set()
         self.is_partial = False  # Some directories were left without a watch on purpose.
 
@@ -184,7 +184,8 @@ class Side:
             if mask & inotify.IGNORED:
                 self._places.remove(watch)
             root_is_gone = mask & inotify.IGNORED and directory is not None and not directory[1]
-            # A new root may get the inode of a deleted one, so read() would not see the change.
+            # Treat a deleted root like lost events, so that read() sets new watches. Comparing
+            # `tops` is not enough, because a new root may get the inode of the deleted one.
             if mask & inotify.OVERFLOW or root_is_gone:
                 events.lost = True
                 return
@@ -196,7 +197,8 @@ class Side:
             if mask & inotify.IS_DIRECTORY and mask & inotify.MOVED_FROM:
                 self._unwatch_all(entry)
                 place_of.cache_clear()
-            # MOVED_FROM counts too, because after an exchange another directory has the old name.
+            # Watch the path after MOVED_FROM too. If two directories have exchanged their names,
+            # the other directory is at this path.
             if mask & inotify.IS_DIRECTORY and mask & (inotify.CREATE | inotify.MOVED):
                 if left_out and left_out(directory[1]):
                     self.is_partial = True
@@ -305,7 +307,7 @@ class Watches:
                 self._report(self._read_live())
 
     def poll(self) -> Paths:
-        """Return the live paths written since the last call of this method or since_version()."""
+        """Return the live paths written since this method or since_version() was last called."""
         with self._lock:
             self.read()
             return self._live.take()
@@ -385,8 +387,8 @@ class Watches:
     def since_survey(self) -> Paths:
         """Return the paths of the shadow copy that were written since the store last checked it.
 
-        The store reports such a check with surveyed(). If STATE_FILE lists a single file, its
-        shadow copy is always included, because only directories are watched there.
+        The store reports such a check with surveyed(). A root that is a file is always included,
+        because only the directories of the shadow copy are watched.
         """
         with self._lock:
             self._read_shadow()
