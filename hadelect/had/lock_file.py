@@ -7,8 +7,8 @@
 
 1. Every listing opens the directory anew, so that an NFS client asks its server.
 2. A lock is made once, by an operator or by the first member of a new pool. That member must
-   know that all others see the same directory. Otherwise the file system may not be mounted,
-   and the member would lead beside the others.
+   know that all others see the same directory. Without this check, a member that has not mounted
+   the shared disk would make a second lock on its own disk, and would become a second leader.
 3. Only one thread waits for the file system, which may hang for hours.
    Nothing waits for that thread.
 """
@@ -56,8 +56,8 @@ from hadelect.system.files import unique_beside, write_whole
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
 FORMAT = 2  # The format of the files list-….json.
-# How often the directory is listed in search of the lock. During a rename, a listing may show
-# neither the old nor the new name.
+# The directory is listed up to this many times in search of the lock, because during a rename, a
+# listing may show neither the old nor the new name.
 TRIES = 5
 NAME = re.compile(r"lock-(\d+)_term-(\d+)_lease-(\d+)_list-(\d+)\.(\d+)_(.+)")
 MARK = re.compile(r"mark-(\d+)\.(\d+)_by-(\d+)_([0-9a-f]{16}|)")

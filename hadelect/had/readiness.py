@@ -116,7 +116,8 @@ async def keep_checking_start(
 async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
     """Keep reporting why this member could not store a vote, until the task is cancelled.
 
-    A follower writes nothing for months, so it would learn of a failed disk only in the election.
+    A standby or a witness may write nothing for months. Without this check, it would learn of a
+    failed disk only in the next election.
     """
 
     def tell_news(because: str) -> None:
@@ -134,7 +135,8 @@ async def _keep_checking(
     A leader checks nothing, because a thread that waits for a disk would delay the daemon's death.
     """
     while True:
-        await asyncio.sleep(START_SECONDS)  # The daemon has made the same check at its start.
+        # Sleep first, because the daemon has made the same check at its start.
+        await asyncio.sleep(START_SECONDS)
         if state().leading:
             tell("")
             continue

@@ -127,7 +127,8 @@ class KernelAddress:
         except OSError:
             if owner:
                 self._give_back()
-            elif self.place is not None:  # The link or the subnet may be back in a moment.
+            elif self.place is not None:
+                # Keep the address where it is: the link or the subnet may be back in a moment.
                 with contextlib.suppress(OSError):
                     self._extend(self.place, authority)
             raise
@@ -350,6 +351,7 @@ class AddressKeeper(Observer):
             if holder.is_taken and state.controllee.state is ControlleeState.STOPPED:
                 holder.release(wait_seconds)
                 # A program that has added a fixed address may remove it when the scheduler ends.
+                # So forget the fixed address until the next check.
                 self._last_check = replace(self._last_check, is_fixed=False)
                 self._tell_readiness()
             return

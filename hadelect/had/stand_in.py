@@ -98,7 +98,8 @@ class StandIn:
 
         The calling thread must live that long: the kernel kills the stand-in when the thread ends.
         """
-        hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}  # It logs to HAD's journal.
+        # The stand-in gets JOURNAL_STREAM, because it logs to HAD's journal.
+        hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}
         environment = {name: value for name, value in os.environ.items() if name not in hidden}
         environment[HAD_PID] = str(os.getpid())
         process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, env=environment)

@@ -65,7 +65,8 @@ async def _save_version(socket: Path, request: SaveRequest, seconds: float) -> C
 def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
     """Write the files below `roots` into the tar file `archive`. Raises OSError or TimeoutExpired.
 
-    The previous archive is kept too: the drill or upgrade after it may have damaged the state.
+    The previous archive is kept too. The previous drill or upgrade may have damaged the state, and
+    the new archive would then have only the damaged files.
     """
     paths = [str(root.resolve(strict=True)) for root in roots]
     sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()

@@ -27,9 +27,9 @@ class PlaceError(OSError):
 @frozen_struct
 class AddressPlace:
     device: netlink.Device
-    # 32 or 128 if the device has an address in the subnet already. Otherwise the kernel could make
-    # the service address the source of the machine's connections. It could also make it the primary
-    # address, whose removal removes the other addresses too.
+    # 32 or 128 if the device has a fixed address in the subnet already. With the subnet's own
+    # prefix, the kernel could make the service address the source of the machine's connections. The
+    # kernel could also make it the primary address, whose removal removes the other addresses too.
     prefix: int
     # Somebody else has added the address: its lifetime exceeds netlink.LONGEST_SECONDS.
     is_fixed: bool = False

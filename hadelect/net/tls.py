@@ -236,9 +236,9 @@ def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
 def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
     """Check `pair`, and return it with its expiry time and any warnings filled in.
 
-    Raises TlsError if OpenSSL or gRPC refuses the certificate for the name `host`. There is one
-    exception, for a member without peers (`alone`): if only gRPC's test call fails, and gRPC can
-    still open a port with the certificate, the failure becomes a warning.
+    Raises TlsError if OpenSSL or gRPC refuses the certificate for the name `host`. But for a member
+    without peers (`alone`), a failure of gRPC's test call is only a warning. gRPC must still be
+    able to open a port with the certificate.
     """
     expires_at = _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)
@@ -261,7 +261,7 @@ class _Failure:
 def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
     """Return "" if a gRPC test call works, or a warning if the test could not run.
 
-    Raises TlsError if gRPC refuses the certificate. See `try_pair` for the exception with `alone`.
+    Raises TlsError if gRPC refuses the certificate. See `try_pair` for the effect of `alone`.
     """
     try:
         failure = _call_fails(Credentials(pair), host)

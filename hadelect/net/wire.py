@@ -11,7 +11,8 @@ and the sender.
    ignores such a name.
 3. Members are upgraded one by one, so messages from a later release must do no harm. An unknown
    field is ignored. An unknown message raises UnknownMessage. An unknown enum value is read as the
-   known value that allows the least.
+   known value that allows the least. For example, an unknown state of a scheduler is read as
+   STOPPING, not as STOPPED.
 """
 
 import hashlib
@@ -65,7 +66,7 @@ MAX_BYTES = 64 * 1024
 class Opened:
     """A decoded, well-formed message from a peer, with the fields of its envelope.
 
-    Whether the sender may take part in the pool is checked in session.py.
+    Whether the sender may take part in the pool is checked in had/network/session.py.
     """
 
     pool: str
@@ -96,7 +97,7 @@ class Wire:
 
     def __init__(self, me: Name, identity: Identity, config_digest: str) -> None:
         # `identity` keeps the lists of members that it had at the start, even if the pool changes
-        # them, because hadelect's first release requires these lists to be equal.
+        # them, because hadelect's first release requires the same lists on all members.
         self.identity = identity
         self.digest = identity_digest(identity)
         self._me = me

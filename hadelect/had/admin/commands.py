@@ -84,7 +84,8 @@ OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0
 LONGEST_NAME = 100  # An operator's name is cut to this length.
 MAX_WAIT = 3600.0
-RESTART_SECONDS = 5.0  # The longest wait before a planned move for a replication daemon's restart.
+# A planned move waits at most this long for a replication daemon that may be restarting.
+RESTART_SECONDS = 5.0
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
 # Long enough for each peer to report its state. Standbys report to each other only three times per
@@ -127,7 +128,8 @@ class CommandDeps:
 class Leases:
     """The lease's duration in this member's hadelect.conf, and in the pool."""
 
-    # The value that this member proposes: a lease that is too long is shortened.
+    # The lease that this member proposes. In mode majority, it is LONGEST_LEASE_MS at most, even if
+    # the file has a higher value.
     file: Millis
     pool: Millis
 
@@ -287,8 +289,8 @@ class Commands:
     def is_member(self, sender: str, context: Any) -> bool:
         """Return whether a caller over TCP is taken for a member of this pool.
 
-        With TLS, that is a member's certificate. Without TLS, nothing can be proved, and the name
-        `sender` is believed.
+        With TLS, the caller must show a certificate for a member's host. Without TLS, nothing can
+        be proved, and the name `sender` is believed.
         """
         if self._deps.tls is None:
             return sender in self._rules.others

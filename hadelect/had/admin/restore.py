@@ -206,7 +206,8 @@ class Restorer:
         there = reached(rules, self._driver.state, self._driver.now)
         absent: list[Name] = [name for name in rules.others if name not in there]
         # The pause does not wait for members that do not answer, because they are too few to elect
-        # a leader. In mode none, a single member could elect itself, so a pause would not help.
+        # a leader. But in mode none, one such member could elect itself in spite of a pause. So in
+        # that mode, the pool is paused only if all members answer.
         pauses = rules.hold is None and (rules.counts_votes or not absent)
         has_paused = pauses or (before is not None and before.has_paused)
         noted = UnfinishedRestore(order.request.name, order.request.member, has_paused)

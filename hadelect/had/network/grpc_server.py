@@ -28,10 +28,11 @@ from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.supervisor.linux import set_timer_slack
 from hadelect.system.threads import in_a_daemon_thread
 
-# How much the kernel may delay the timers of gRPC's threads, which gRPC starts with its first
-# server. After each message these threads poll for more work ten times, so a longer delay saves CPU
-# time: 250 ms would save another seventh at rest. But on a busy machine, about one message in some
-# thousand is noticed only at such a poll, and would be delayed as long.
+# How much the kernel may delay the timers of gRPC's threads. gRPC starts these threads with its
+# first server. After each message, they poll for more work ten times, so a longer delay saves CPU
+# time. In an idle pool, 250 ms would save another seventh of the CPU time. But on a busy machine,
+# about one message in some thousand is noticed only at such a poll. That message would then be up
+# to 250 ms late.
 IDLE_SLIP_MS = 50
 SOCKET_CHECK_SECONDS = 2.0  # The server checks this often whether its Unix socket exists.
 SERVICES = ("", ELECTION, "hadelect.v1.Control")

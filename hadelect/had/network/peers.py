@@ -51,8 +51,8 @@ from hadelect.system.threads import in_a_daemon_thread
 #    once per heartbeat interval, and the other member once per half lease. Neither pause is longer
 #    than LONGEST_PAUSE. A peer that was refused is retried more slowly.
 # 2. The member with the lower priority dials, and both members accept calls. If no connection comes
-#    about, the member with the higher priority dials too, because the first member may be unable to
-#    resolve its name.
+#    about, the member with the higher priority dials too. For example, if cm2 cannot resolve the
+#    name cm1, only cm1 can open the connection.
 # 3. Of two streams to one peer, the newer stream is used, because it belongs to the newer process
 #    or connection. But if both members dialled at the same time, they use the stream that the
 #    member with the lower priority dialled.
@@ -267,8 +267,8 @@ class Link:
         """Return how many seconds one attempt to connect may take.
 
         The time is short, so that the next attempt comes soon after the network works again. It is
-        even shorter while a silent stream exists, because TCP resends a lost packet only after a
-        second, which would be too late.
+        even shorter while a silent stream exists. If the attempt's first packet is lost, TCP sends
+        it again only after a second, which would be too late. A new attempt sends a packet sooner.
         """
         whole = min(self._local.connection_timeout, max(0.5, 2 * self._heartbeat))
         quick = max(QUICK_SECONDS, self._heartbeat / 2)

@@ -171,7 +171,8 @@ class Handshake:
             refused = PeerRefused(error.sender, error.because, error.hello, is_twin=is_twin)
             self._local.listener.hear(refused)
             return
-        # The agreed configuration in the Hello may show that we belong to the sender's pool.
+        # The core still gets the Hello, because the agreed configuration in it may show that we
+        # belong to the sender's pool. With an empty reason, the core logs no refusal.
         if error.hello and error.hello.config:
             self._local.listener.hear(PeerRefused(error.sender, "", error.hello))
             if self._local.wire.knows(error.sender):

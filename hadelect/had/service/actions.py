@@ -82,7 +82,8 @@ class ActionDeps:
     hear: Callable[[Event], None]
     publish: Callable[[], None]  # Sends the ledger's newest entry to the other members.
     has_own_probe: Callable[[], bool]  # Whether the administrator has set <X>_CHECK.
-    # Saves a copy if the start would convert the state, and returns a line for the log, or "".
+    # Saves a copy of the state if this start would convert the state to a newer release of the
+    # scheduler. Returns a line for the log, or "".
     before_conversion: Callable[[], Awaitable[str]]
 
 

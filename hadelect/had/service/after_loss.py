@@ -23,7 +23,9 @@ from hadelect.state_dir.ledger import MENTIONED_SECONDS
 
 RECENT_SECONDS = 600  # The harm of a loss may show this late.
 REST = 10  # A pause lasts this many times as long as the work before it, to spare the scheduler.
-LONGEST_REST = 90.0  # Until the pause ends, `lost` repeats commands that were typed already.
+# The pause has this limit in seconds, because until the next survey, `hadelect lost` still prints
+# commands that the operator has typed already.
+LONGEST_REST = 90.0
 NEEDS_COMMANDS = (
     "a loss has left stuck jobs or wrong records; `{} lost` prints the commands to type"
 )
@@ -53,7 +55,8 @@ class AfterLoss:
 
     def begin_run(self) -> None:
         self._done, self._needing_commands, self._not_cleaned = set(), set(), ""
-        self._summaries.clear()  # Another leader may have written a later summary.
+        # Write each summary again, because another leader may have written one after ours.
+        self._summaries.clear()
 
     async def keep(self, is_served: Callable[[], bool]) -> None:
         """Survey and clean up whenever this member's scheduler answers, until cancelled."""

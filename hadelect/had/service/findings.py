@@ -38,8 +38,8 @@ class CheckTiming:
     disagreement: float = 14.0
     # The shortest silence after which a scheduler counts as hung. `Service.patience` may raise it.
     hung: float = 180.0
-    # The count of remedies against a hang is reset if the scheduler answers this long after its
-    # start.
+    # If the scheduler still answers this long after its start, hadelect forgets the restarts and
+    # moves that it has tried against an earlier hang.
     relapse: float = 600.0
     tend: float = 20.0  # The regular work of the scheduler's module runs at this interval.
     clean_up: float = 20.0  # The shortest pause between two clean-ups after a loss.

@@ -5,8 +5,9 @@
    `CheckTiming.hung` seconds, or for `Service.patience` if that is longer.
 2. The first remedy is a restart. If the scheduler hangs again soon, it moves to one other head
    node. After that, hadelect only reports.
-3. A scheduler that has not answered since its start may be loading its queue. It is left alone,
-   unless hadelect has just restarted it as hung, and it does no work.
+3. A scheduler that has not answered since its start may be loading its queue, so it is left alone.
+   The exception is a scheduler that hadelect has just restarted as hung. That scheduler is moved if
+   its process does no work.
 4. A scheduler that is stopped by a signal, such as SIGSTOP, cannot answer. It is always restarted.
 """
 
@@ -111,7 +112,7 @@ class HangWatch:
                 await call(self._thread_watch().look),
                 await call(self._service.patience),
             )
-            # After the two calls, which may have taken long.
+            # Read the peers' reports after the two calls above, because the calls may take long.
             if served_peers(rules, self._driver.state):
                 self._end_silence()
             is_overdue = not isinstance(patience, Exception) and (
@@ -121,6 +122,7 @@ class HangWatch:
 
     def _apply(self, sign: Sign | None, *, is_overdue: bool) -> None:
         # The move is counted when it is asked for, so that the successor learns of it in time.
+        # A move that is still pending has not been tried, so it is subtracted here.
         is_moving = self.obstacle is not None and self.obstacle.severity is Severity.UNABLE
         tried = self.remedies - is_moving
         remedy = remedy_for(sign, is_overdue=is_overdue, tried=tried)

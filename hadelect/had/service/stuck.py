@@ -19,7 +19,7 @@ STOPPED_SAMPLES, SAMPLES = 3, 12
 # A scheduler that uses more processor time or reads more than this in SAMPLES samples is at work.
 # Timers and unanswered requests alone need less.
 BUSY_TICKS, BUSY_BYTES = os.sysconf("SC_CLK_TCK"), 2**20
-# The usual places are learned from the samples after this many recent answers.
+# A sample is taken after each answer. The usual places are learned from this many recent samples.
 HEALTHY_SAMPLES = 12
 PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # The timeout is this argument of the system call futex.
@@ -33,8 +33,9 @@ Place = tuple[str | int, ...]
 class Sign(Enum):
     STOPPED = "it is stopped by a signal"
     # Several threads wait for locks without a time limit, at places that are not usual. The others
-    # sleep or are at usual places, so none waits for a disk or a server. One such thread is no
-    # sign: it may wait for the event loop, which waits for a slow client.
+    # sleep or are at usual places, so none waits for a disk or a server. A single thread that waits
+    # for a lock is no sign: it may wait for the scheduler's event loop, which waits for a slow
+    # client.
     DEADLOCKED = "its threads wait for each other"
     # Its only thread has not been at a usual place since the last answer, as in an endless loop.
     NEVER_BACK = "it has not waited for a request since its last answer"
@@ -76,7 +77,8 @@ def _thread(task: Path) -> Thread:
     except PermissionError:
         waits_in, call = "", []
     has_timeout = call[TIMEOUT_ARGUMENT : TIMEOUT_ARGUMENT + 1] != ["0x0"]
-    word = 8 if "futex" in waits_in else 1  # A condition variable waits on either half of a word.
+    # A condition variable waits on either half of an 8-byte word. Both halves must give one place.
+    word = 8 if "futex" in waits_in else 1
     offsets = [int(address, 16) % PAGE // word for address in (*call[1:2], *call[-2:-1])]
     return Thread(state, waits_in, (waits_in, *offsets, *call[-1:]), has_timeout)
 
@@ -109,7 +111,8 @@ class ThreadWatch:
         self._was_back |= any(thread.place in self._usual for thread in samples[-1].threads)
         if len(samples) >= STOPPED_SAMPLES and _states(samples[-STOPPED_SAMPLES:]) == {"T"}:
             return Sign.STOPPED
-        # The other states mean a wait for a disk, a debugger, or a process that is ending.
+        # A state other than S (sleeping) and R (running) is no sign. It means a wait for a disk, a
+        # debugger, or a process that is ending.
         if len(samples) < SAMPLES or not _states(samples) <= {"S", "R"}:
             return None
         if not self._healthy:

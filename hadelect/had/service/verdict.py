@@ -14,7 +14,8 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
    the leader's. So a primary that returns with an old configuration does not take the scheduler
    back.
 5. A standby with a newer release of the scheduler is not ready, because a move there cannot be
-   undone. That ends if the leader cannot serve users, and no member gets an answer.
+   undone. This rule does not apply while the leader cannot serve users and no member gets an
+   answer.
 """
 
 from collections.abc import Iterable
@@ -35,8 +36,9 @@ UNPROVED = Obstacle(
     "it has had no answer from the scheduler since its start",
     FaultName.NOT_CHECKED_YET,
 )
-# A standby reports these two because of a fault of the leader that makes a move harmful. While the
-# standby is not ready, the scheduler does not move there without an operator or a failure.
+# A standby reports START_WOULD_HANG or STOP_WOULD_LOSE if a fault of the leader makes a move
+# harmful. The standby is then not ready, so only an operator or a failure moves the scheduler
+# there.
 START_WOULD_HANG = Obstacle(
     Severity.NOT_READY, "a new scheduler would wait for the accounting", FaultName.ACCOUNTING_HANGS
 )
@@ -95,6 +97,7 @@ def served_peers(rules: Rules, state: State) -> list[Name]:
     """Return the other members that the scheduler may have answered lately."""
     reports = {name: report_of(rules, state, name) for name in rules.others}
     # A head node of release 0.4.0 never sets `is_served`. It only reports that it gets no answer.
+    # So every head node counts as served unless it reports that it gets no answer.
     return [
         name
         for name, one in reports.items()

@@ -342,7 +342,8 @@ class ServiceWatch(Observer):
             compare = partial(self._service.difference, theirs.facts, self._report.facts, rules.me)
             if await call(compare, CHECK_SECONDS):
                 return False
-        # A standby of release 0.4.0 does not report that its scheduler is newer.
+        # The leader checks for a conversion itself, because a standby with hadelect 0.4.0 does not
+        # report that its scheduler is newer.
         if (self._is_served() or served_peers(rules, state)) and await self._converts_at(to):
             return False
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
@@ -359,7 +360,7 @@ class ServiceWatch(Observer):
         return Millis(max(0, round(seconds * 1000)))
 
     async def _converts_at(self, to: Name) -> bool:
-        """Return whether our scheduler could not read the state after a start on `to`."""
+        """Return whether a start on `to` would make the state unreadable for our scheduler."""
         theirs = report_of(self._driver.rules, self._driver.state, to)
         facts = theirs.facts if theirs else ()
         because = await call(partial(self._service.conversion, facts, self._report.facts))
@@ -376,7 +377,7 @@ class ServiceWatch(Observer):
                 self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs)
 
     async def _before_conversion(self) -> str:
-        """Save a copy of the state if the last scheduler could not read it after our start."""
+        """Save a copy of the state if our start would make it unreadable for the last scheduler."""
         own = await call(partial(self._service.facts, leads=False), CHECK_SECONDS)
         if isinstance(own, Exception):
             own = self._report.facts
@@ -416,8 +417,8 @@ class ServiceWatch(Observer):
     async def harm_of_restart(self) -> str:
         """Return why this leader's scheduler would not serve users well after a restart, or "".
 
-        A check that fails is no reason to refuse. Nor is a fault of this machine if the scheduler
-        is silent anyway, because a restart may be what helps.
+        A check that ends with an error is no reason to refuse the restart. If the scheduler is
+        silent already, this machine's faults are ignored too, because a restart may be what helps.
         """
         answer, checks = self._findings.answer, [self._service.harm_of_move]
         if answer is None or answer.outcome is not Outcome.FAILED:

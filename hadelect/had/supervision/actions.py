@@ -24,7 +24,8 @@ from hadelect.supervisor.packets import Body, number, prose, text
 
 # After a command's time limit, the supervisor has this long to report the command's end.
 ANSWER_SECONDS = 5.0
-# The daemon then reads its socket for this long, because the daemon itself may have been asleep.
+# After ANSWER_SECONDS, the daemon reads its socket for this long before it gives up. If the daemon
+# itself was asleep, the report may be waiting there.
 READ_FIRST_SECONDS = 0.1
 UNKNOWN_EXITS = (3, 126, 127)
 

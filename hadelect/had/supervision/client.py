@@ -4,7 +4,8 @@
    the scheduler itself, for example through their PID namespace or cgroup (the code calls such a
    means a fence). It kills them in three cases:
    - The supervisor does not acknowledge in time a new deadline for killing the scheduler. Only
-     the message `extended` acknowledges one, because any other message may be older.
+     the message `extended` acknowledges a deadline, because the supervisor may have sent any other
+     message before that deadline reached it.
    - The deadline passes without a report that the process tree is gone.
    - The supervisor is gone.
 2. The daemon tells the core that the scheduler has stopped only when the process tree is gone.
@@ -71,8 +72,8 @@ class AsyncClock:
 def socket_of(fd: int) -> socket.socket:
     """Return a non-blocking socket for the descriptor `fd`, which no child process will inherit.
 
-    The supervisor takes the closing of this socket for the daemon's exit, so no child may
-    keep it open.
+    When this socket closes, the supervisor concludes that the daemon has exited. So no child may
+    keep the socket open.
     """
     sock = socket.socket(fileno=fd)
     sock.setblocking(False)
@@ -137,8 +138,8 @@ class SupervisorClient:
         self._watch: asyncio.TimerHandle | None = None
         self._woke_late = False
         self._secret_wait: asyncio.TimerHandle | None = None
-        # True from a kill by the daemon that the supervisor did not confirm in time, until the
-        # supervisor answers a `stop`.
+        # The daemon has killed the scheduler, and the supervisor did not confirm the death in time.
+        # This stays true until the supervisor answers a `stop`.
         self._in_doubt = False
         self._is_lost = False
         # The last refusal of `extend`, so that the same refusal is not logged at every heartbeat.
@@ -232,8 +233,8 @@ class SupervisorClient:
     def close(self) -> None:
         """Stop reading from the supervisor, and stop watching its answers.
 
-        The socket stays open until this process exits, because the supervisor takes the closing of
-        the socket for the daemon's exit.
+        The socket stays open until this process exits. If it closed earlier, the supervisor would
+        conclude that the daemon has exited.
         """
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())

@@ -48,7 +48,8 @@ class EventLog(Observer):
 
     def emit(self, effect: Emit, operator: str) -> None:
         whole = entry_for(effect, wall_clock(), self.rules.me, printable(operator[:100]))
-        entry = public_entry(whole)  # Anybody may read a log file, and the status in systemd.
+        # Leave out the private fields, because anybody may read a log file and systemd's status.
+        entry = public_entry(whole)
         sentence = f"{position(entry['role'], entry['was'], entry['term'])}: {entry['because']}"
         write = self._readers.log.warning if effect.warning else self._readers.log.info
         write(

@@ -4,7 +4,7 @@ The record is a ring of files of limited size, which `hadelect replay` reads.
 
 1. The event loop only appends to a list. A thread encodes, compresses and writes.
 2. Events are written only in whole blocks. A block covers some seconds, or less after a change of
-   role. Each block is a gzip member with JSON lines. So `zcat` can read a file, and a damaged end
+   role. Each block is a gzip stream with JSON lines. So `zcat` can read a file, and a damaged end
    of the file loses only the last block.
 3. If a block cannot be written, because the disk is full or hangs, the block is dropped and nothing
    waits.
@@ -54,11 +54,12 @@ BLOCK_MS = 10_000
 # After a change of role, the block is finished after about this time. It is not finished at once,
 # because the CPU is busy then.
 AFTER_A_CHANGE_MS = 500
-# At most this many blocks wait for a slow disk. They cover a minute, or some megabytes in a flood
-# of events.
+# At most this many blocks wait for a slow disk. They usually cover about a minute. In a flood of
+# events, they take some megabytes.
 WAITING = 8
 FILES = 8  # The ring has this many files when each of them is full.
-MOST_FILES = 64  # Many short runs of the daemon make many small files.
+# The number of files is limited, too, because many short runs of the daemon make many small files.
+MOST_FILES = 64
 LINES_AT_A_TIME = 4  # After this many lines the thread sleeps, so that the event loop can run.
 NAP_SECONDS = 0.001
 LAST_SECONDS = 1.0
