@@ -50,7 +50,8 @@ class PoolScheduler:
     def is_run_by(self, process: SchedulerProcess) -> bool:
         """Return whether this process is this pool's scheduler.
 
-        It is, unless it both names another configuration and does not use this pool's state.
+        The answer is False only for a process that names another configuration, and also does not
+        use this pool's state.
 
         A schedd is the exception, because several schedds may share a configuration. If STATE_FILE
         is set, a schedd is this pool's only if it has a file of the state open.

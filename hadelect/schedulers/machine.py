@@ -184,7 +184,7 @@ def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
 
 
 def locked_out_owner(file: Path) -> str:
-    """Return the owner of the file's directory if that user may not read and write it, or ""."""
+    """Return the owner of `file.parent` if that user may not read and write `file`, or ""."""
     with contextlib.suppress(OSError):
         found, owner = file.stat(), account_of(str(file.parent.stat().st_uid))
         if owner and found.st_uid != owner.pw_uid and _is_denied(owner, "rw", file):

@@ -277,6 +277,9 @@ class Service(ABC):
     def conversion(self, own: Facts, leaders: Facts) -> str:
         """Say why the leader could not read the state after a start on the standby, or return "".
 
+        For example, the standby has a newer Slurm, which would convert the state to a format that
+        the leader's Slurm does not know.
+
         `own` and `leaders` are as in `difference`. Compare only the arguments.
 
         A standby for which this is not "" is not ready, so that only an operator or a failure
@@ -296,8 +299,9 @@ class Service(ABC):
         """Return when the scheduler has last saved a part of its queue, in seconds since 1970.
 
         The leader calls this before it hands over because of CANNOT_SAVE, and waits 5 s. A full
-        disk may stop the replication, too. But a standby's copy can lack nothing from after the
-        last save, so that part of its lag does not prevent the move.
+        disk may stop the replication, too, so that a standby's lag grows. But the scheduler has
+        written nothing since its last save. So the part of the lag after that save does not prevent
+        the move.
         """
         return None
 

@@ -33,7 +33,7 @@ class Voter:
     is_witness: bool = False
     stage: Stage | None = None  # None if the member's HAD does not answer. See `why_silent`.
     why_silent: str = ""
-    # The only head node that may start the scheduler's own unit, or "" unless the member is
+    # The only head node that may start the scheduler's own unit. It is "" if this member is not
     # deactivated.
     home: str = ""
     runs_own_scheduler: bool = False  # The scheduler runs there, and hadelect did not start it.

@@ -1,8 +1,10 @@
 """Finds the systemd units that depend on a unit which `activate` or `deactivate` switches off.
 
-systemd stops such a unit together with the other one, and cannot start it while the other one is
-masked. A drop-in cannot reset a dependency, so the printed commands edit the file that has it. They
-only remove the dependency, which is right both with hadelect and without it.
+For example, a unit has `Requires=slurmctld.service`. systemd stops that unit together with
+slurmctld.service, and cannot start it while slurmctld.service is masked.
+
+A drop-in cannot reset a dependency, so the printed commands edit the file that has it. They only
+remove the dependency, which is right both with hadelect and without it.
 """
 
 import contextlib

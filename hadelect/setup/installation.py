@@ -254,7 +254,8 @@ def _require_free_address(settings: Settings, me: Address) -> None:
     # Debian resolves a machine's own name to 127.0.1.1, so the interfaces must be checked, too.
     if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
         # If the subnet has several fixed addresses here, one of them may be a service address that
-        # the site's own script has added. So only a single address counts as this machine's own.
+        # the site's own script has added. So the service address counts as this machine's own only
+        # if it is the only fixed address in the subnet.
         owner = me.host if _fixed_addresses_in_subnet(pool.address) == [pool.address.packed] else ""
     if owner:
         raise SetupError(
@@ -275,7 +276,8 @@ def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
 def _require_own_disk(pool: Pool) -> None:
     """Raise SetupError if a path that is to be replicated is on a shared file system here.
 
-    That file system may be the first machine's own disk, which the first machine exports.
+    This can happen if the first machine exports its own disk. `init` has then found a local disk on
+    that machine, and has chosen replication.
     """
     for path in pool.state if pool.replicates else ():
         if (kind := file_system_of(path)) in SHARED_FILE_SYSTEMS:

@@ -86,7 +86,7 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
             f"HAD_TLS_CA ({tls.ca}) also holds this machine's certificate or key; put the"
             " authority's certificate into a file of its own, and name that file in HAD_TLS_CA"
         )
-    # The authority's key may be kept beside its certificate, and must not get lost.
+    # The authority's key may be in the same file as its certificate, and must not get lost.
     kept = keys_in(content_of(tls.ca) or b"")
     trusted = File(tls.ca, identity.ca.rstrip() + b"\n" + kept if kept else identity.ca)
     if tls.cert.resolve() == tls.key.resolve():
@@ -132,8 +132,9 @@ def _command() -> Path:
 def _in_a_unit(program: Path) -> str:
     """Return the program's path, quoted for ExecStart=. Raises SetupError if no quoting works.
 
-    systemd refuses a program with a quote or a backslash, however it is written. It takes a $
-    literally in the program's path, but not in the first argument, which is the same word.
+    systemd refuses a program with a quote or a backslash, however it is written. A $ cannot be
+    quoted either, because systemd uses the same word as the program's path and as argv[0]. It takes
+    the $ literally in the path, but not in argv[0].
     """
     text = str(program)
     if not text.isprintable() or set(text) & set("\"'\\$"):

@@ -163,8 +163,8 @@ def ports_for(root: Path, asked: int | None) -> Ports:
     one. Raises SetupError if no port is free.
 
     An existing pool keeps its ports. A new pool first tries ports that are derived from its name.
-    So `init` on a reinstalled head node checks the port at which its pool runs, and does not make a
-    second pool.
+    So `init` on a reinstalled head node chooses the same port again. It finds the running pool at
+    that port, and does not make a second pool.
     """
     name = pool_name.chosen()
     taken = {resource.what for resource in _resources_of_others(root)}

@@ -54,7 +54,7 @@ class OwnScheduler:
         self.recipe.unit = unit or self.recipe.unit
 
     def unnamed_units(self) -> list[str]:
-        """Return the units that start the scheduler's program, if that is the site's own program.
+        """Return the units that start the scheduler's program, if no module knows that program.
 
         The list is empty on a witness, and if --unit has named the scheduler's unit.
         """

@@ -1,10 +1,10 @@
-"""Finds what the site has added to the scheduler's own unit, and says where it belongs now.
+"""Finds what the site has added to the scheduler's own unit, and where it belongs under hadelect.
 
 hadelect's unit also runs the supervisor and HAD, so it gets only settings that cannot harm them:
 
 - A unit that the scheduler needs becomes `Wants=`, so that its failure does not stop hadelect.
-- The settings in LIMITS are copied. So is an EnvironmentFile=, because that file may contain
-  secrets, and every user may read hadelect.conf.
+- The settings in LIMITS are copied. So is a line EnvironmentFile=. Its variables do not go into
+  hadelect.conf, because they may contain secrets, and every user may read hadelect.conf.
 - Other variables and the user go into hadelect's configuration, and reach only the scheduler.
 - Any other setting is only reported. A comment in hadelect's unit records that it was left out.
 """
@@ -125,8 +125,8 @@ class SiteSettings:
             ("Wants", needed, _words(self._ours, NEEDING)),
             ("After", _words(self._added, ["After"]), _words(self._ours, ["After"])),
         ):
-            # If the scheduler's unit stays in use, it still starts the units that it needs, and
-            # HAD's unit starts after it.
+            # No dependency is copied from a `Recipe.staying_unit`, such as condor.service. That
+            # unit still starts the units that it needs, and HAD's unit starts after it.
             for name in names if self._recipe.unit else ():
                 line = f"{kind}={name}"
                 if "%" in name:

@@ -22,9 +22,10 @@ ANSWER_SECONDS = 20.0
 # These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
 # because that lists one ad for each machine, which arrives long after the machine's slots.
 KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "IdleJobs > 0")}
-# These options list the daemons that send each kind of ad. The advice reconfigures only these
-# daemons, because two collectors that are reconfigured at once block each other. `condor_reconfig
-# -all -startd` would not work, because it needs the machines' late ads.
+# These options list the daemons that send each kind of ad. The command that `lacks_ads` advises
+# reconfigures only these daemons, because two collectors that are reconfigured at once block each
+# other. `condor_reconfig -all -startd` would not work, because it needs the ad of each machine,
+# which arrives late (see KINDS).
 SENDERS = {"slots": "-af MyAddress", "users with idle jobs": "-submitters -af MyAddress"}
 
 Counts = dict[str, int]  # The number of ads for each kind in KINDS.
@@ -59,9 +60,13 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
 def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -> list[Address]:
     """Return the other head nodes whose collectors know both slots and idle jobs.
 
-    Return [] unless the collector of `me` says that it knows no slots, or has just started and
-    knows no idle jobs. If that collector does not answer, the result is [], too: users' queries may
-    keep it busy, and the negotiator then asks another collector.
+    The other collectors are asked only in these two cases. In any other case, return [].
+
+    - The collector of `me` knows no slots.
+    - The collector of `me` has just started, and knows no idle jobs.
+
+    If the collector of `me` does not answer, the result is [], too: users' queries may keep it
+    busy, and the negotiator then asks another collector.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     own = collectors.pop(me.host)

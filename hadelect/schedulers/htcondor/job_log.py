@@ -4,8 +4,8 @@ The log has one record on each line, and the last value of an attribute is the v
 transaction runs from a "begin" record to a "commit" record, and is valid only with its commit.
 
 The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
-ends, and the replication daemon takes its write for the schedd's. The file imports nothing of
-hadelect, so that it starts fast.
+ends, and the replication daemon treats the repair's write as a write of the schedd. The file
+imports nothing of hadelect, so that it starts fast.
 """
 
 import os
@@ -16,8 +16,8 @@ from collections.abc import Iterator
 HEADER = re.compile(rb"107 \d+ CreationTimestamp \d+")
 NEXT_CLUSTER = b"\n103 0.0 NextClusterNum "
 # A begin (105) or a commit (106), as ReadLogEntry in HTCondor's log.cpp reads them: a word that
-# begins with the number, one blank, and the line's end. A commit may have a comment before that.
-# Most lines begin with 103, and excluding them first makes the search three times as fast.
+# begins with the number, one blank, and the line's end. A commit may have a comment after the
+# blank. Most lines begin with 103, and excluding them first makes the search three times as fast.
 BEGIN_OR_COMMIT = re.compile(
     rb"\n(?!103)[^\S\n]*\+?0*10(?:(5)(?!\d)\S*\s(?=\n)|6(?!\d)\S*\s(?=\n|#.))"
 )
@@ -62,7 +62,8 @@ def committed_end(fd: int, start: int = 0) -> int:
     end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
     begins = _open_begins(fd, start, end)
     last = next(begins, end)
-    # HTCondor nests no transactions. So between two open begins, we have not recognised a commit.
+    # HTCondor nests no transactions. So if we find two open begins, there is a commit between them
+    # in a format that we do not know.
     if any(begin < last for begin in begins):
         raise UnknownFormatError
     return last

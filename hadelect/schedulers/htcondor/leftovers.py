@@ -1,7 +1,8 @@
 """Finds the slots and the jobs that an earlier schedd has left stuck. It changes nothing.
 
-A schedd stores only the claims on which a job runs. An execute node keeps any other claim for 20
-minutes, and a job that the queue has lost for 40 minutes.
+A claim reserves a slot of an execute node for one schedd. A schedd stores only the claims on which
+a job runs, so the next schedd does not know the other claims. The execute node keeps such a claim
+for 20 minutes. If the queue has lost a running job, the execute node keeps that job for 40 minutes.
 """
 
 import contextlib
@@ -49,7 +50,7 @@ class Leftovers:
         self.obstacles: list[Obstacle] = []
 
     def look(self, tools: Tools, collectors: Sequence[str], endpoint: str, now: float) -> None:
-        """Set `obstacles` to the slots and jobs that are stuck now, and were in the previous call.
+        """Set `obstacles` to the slots and jobs that this call and the previous one find stuck.
 
         One call is not enough, because the collectors and the schedd answer at different times.
         """
@@ -94,7 +95,8 @@ class Leftovers:
             with contextlib.suppress(OSError):
                 claims = _slots(tools, collector, is_old)
                 unknown = {slot for slot, job in claims if job not in queue.attempts}
-                # If an execute node's clock is behind, a new claim looks old.
+                # If an execute node's clock is behind, a new claim looks old. So leave out the
+                # slots on which a job of the queue runs.
                 found[collector] = unknown - queue.slots
         names = sorted(set[str]().union(*found.values()))[:MOST_COMPARED]
         is_other = f"member(Name, {{{json.dumps(names)[1:-1]}}}) && ({is_old}) =!= true"

@@ -124,8 +124,9 @@ async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
         return [replace(one, pool=pool) for one in parse_machines(listed)]
 
     # Without -pool, condor_status asks any collector of COLLECTOR_HOST, which need not be on a
-    # member. A later question without -pool may go to a collector that hangs. So the answers of the
-    # named collectors come later in this list, and replace the first answer.
+    # member. `ask_machine` later uses the options with which a machine was found, and without -pool
+    # it may get a collector that hangs. So the answers with -pool come later in this list, and
+    # replace the answer without -pool.
     lists = await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
     found = {one.name: one for listed in lists for one in listed}
     if errors and not found:

@@ -58,7 +58,7 @@ class CondorDaemon(Program):
 
     @property
     def remedy_if_foreign(self) -> str:
-        """HTCondor's own service must stay enabled, because it runs the collector."""
+        """Do not advise to disable HTCondor's own service, because it also runs the collector."""
         daemon = self.started.removeprefix("condor_").upper()
         if daemon == "MASTER":
             return super().remedy_if_foreign

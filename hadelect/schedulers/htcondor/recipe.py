@@ -285,8 +285,8 @@ NEGOTIATOR_ARGS = -f
     def _without_negotiator(self) -> list[str]:
         """Return the commands that take NOT_FOR_THE_MASTER out of DAEMON_LIST.
 
-        They install the file FOR_THE_MASTER. Return [] if that file exists and has that effect,
-        because the administrator may have edited it.
+        They install the file FOR_THE_MASTER. Return [] if that file exists and DAEMON_LIST is right
+        already. The administrator may have edited the file, and installing it would undo the edits.
         """
         listed = values.entries(self._definition("DAEMON_LIST", "MASTER").value.upper())
         named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
@@ -331,6 +331,7 @@ class ScheddRecipe(CondorRecipe):
     pool = "schedd"
     needs_address = True
     PORT = 9615
+    # A shadow (condor_shadow) is the process that the schedd starts for each running job.
     # Each shadow listens at a port of its own, because condor_shared_port belongs to one machine,
     # and need not run there. The range has room for HTCondor's default of 10,000 running jobs, and
     # ends below the ports that Linux gives to other programs. Outgoing connections use the range,

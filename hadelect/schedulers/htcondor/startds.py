@@ -26,7 +26,8 @@ ENOUGH = 0.8  # `_missing` reports a collector that knows less than this share o
 AGAIN_SECONDS = 30.0  # Unless slots are missing, the collector is asked only this often.
 # A collector's ad about itself has no DaemonStartTime, but its statistics begin at its start.
 STARTED_AT = "StatsLastUpdateTime - StatsLifetime"
-# A line with a slot's address and its TotalSlots. xargs passes such an address on unchanged.
+# A line with a slot's address and its TotalSlots. The address must have no blank, quote or
+# backslash, because the remedy in `_missing` passes it through xargs.
 SLOT = re.compile(r"^(<[^\s'\"\\]+>)(?: (\d*).*)?$", re.MULTILINE)
 
 
@@ -100,8 +101,9 @@ def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obst
         text = "its collector has known no slots since its start, so no job is matched there"
         remedy += ", or `condor_on` on each execute node after `condor_off`"
         return Obstacle(Severity.NOT_READY, f"{text}; {remedy}", FaultName.COLLECTOR_INCOMPLETE)
-    # A busy slot reports by itself, long before the idle slots of its node. Dynamic slots come and
-    # go, so an older ad may have too high a total: the lowest one counts.
+    # Count slots, and not only nodes, because a busy slot reports long before the idle slots of its
+    # node. Use the lowest TotalSlots of each node, because dynamic slots come and go, so that an
+    # older ad may have too high a total.
     known, total = sum(map(len, slots.values())), sum(map(min, slots.values()))
     if known < ENOUGH * total:
         text = f"its collector has learned of only {known} of {total} slots since its start"

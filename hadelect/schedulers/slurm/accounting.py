@@ -16,8 +16,9 @@ from hadelect.schedulers.slurm.conf import SlurmConf
 WAITING_SECONDS = 20.0
 BATCH = 1_000  # slurmctld sends at most this many records at once.
 QUEUE = re.compile(r"^DBD Agent queue size: *(\d+)", re.MULTILINE)
-# A locked database still answers reads. This write is answered with "no", so it is rolled back.
-# It would change nothing anyway, because root is always an administrator.
+# A locked database still answers reads, so only a write reveals the lock. When sacctmgr asks for
+# confirmation, we answer "no", so the write is rolled back. It would change nothing anyway, because
+# root is always an administrator.
 TRIAL = ("sacctmgr", "modify", "user", "where", "name=root", "set", "adminlevel=admin")
 READ = ("sacctmgr", "show", "cluster")
 # After a TRIAL has hung, `has_hung` does not repeat it for this long, because each one occupies a
@@ -66,7 +67,8 @@ class Accounting:
         self._size = size
         if size < before or not size:
             self._hung_at = -math.inf
-        # The oldest records are sent first. So if a short queue has shrunk, its records are new.
+        # slurmctld sends the oldest BATCH records at once. So if a queue of at most that size has
+        # shrunk, all its old records were sent, and the remaining ones are new.
         if not size or size < before <= BATCH:
             self._waits_since = math.inf
         if size:

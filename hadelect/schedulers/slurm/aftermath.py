@@ -48,7 +48,8 @@ class Aftermath:
 
     def __init__(self, lists: JobLists, loss: Loss, ids: IdRange, saved_at: float = 0) -> None:
         self._lists, self._loss, self._ids = lists, loss, ids
-        # When the lost seconds begin, or 0. The clock of the member that saved may have been ahead.
+        # When the lost seconds begin, or 0. `saved_at` may be later than the loss, because the
+        # clock of the member that saved the state may have been ahead.
         self._since = int(saved_at and min(saved_at, loss.at) - SAVE_SECONDS)
         # The ids of all jobs that any survey has found harmed. They are remembered, because Slurm
         # purges an ended job after MinJobAge.
@@ -155,8 +156,9 @@ class Aftermath:
                 break
             steps = range(begin, min(count, begin + IDS_AT_ONCE))
             records = self._lists.records_of([ids.plus(loss.first, step) for step in steps])
-            # Leave out old jobs that had these ids before the ids wrapped around. The start counts,
-            # too, because a task has the time of submission of its array.
+            # Leave out old jobs that had these ids before the ids wrapped around. A recent start
+            # makes a job new, too, because a task has the time of submission of its array, and that
+            # array may be old.
             found += [job for job in records if max(job.submit, job.start) >= oldest]
         return found
 
@@ -169,7 +171,7 @@ class Aftermath:
         """Return what the loss did to a job, or None if nothing. `queued` is the job as of now."""
         if self._is_void(array_of(record.name)):
             return Fate.FINISHED if record.has_ended and record.state != UNKNOWN else Fate.LOST
-        if self._is_void(record.id):  # A task of an array that has survived.
+        if self._is_void(record.id):  # The array has survived, but this task's own id is void.
             return Fate.RAN_TWICE if record.start else None
         if queued is None or record.state in REQUEUED:
             return None
@@ -184,7 +186,7 @@ class Aftermath:
         return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
     def _has_runaways(self, records: Sequence[ListedJob], queued: Container[int]) -> bool:
-        """Return whether slurmdbd shows a job from before the loss as active, but it is gone."""
+        """Return whether slurmdbd has a runaway record of a job from before the loss."""
         ids = [job.id for job in records if self._is_void(job.id) and job.state in ACTIVE]
         try:
             now = [*self._lists.records_of(ids[:IDS_AT_ONCE]), *self._lists.active_records()]

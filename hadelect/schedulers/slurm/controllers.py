@@ -132,7 +132,8 @@ def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Co
 def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
     """Return the short host name of `member`, as a SlurmctldHost line must have it.
 
-    The name in HAD_LIST is trusted only if HAD_LIST also has this machine under its host name. An
+    HAD_LIST need not use host names: it may call the machine cm1 `cm1-ib`. So another member's
+    entry is taken for its host name only if this machine's entry is this machine's host name. An
     unknown name becomes a placeholder for the administrator to replace.
     """
     if member == me:

@@ -65,7 +65,8 @@ class JobLists:
         return self._records(f"--jobs={','.join(map(str, ids))}") if ids else []
 
     def _records(self, *options: str) -> list[ListedJob]:
-        # A user chooses the directory, and must not be able to forge a line with it.
+        # The delimiter is random, because a user chooses the name of a job's directory, and must
+        # not be able to forge a line with that name.
         delimiter = secrets.token_hex(4)
         fields = "--format=JobIDRaw,JobID,User,State,Submit,Start,End,WorkDir"
         lines = self._output(*SACCT, "--parsable2", f"--delimiter=<{delimiter}>", fields, *options)

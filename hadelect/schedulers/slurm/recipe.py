@@ -83,8 +83,8 @@ class SlurmRecipe(Recipe):
         """Return the options and the variables for slurmctld that `init` writes into hadelect.conf.
 
         SLURM_CONF and PATH are set only if Slurm is not at its usual paths. If SLURM_CONF in the
-        administrator's shell names another file than the unit does, that file is used, without the
-        unit's options.
+        administrator's shell names another file than the unit does, the shell's file is used,
+        without the unit's options.
         """
         asked = os.environ.get("SLURM_CONF")
         if asked and not _is_same(Path(asked), self._unit_conf):

@@ -329,7 +329,10 @@ class SlurmService(Service):
             return None
 
     def _running_release(self) -> str:
-        """An upgrade takes effect only in a new process, as after `scontrol reconfigure`."""
+        """Return the release that was installed when we first saw the present pid of slurmctld.
+
+        An upgrade takes effect only in a new process, as after `scontrol reconfigure`.
+        """
         if (pid := self.pid) != self._running[0] or not self._running[1]:
             self._running = (pid, self._installed_release())
         return self._running[1]
@@ -381,7 +384,9 @@ class SlurmService(Service):
     # --- A planned stop ---
 
     def harm_of_move(self) -> str:
-        conf = self._conf_or_none()  # sacctmgr also hangs while slurm.conf includes a missing file.
+        # Skip the checks if slurm.conf cannot be read now. sacctmgr also hangs while slurm.conf
+        # includes a missing file, and that would look like a hang of slurmdbd.
+        conf = self._conf_or_none()
         if has_accounting(conf) and self._accounting.hangs():
             return HANGS
         return self._unsaved_jobs(conf, self._disk_obstacles(conf)) if conf else ""

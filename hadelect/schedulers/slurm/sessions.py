@@ -53,7 +53,8 @@ def sessions_at(
         argv = (find_tool(tool, program) or tool, "--local", "--noheader", *words)
         return run_tool(argv, ANSWER_SECONDS, {**plain, "SLURM_CONF": str(path)}, user=user)
 
-    # slurm.conf may already name the address at which slurmctld will be afterwards.
+    # `squeue` gets a temporary slurm.conf that names this machine. The real slurm.conf may already
+    # name the address at which slurmctld will be after `activate` or `deactivate`.
     with tempfile.NamedTemporaryFile("w", suffix=".conf", errors="surrogateescape") as file:
         kept = (
             f'{name}="{text}"' for name, text in conf.values.items() if FOR_COMMANDS.fullmatch(name)

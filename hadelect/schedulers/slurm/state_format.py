@@ -11,7 +11,8 @@ from pathlib import Path
 
 from hadelect.schedulers.slurm.repair import JOB_STATE, MAGIC
 
-# What precedes the protocol in each file. slurmctld saves these files at different times.
+# What precedes the protocol in each file. slurmctld saves these files at different times, so they
+# may have different protocols.
 PREFIXES = {"last_config_lite": b"", JOB_STATE: MAGIC, "node_state": MAGIC, "part_state": MAGIC}
 BEFORE_24_05 = {"20.11": 36, "21.08": 37, "22.05": 38, "23.02": 39, "23.11": 40}
 PROTOCOL_OF_24_05, PROTOCOL_OF_24_11 = 41, 42

@@ -36,7 +36,10 @@ def cut_off(jobs: Iterable[ListedJob], lost_at: int) -> Iterator[str]:
 def stuck_jobs(
     queue: Sequence[ListedJob], records: Sequence[ListedJob], causes: Container[int], lost_at: int
 ) -> Iterator[Stuck]:
-    """Yield the stuck jobs, each one before the jobs whose end would fail its dependency.
+    """Yield the stuck jobs, in the order in which their commands must run.
+
+    For example, job 8 waits for the ghost 7 with afterok. Job 8 then comes first, because
+    cancelling job 7 would make that dependency fail.
 
     A broken dependency counts only if it is on one of the job ids in `causes`.
     """
@@ -83,7 +86,11 @@ def _waits_for(job: ListedJob, names: Iterable[str]) -> bool:
 
 
 def _needed_results(pending: Iterable[ListedJob]) -> Iterator[str]:
-    """Yield the jobs whose cancellation would decide a condition that we cannot just remove."""
+    """Yield the jobs whose cancellation would decide a condition that we cannot just remove.
+
+    These conditions are afternotok, aftercorr, and afterok on a whole array. An afterok on a single
+    job is not among them, because `_update` removes it.
+    """
     for job in pending:
         for kind, name, result in CONDITION.findall(job.dependency):
             is_plain = kind == "afterok" and not name.endswith("*")
@@ -137,7 +144,8 @@ def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
     """Yield one line for all jobs that need the same command."""
     groups = defaultdict[str, list[str]](list)
     for job, command in stuck:
-        # A range of tasks would need quotes. The array's own id stands for all that wait.
+        # A range of tasks, such as 19_[25-30], would need quotes in a shell. So use the array's own
+        # id, which stands for all its tasks that wait.
         groups[command].append(str(job.id) if "[" in job.name else job.name)
     for command, names in groups.items():
         wholes = ",".join(sorted({name.partition("+")[0] for name in names}))

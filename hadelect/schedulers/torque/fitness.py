@@ -87,7 +87,8 @@ class Daemons:
                 missing_daemon(AUTHORIZER, "no command works").text,
                 FaultName.TORQUE_DAEMON_DOWN,
             )
-        elif AUTHORIZER not in running:  # pbs_sched exits if trqauthd is down.
+        elif AUTHORIZER not in running:
+            # pbs_sched exits if trqauthd is down, so the remedy restarts `expected`, too.
             yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
             yield missing_daemon(expected, "no job starts")

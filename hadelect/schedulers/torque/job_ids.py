@@ -34,7 +34,8 @@ T = TypeVar("T")
 # After this many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
 IDS = 100_000_000
 # A start skips this many ids. The other members may not have learned the ids of the half minute
-# before a failure. This allows 300 ids a second, and pbs_server saves serverdb for each of them.
+# before a failure. The margin is enough for 300 ids a second. That is a high rate for pbs_server,
+# which saves serverdb for each id.
 MARGIN = 10_000
 # A file that is more than so many seconds older than serverdb was not being written at the failure.
 RECENT_SECONDS = 60
@@ -168,9 +169,9 @@ class TorqueIdPlanner:
     def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
         """Return the ids of the jobs whose end is in the accounting logs, or None without logs.
 
-        Each day has its own log, and the newest is read first. The search stops at `deadline`, or
-        after a log in which a job was queued that has ended or is in `whole`. A log that cannot be
-        read gives None, too.
+        Each day has its own log, and the newest is read first. The search stops at `deadline`. It
+        also stops after a log that shows the submission of a known job. A job is known if it has
+        ended, or if it is in `whole`. A log that cannot be read gives None, too.
         """
         logs = sorted((self.state / "accounting").glob("[0-9]" * 8), reverse=True)
         ended = set[int]()

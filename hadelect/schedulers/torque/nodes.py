@@ -19,7 +19,8 @@ NODE_SECONDS = 1.0  # This limit is short, so that a move does not wait for a no
 # fault of one node is not a fault of the pool.
 SAMPLE = 3
 NODE_STATE = re.compile(r"^(\S+) +([a-z,-]+) *$", re.MULTILINE)
-# A restart of pbs_mom would lose the exit codes of the running jobs.
+# SIGHUP makes pbs_mom read its configuration again. A restart of pbs_mom would lose the exit codes
+# of the running jobs.
 RELOAD_MOM = "pkill -HUP -ox pbs_mom"
 REMEDY = (
     "give mom_priv/config of every node a $pbsserver line for each head node, and run"

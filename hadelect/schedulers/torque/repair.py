@@ -1,8 +1,8 @@
 """Repairs server_priv before pbs_server starts: `repair.py DIRECTORY OLD_ID NEW_ID`.
 
 The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
-ends, and the replication daemon takes its writes for those of pbs_server. The file imports nothing
-of hadelect, so that it starts fast.
+ends, and the replication daemon treats the repair's writes as writes of pbs_server. The file
+imports nothing of hadelect, so that it starts fast.
 """
 
 import contextlib
