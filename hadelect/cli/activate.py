@@ -163,7 +163,7 @@ def deactivate(form: str, **given: object) -> None:
 
 def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
     """Call `work`, print the report, and exit. During `work`, SIGTERM acts like Ctrl-C."""
-    # A broken ssh connection must not leave the cluster without a scheduler.
+    # Ignore SIGHUP, because a broken ssh connection must not leave the cluster without a scheduler.
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
@@ -485,7 +485,8 @@ class ThisMachine:
         survey, own = self._survey(), self._own
         way = plan_deactivation(survey)
         advice = [one for unit in own.units for one in dependents.of_hadelect(unit, UnitFiles())]
-        # Once the members are deactivated, nothing may delay the start of the scheduler.
+        # With WayBack.FINISH, all members are deactivated already, and nothing may delay the start
+        # of the scheduler. So the advice is only a warning in that case.
         if self._refuses(
             advice, may_refuse=way is not WayBack.FINISH and bool(own.stop_hadelect())
         ):

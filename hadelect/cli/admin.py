@@ -262,7 +262,8 @@ async def move_then(
         reply.text += f"; this did not {what}"
     elif request.dry_run:
         reply.text += f", then {what}"
-    elif not (reply := await act()).ok:  # The handover is done, so this is no refusal.
+    elif not (reply := await act()).ok:
+        # The handover is done, so set `late`, which keeps `print_reply` from saying "refused".
         reply.text, reply.late = f"the scheduler has moved to {request.to}, but {reply.text}", True
     return reply
 
@@ -295,7 +296,8 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
     while _same_run(now, started) and boottime() < until:
         await asyncio.sleep(RETRY_SECONDS)
         now = _leader(await ask(pool)) or now
-    # Only the last status decides, because the member that is asked may learn of the start late.
+    # Only the last status must show RUNNING, because the member that we ask may learn of the start
+    # late.
     runs = _same_run(now, started) and now.controllee.state == RUNNING
     return reply if runs else _ended_again(started.member, now)
 

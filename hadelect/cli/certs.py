@@ -101,7 +101,8 @@ class Site:
                 f"the authority's key is not here ({path}): run this where the first"
                 f" `{HADELECT} init` ran, or name the key with --ca-key"
             )
-        certificates_at(self.tls.ca)  # This call raises an error that names the file.
+        # If HAD_TLS_CA is missing or damaged, this call raises an error that names the file.
+        certificates_at(self.tls.ca)
         try:
             return Authority.of(content_of(self.tls.ca) or b"", key)
         except SetupError as error:
@@ -447,7 +448,8 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
-    # While a pool changes its authority, it trusts both. An older file has only the old authority.
+    # While a pool changes its authority, HAD_TLS_CA has both the old and the new authority. If
+    # `file` was written before that change, it has only the old authority.
     newest = max(authority.not_valid_before_utc for authority in new_authorities)
     if any(authority.not_valid_before_utc > newest for authority in trusted):
         raise SetupError(

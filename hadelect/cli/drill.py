@@ -291,7 +291,9 @@ class Drill:
                 has_failed = reply.successor_is_unable or await self._cannot_lead(trial.member)
                 self._end(trial, because, has_failed=has_failed)
                 heir = leader
-            # The first leader is tried last. So if it has failed, `heir` has already passed.
+            # After a failure, the scheduler returns to the first leader. If the first leader itself
+            # has failed, the scheduler goes to `heir`. That head node has already passed, because
+            # the first leader is tried last.
             if trial.verdict == FAILED:
                 await self._return(heir if trial.member == self._home else self._home)
             if trial.verdict != PASSED:
@@ -349,8 +351,8 @@ class Drill:
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
         """Return whether the failed check `reply` is the fault of the head node `name`.
 
-        The head node is not to blame if it answers but the outcome of the check is unknown, or if
-        this machine seems to be cut off from all other members.
+        A head node that answers is to blame, unless the outcome of the check is unknown. A silent
+        head node is to blame, unless this machine seems to be cut off from all other members.
         """
         if await self._answers(name):
             return not reply.late

@@ -189,7 +189,8 @@ async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str)
             )
         ]
 
-    # Taken before the histories are read. So a scheduler whose end they lack still ran at `now`.
+    # `now` is taken before the histories are read. So if the histories do not show the end of a
+    # scheduler, that scheduler still ran at `now`.
     now = time.time()
     found = await asyncio.gather(*map(milestones, sources))
     answered = frozenset(source.name for source in sources if source.was_read)
@@ -324,7 +325,8 @@ class HistorySource(ABC):
     ) -> Excerpt | HistoryReply:
         """Await a call for a piece of the history. The first reply also sets `self.ahead`.
 
-        If the member does not answer, raise HistoryUnreadable with `trouble` before the reason.
+        If the member does not answer, raise HistoryUnreadable. Its message is `trouble`, followed
+        by the reason.
         """
         sent = time.time()
         reply = await asked

@@ -2,8 +2,8 @@
 
 A pause is for work on the scheduler, its configuration or the network. hadelect then does not
 start, stop or move the scheduler. `disable` is like HTCondor's DisableHAD: one head node runs the
-scheduler, even after a reboot. The code calls both a hold, and the head node with the scheduler the
-holder.
+scheduler, even after a reboot. In the code, a "hold" is either a pause or a `disable`. The "holder"
+is the head node that has the scheduler during the hold.
 """
 
 import click
@@ -28,7 +28,7 @@ from hadelect.pb.control_pb2 import (
 )
 
 STATUS_SECONDS = 10.0
-WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would take a dry run for the command itself.
+WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would ignore --dry-run, and really do the work.
 
 
 class Length(click.ParamType[int]):

@@ -66,7 +66,9 @@ async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
     holds = answers.local and any(
         reply.answered_by == reply.paused.holder == leader for reply in answers.replies
     )
-    if leader and not holds:  # In a pause or after `disable`, this member leads without a lock.
+    # `holds` means that this member leads in a pause or after `disable`. Such a leader needs no
+    # lock, so it may create one.
+    if leader and not holds:
         return (
             f"{leader} leads: mount the file system of its lock; if that is gone, type this there"
         )

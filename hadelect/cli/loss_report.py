@@ -3,6 +3,9 @@
 Several members may report the same job, at different times and with different details. Some jobs
 are found in the state's files. Others come from a survey, in which the leader asks the running
 scheduler and its accounting what became of the jobs (had/service/after_loss.py).
+
+The "void" ids of a loss are one range of job ids, which contains the ids of the lost jobs and the
+ids that hadelect has skipped.
 """
 
 import time

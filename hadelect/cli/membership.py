@@ -261,7 +261,7 @@ def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) 
     """Raise Failure if the members or the lease in hadelect.conf differ from what HAD has read."""
     lease = loaded(load_lease, source.path, source.settings)
     lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
-    same_lease = abs(lease - read.lease_seconds) < 0.001  # The member counts whole milliseconds.
+    same_lease = abs(lease - read.lease_seconds) < 0.001  # HAD's lease is in whole milliseconds.
     if lists != [list(read.members), list(read.witnesses)] or not same_lease:
         text = (
             "nothing was done: the file has changed since the member on this machine read it;"

@@ -1,7 +1,7 @@
 """The exit codes of all commands, the exception Failure, and the printing of text.
 
-1. Members, files and daemons may send any text. Such text must not move the cursor of a terminal,
-   or reverse the direction of writing, so these characters are printed as escapes. JSON has its own
+1. Members, files and daemons may send any text. Characters that would move the cursor of a
+   terminal, or reverse the direction of writing, are therefore printed as escapes. JSON has its own
    escapes, and goes through click.echo.
 2. Importing this file does not load the configuration's parser, so `hadelect had` starts quickly.
 """
@@ -62,7 +62,8 @@ class Failure(click.ClickException):
             except OSError:
                 close_stdout()
         for line in self.message.split("\n"):
-            prefix = "" if line.startswith("    ") else "hadelect: "  # Users paste indented lines.
+            # An indented line gets no prefix, so that the user can copy and paste it.
+            prefix = "" if line.startswith("    ") else "hadelect: "
             click.echo(f"{prefix}{_printable(line)}", err=True, file=file)
 
 

@@ -2,8 +2,8 @@
 
 1. If this release of hadelect wrote the record, the first difference is shown, and the command
    exits with 1.
-2. If another release wrote the record, a difference is an error only with --strict. Otherwise the
-   rest is shown as it was recorded.
+2. If another release wrote the record, a difference is an error only with --strict. Without
+   --strict, the rest is shown as it was recorded.
 """
 
 import json

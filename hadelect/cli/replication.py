@@ -61,7 +61,8 @@ from hadelect.system.text import printable
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
-RESTORE_SECONDS = 3600.0  # May be long, because the leader has a time limit for each step.
+# This limit can be generous, because the leader has its own time limit for each step of a restore.
+RESTORE_SECONDS = 3600.0
 OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.STATE_ELSEWHERE)
 
 
@@ -259,7 +260,8 @@ async def _restore_backup(
 
 async def _forget_loaded(daemon: StateStub, name: str) -> None:
     request = pb.ForgetRequest(aside=name, reason="it was read from a file", operator=operator())
-    with suppress(grpc.aio.AioRpcError):  # If the saved copy stays, it raises no alarm.
+    # An error is ignored. The saved copy then stays, but this kind of saved copy raises no alarm.
+    with suppress(grpc.aio.AioRpcError):
         await call(daemon, request, COMMAND_SECONDS)
 
 

@@ -54,7 +54,8 @@ STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.
 # While there is a leader, these reasons keep every standby from leading. They are no faults.
 _OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic.PEER_HEARS_LEADER)}
-# `explain` shows these topics only in JSON if the member would lead and has no blocker.
+# If the member would lead and has no blocker, the text of `explain` leaves out these topics. The
+# JSON output always has them.
 _ROUTINE = {t.value for t in (Topic.PROMISED, Topic.MAJORITY, Topic.PRIORITY)}
 
 
@@ -178,7 +179,8 @@ def watch_screen(newest: Answers | None, silent_since: float | None, now: float)
 
 # --- hadelect explain ---
 #
-# A member's own explanation is preferred. If it does not answer, another member explains it.
+# `explain cm2` prefers the answer of cm2 itself. If cm2 does not answer, another member says what
+# it knows about cm2.
 
 
 @click.command()

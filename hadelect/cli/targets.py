@@ -136,7 +136,8 @@ def _short_names(entry: Address) -> tuple[str, str]:
 
 # --- Is the daemon on this machine of the pool that the configuration describes? ---
 #
-# Two configurations with the default HAD_STATE_DIR name the same sockets.
+# Two configurations with the default HAD_STATE_DIR name the same sockets. So a command for one pool
+# could reach the daemon of another pool.
 
 
 def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:

@@ -219,7 +219,10 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
 
 
 def _check_fence(settings: Settings, config: Config) -> None:
-    """Refuse a subreaper where the supervisor would refuse it, because processes may escape it."""
+    """Refuse HAD_FENCE_TREE = subreaper in the cases in which the supervisor would refuse it.
+
+    The scheduler's processes may escape a subreaper.
+    """
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:
         settings.error(

@@ -248,8 +248,9 @@ def load_timing(path: Path) -> tuple[str, ...]:
 def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
     """Read what `hadelect reload` needs to reach the HAD on this machine.
 
-    Only an unreadable file is an error, because HAD itself reports invalid values in its reply. For
-    the same reason, the result switches off the usual check that HAD runs with the file's HAD_POOL.
+    Only an unreadable file is an error, because HAD itself reports invalid values in its reply. HAD
+    also reports a changed HAD_POOL. So the result has `is_named=False`, which switches off the
+    usual check that HAD runs with the file's HAD_POOL.
     """
     return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 
@@ -298,8 +299,8 @@ def _own_entry(
     except InvalidValue as refused:
         settings.unresolved = isinstance(refused, Unresolved)
         elsewhere = written and any(own_entry.is_local(entry.host, host) for entry in listed)
-        # If this host has an entry with another port, the host is a member and its configuration
-        # has a mistake.
+        # If this host has an entry, but with another port than HAD_ARGS gives, `whose` is False.
+        # Such a host is a member, and its configuration has a mistake.
         settings.whose = not wanted and not elsewhere
         settings.error(source, refused.allowed, refused.remedy)
         return None

@@ -1,7 +1,7 @@
 """The configuration as one frozen object.
 
-Code outside this package never sees the configuration's text, the environment or a default. All
-times are in seconds. `rules_of` in state_dir/membership.py converts them for the core.
+Its values already combine the files, the environment, --set and the defaults. All times are in
+seconds. `rules_of` in state_dir/membership.py converts them for the core.
 """
 
 from ipaddress import IPv4Interface, IPv6Interface
@@ -87,7 +87,8 @@ class CheckSpec:
     failures: int = 3  # After this many failures in a row, the scheduler is restarted.
     timeout: float = MODULE_PROBE_SECONDS  # For each request of HAD_SCHEDULER's probe.
     # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
-    # probes then restart nothing: had/service/hangs.py decides that.
+    # probes then cause no restart by themselves. Instead, had/service/hangs.py decides whether to
+    # restart the scheduler.
     is_built_in: bool = False
 
 
@@ -276,8 +277,8 @@ def failover_bound(config: Config) -> float:
 def bound_of_lease(lease: float, arbitration: str) -> float:
     """Return the longest failover: the lease, the voters' extra wait, and one election round.
 
-    Mode lock adds a third of the lease, because the standbys read the lock only three times in a
-    lease.
+    The voters wait a little longer than the lease, because clocks drift. Mode lock adds a third of
+    the lease, because the standbys read the lock only three times in a lease.
     """
     look = lease / 3 if arbitration == "lock" else 0.0
     return lease + max(0.02, lease / 100) + min(ROUND_SECONDS, lease / 2) + look

@@ -592,7 +592,8 @@ class Language:
         needed = self._value("REQUIRE_LOCAL_CONFIG_FILE").lower()[:1] not in {"f", "0"}
         if isinstance(error, FileNotFoundError) and not needed:
             return
-        # An ordinary user must still be able to ask for the status.
+        # If an ordinary user may not read the file, that is only a warning, because this user must
+        # still be able to ask for the status.
         secret = isinstance(error, PermissionError) and os.geteuid() != 0
         found = self.macros.find(name)
         finding = Finding(

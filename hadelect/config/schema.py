@@ -273,7 +273,8 @@ MOVED_BY: dict[str, dict[str, str]] = {
     "release_dir": {"lib": "$(RELEASE_DIR)/lib", "libexec": "$(RELEASE_DIR)/libexec"},
 }
 
-# For `use CATEGORY : TEMPLATE`. All other templates of these categories set nothing that HAD reads.
+# For `use CATEGORY : TEMPLATE`. In these categories, a template that is not in TEMPLATES sets
+# nothing that HAD reads.
 CATEGORIES = frozenset({"role", "security", "feature", "policy"})
 _CENTRAL_MANAGER = {"DAEMON_LIST": "$(DAEMON_LIST) COLLECTOR NEGOTIATOR"}
 TEMPLATES: dict[tuple[str, str], dict[str, str]] = {

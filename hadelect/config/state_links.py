@@ -39,7 +39,10 @@ def _leading_out(roots: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
 
 
 def _links_below(root: Path) -> Iterator[Path]:
-    """Yield the links that belong to the user root or to the state's owner, and so not to jobs."""
+    """Yield the symbolic links below `root` that belong to uid 0 or to the owner of `root`.
+
+    Links of other users are left out, because they belong to jobs.
+    """
     try:
         owners = {0, root.stat().st_uid}
     except OSError:

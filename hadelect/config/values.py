@@ -683,8 +683,8 @@ def _controllee_name(text: str) -> str:
 #    have forgotten a promise, so it votes for nobody for that long. A longer lease could outlast
 #    this wait.
 # 2. In the modes majority and lock, the margin is at least a sixth of the lease. While chrony
-#    corrects a clock, it lets the clock run up to 8.3 % fast or slow, and this can happen on every
-#    host.
+#    corrects a clock, it lets the clock run up to 8.3 % fast or slow. If one member's clock runs
+#    fast and another's runs slow, the two differ by a sixth.
 
 LONGEST_LEASE = LONGEST_LEASE_MS / 1000
 LEAST_MARGIN = 1 / 6  # A fraction of the lease.

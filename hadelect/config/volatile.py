@@ -30,7 +30,11 @@ def volatile_warnings(config: Config, file: Path | None) -> Iterator[str]:
 
 
 def _is_trial(config: Config, file: Path | None) -> bool:
-    """Return whether the pool is on one machine, or its configuration is temporary, too."""
+    """Return whether the pool seems to be only a trial.
+
+    A pool is a trial if all its members are on this machine. It is also a trial if both `file` and
+    HAD_STATE_DIR are in temporary directories.
+    """
     places = (*TEMPORARY, Path(tempfile.gettempdir()))
     return are_all_here(config.voters) or (
         file is not None
@@ -49,7 +53,8 @@ def why_volatile(directory: Path) -> str:
 
 
 def _is_in_memory(mount: Mount) -> bool:
-    # In a container, the upper directory of an overlay is a path of the host, and is not visible.
+    # An overlay stores its changes in its upper directory, so the mount of that directory decides.
+    # In a container, the upper directory is a path of the host, which we cannot see.
     if mount.upper and os.path.isdir(mount.upper):  # noqa: PTH112 - It never raises.
         mount = mount_above(mount.upper) or mount
     return mount.file_system in IN_MEMORY or bool(RAM_DISK.match(mount.origin))

@@ -3,7 +3,8 @@
 1. Every process that is started here is also stopped here, whatever happens. Members are found by
    their pids. Processes that they leave behind are found by the demo's own files in their command
    lines.
-2. A signal is sent to a pid only if its process has just been identified.
+2. A signal is sent to a pid only if its process has just been identified, because an old pid may
+   belong to another process.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from hadelect.history.history_file import FILE, excerpt
 from hadelect.system import proc
 
 EXIT_SECONDS = 10.0  # After a fatal signal, the demo waits this long for the supervisor to exit.
-END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds. After this time, SIGKILL follows.
+END_SECONDS = 8.0  # SIGKILL follows this long after SIGTERM. A normal stop takes milliseconds.
 # If the path of the temporary directory is longer than this, /tmp is used instead. The path of a
 # Unix socket has at most 107 bytes.
 LONGEST_HOME = 50
