@@ -234,7 +234,8 @@ class Process:
 
     def _refused(self, because: str) -> NoReturn:
         """Report problems that an operator must repair, one on each line, and exit."""
-        # Without a log file, stderr would show the problems twice.
+        # `refuse` prints the problems to stderr. Log them only if the log is a file, because stderr
+        # would otherwise show them twice.
         if self._prepared.config.log.path is not None:
             self._last_words("; ".join(because.splitlines()))
         refused_start.note(self._prepared.config.state_dir, because.splitlines())

@@ -79,7 +79,8 @@ def and_more(text: str, left_out: int) -> str:
 
 QUEUED = 2_000  # At most this many lines wait for a slow or full disk.
 SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
-# The delay between writing a line and syncing it, so that no election waits for the disk.
+# The delay between writing a line and syncing it. An immediate sync could occupy the disk while an
+# election is writing its record.
 SYNC_SECONDS = 1.0
 AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after this time.
 

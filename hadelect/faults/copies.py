@@ -74,7 +74,8 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
             )
     yield from _broken_links(heads)
     for row in heads:
-        # A copy's `problem` is already reported as the reason why that standby is unfit.
+        # Skip a standby whose copy has a `problem`, because that is already reported as the reason
+        # why the standby is unfit. Do not skip it if a pause or `disable` hides that reason.
         is_told = row.replica.problem and not is_held_back(view, row)
         if row not in leading and not is_told and _needs_consent(view, row):
             yield _unusable(row)
@@ -96,6 +97,7 @@ def _heads(view: StatusReply) -> list[MemberStatus]:
 
 
 def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
+    """Return whether a start on this standby's copy would be refused if the leader failed now."""
     if row.replica.HasField("needs_consent") or not row.HasField("replica"):
         return row.replica.needs_consent
     # An earlier release sends no `needs_consent`. So look for a missing copy or an unknown lag.

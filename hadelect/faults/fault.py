@@ -28,7 +28,8 @@ class Fault:
     These keys of `facts` are used:
 
     - `because`: the cause, in the words of whoever has found it.
-    - `subject`: what tells this fault from others of its name and member, such as a saved copy.
+    - `subject`: what the fault is about, such as the name of a saved copy. It distinguishes faults
+      that have the same name and member.
     - `advice`: how the pool gets a leader or a scheduler again.
     - `of`: "copy" if the fault is about the replicated state.
     """

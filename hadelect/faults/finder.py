@@ -85,10 +85,11 @@ def scheduler_state(row: MemberStatus) -> str:
 
 
 def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
-    """Return advice to append to the fault that the leader's scheduler is stopped, or ""."""
+    """Return how to start the leader's stopped scheduler, as the end of a fault's text, or ""."""
     if leader.controllee.state != "stopped":
         return ""
-    # The text in `unready_because` already contains advice.
+    # `untouched` means that the pool is paused. If `unready_because` is set, that text has advice
+    # of its own.
     if view.paused.untouched and not leader.unready_because:
         return f" (`{HADELECT} restart` starts it)"
     if leader.controllee.restarts and list(filter(could_lead, view.members)) == [leader]:

@@ -48,12 +48,13 @@ def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[
 
 
 class HistoryFile(RotatingFile):
-    """The file of the history. The private fields of a line go to a file of their own."""
+    """The file of the history. A line's private fields go to another file (private_lines.py)."""
 
     def emit(self, record: logging.LogRecord) -> None:
         line = record.getMessage()
         if (public := private_lines.public_line(line)) != line:
-            # On a full disk, the public line's write fails too, and both writes are tried again.
+            # An error can be ignored here. On a full disk, the write of the public line fails too,
+            # and the LogWriter then repeats this whole call.
             with contextlib.suppress(OSError):
                 private_lines.store(Path(self.baseFilename), [line], self.maxBytes)
         super().emit(logging.makeLogRecord({"msg": public}))
@@ -61,7 +62,8 @@ class HistoryFile(RotatingFile):
     def sync(self) -> None:
         """Sync the history and its private file.
 
-        If the line about a scheduler's end were lost, the history would show a false split.
+        If a power cut lost the line about a scheduler's end, the history would show a split brain
+        that never happened.
         """
         history = Path(self.baseFilename)
         for path in (history, private_lines.private_name(history)):
@@ -124,7 +126,8 @@ class History:
 # One read returns at most this many bytes, far less than a gRPC message may hold.
 LIMIT = 1_000_000
 LONGEST_REPLY = 2 * LIMIT
-# One read skips about this many bytes of old lines at most, because its client has a time limit.
+# A read skips the lines that are older than `since`. It returns after this many skipped bytes,
+# because its client has a time limit.
 LONGEST_SKIP = 5 * LIMIT
 LINE_START = b'{"time":"'
 WAITING = 8  # At most this many readers may wait for the thread.

@@ -115,9 +115,11 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
 def _followed_again(
     lost: Milestone, later: Sequence[Span], ordered: Sequence[Milestone], answers: Answers
 ) -> float:
-    """Return the last time at which a later leader followed the leader in `lost` again, or -inf.
+    """Return when a leader of `later` last followed the leader in `lost` again, or -inf if never.
 
-    Unless the leader in `lost` was elected again, it has then led during the whole split.
+    For example, cm2 loses contact with the leader cm1, becomes a second leader, and later follows
+    cm1 again. This shows that cm1 has led during the whole split brain. It would not show that
+    after a restart or a new election of cm1, so the milestones from then on are ignored.
     """
     leader = lost.other
     anew = (e.at for e in ordered if e.member == leader and e.kind in {Mark.STARTED, Mark.LEADS})
@@ -161,7 +163,8 @@ def _spans(
     ]
     last_ends = {span.member: span.end for span in spans}
     spans += _from_followers(ordered, by_member, answers)
-    # An active member's span may have begun in an unread history, or before the stored milestones.
+    # Add the present span of each active member, if the milestones do not show it. That span may
+    # have begun in an unread history, or before the stored milestones.
     spans += [
         Span(member, 0, since, answers.now)
         for member, since in answers.active.items()
@@ -237,7 +240,7 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
     """Return whether a leader with a higher term replaced the leader of `span` before its end.
 
-    A second leader in a split replaces nobody if it follows the first one again.
+    If cm2 leads beside cm1 in a split brain and then follows cm1 again, cm2 has not replaced cm1.
     """
     rivals = set()
     for one in _between(ordered, span.begin, span.end):
@@ -269,10 +272,12 @@ def _heard_until(
 ) -> float | None:
     """Return when the other members last heard from the leader of `span`, up to the time `limit`.
 
-    Return None if no member has recorded that it lost contact with this leader, or if all that did
-    so followed the leader again afterwards. With `in_any_term`, following it in a higher term
-    counts too, because a leader raises its term after a split. Pass `in_any_term` only if no new
-    election of this leader is known before `limit`.
+    The time comes from the members that have recorded a loss of contact with this leader. A member
+    is ignored if it followed this leader again afterwards. Return None if no member remains.
+
+    With `in_any_term`, a member is also ignored if it followed this leader again in a higher term,
+    because a leader raises its term after a split brain. Pass `in_any_term` only if no new election
+    of this leader is known before `limit`.
     """
     heard: dict[str, float] = {}
     for one in _between(ordered, span.begin - ROUNDING, limit):

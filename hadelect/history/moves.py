@@ -48,7 +48,8 @@ class Past:
         # If a run is in several splits, the dictionary keeps the one whose other run ended last.
         ended.sort(key=lambda split: split.remaining.end)
         self.split_ended_by = {split.stopped: split for split in ended}
-        # Each pair is a time, and the run that was the pool's newest or only one from then on.
+        # A turn is (time, run): from that time on, this run is the pool's current scheduler. There
+        # is a turn when a run begins, and when a split ends.
         turns = [(run.begin, run) for run in runs] + [(one.end, one.remaining) for one in ended]
         self._returns = list(self._elder_remains())
         turns += self._returns
@@ -87,7 +88,9 @@ class Past:
         for run, split in self.split_ended_by.items():
             found.append((split.end, run, self._leadership(split.remaining.member, split.end)))
         told = {run.last for run in self.split_ended_by}
-        for span in self._leaderships:  # Two leaders may meet before both run a scheduler.
+        # A split brain may end before both leaders run a scheduler. `splits` does not find such a
+        # split brain, so its end is added here.
+        for span in self._leaderships:
             left = span.last
             if left and left.cause == Cause.SPLIT_BRAIN.value and left.other and left not in told:
                 rival = self._leadership(left.other, span.end)

@@ -30,7 +30,8 @@ def public_entry(entry: Entry) -> Entry:
     event = entry["event"]
     if event["kind"] not in KINDS or not any(event.get(name) for name in FIELDS):
         return entry
-    # Only JOB_HARMED has a `fate`, and its sentence has no private field.
+    # The sentence of JOB_LOST has private fields, so it is replaced. The sentence of JOB_HARMED has
+    # none. Only JOB_HARMED has a `fate`.
     because = entry.get("because") if "fate" in event else f"job {event.get('job')} is lost"
     blanks = {name: "" for name in FIELDS if name in event}
     return {**entry, "because": because, "event": {**event, **blanks}}

@@ -1,8 +1,10 @@
 """Finds the times in which two members ran a scheduler at once, in the members' histories.
 
+Such a time is called a split. A run is the span in which one scheduler ran.
+
 `monitor`, `history --moves` and the note in `status` all use this one rule. It accepts two proofs:
 
-1. One leader has met the other, that is, heard of it. That holds however short the split was.
+1. One leader has met the other, that is, heard of it. This finds even a very short split.
 2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
    finds a split in which one side was stopped before the network was mended.
 """
@@ -62,7 +64,10 @@ def _by_member(runs: Iterable[Span]) -> RunsOf:
 
 
 def _joined(found: Iterable[Split]) -> list[Split]:
-    """Join the several proofs of one split, and the runs of a scheduler that restarted in it."""
+    """Join the splits of the same two members that are at most CLOCK_SLACK apart.
+
+    One split is found several times if it has several proofs, or if a scheduler restarted in it.
+    """
     joined: list[Split] = []
     places: dict[frozenset[str], int] = {}
     for split in found:
@@ -117,11 +122,13 @@ def _were_in_turn(*runs: Span) -> bool:
 
 def _met(stopped: Span, remaining: Span, at: float, answered: Collection[str]) -> Split:
     end = at
-    if stopped.exact and remaining.exact:  # The leader that stayed may have given way later.
+    # The leader that went on leading at the meeting may still have been the first one to stop.
+    if stopped.exact and remaining.exact:
         stopped, remaining = sorted((stopped, remaining), key=lambda run: run.end)
         end = stopped.end
     begin = max(stopped.begin, remaining.begin)
-    # A run whose begin is unknown (-inf) is surely the older one only if its member's history was
+    # The split begins when the younger run begins, so we must know which run is the older one. A
+    # run whose begin is unknown (-inf) is surely the older one only if its member's history was
     # read, and if the other run's begin is in the lines that were read, too.
     is_timed = begin > -inf and all(
         run.begin > -inf or (run.member in answered and (other.first or not other.exact))

@@ -54,10 +54,12 @@ def announce(spec: MonitorSpec, announcement: Announcement) -> None:
 
 def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     """Return the mail with headers. Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address."""
-    # Each failure stays on one line, for programs. Python encodes a body with lines over the limit.
+    # Each failure must stay on one line, for programs that read the mail. So the limit is high: if
+    # a line exceeds it, Python encodes the body, which breaks the long lines.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
     pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
-    # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
+    # "=?" is broken up, because Python would decode =?utf-8?q?=0A?= in the subject to a newline,
+    # which would begin another header.
     subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
     message["Subject"] = shortened(subject, LONGEST_SUBJECT)
     try:

@@ -238,8 +238,8 @@ def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> S
     place = bisect_right(lost, until, key=lambda event: event.at)
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
         return last
-    # This time is on the clock of the member that then stood for election, as is the start of that
-    # member's own scheduler.
+    # `event.at` is on the clock of the member that stood for election. If that member starts the
+    # next scheduler, both ends of the gap are on one clock, so an error of that clock does no harm.
     event = lost[place - 1]
     return Span(event.other, 0, event.at, event.at, doubt=event.doubt)
 
@@ -426,8 +426,8 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
     """Yield a failure for each copy that is too far behind, unless COPY_UNUSABLE reports it.
 
-    Members before 0.5.0 do not report that fault. A lag of up to STATE_PATIENCE is never a failure
-    here, and neither is an unknown lag.
+    This is needed because members before 0.5.0 do not report COPY_UNUSABLE. A lag of up to
+    STATE_PATIENCE is never a failure here, and neither is an unknown lag.
     """
     told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
     for member, lag in present.lag.items():
@@ -466,7 +466,8 @@ EXPECTED = (
 def faults(present: Present) -> Iterator[Failure]:
     """Yield a failure for each fault that degrades the pool, and is neither TIMED nor EXPECTED."""
     for fault in present.faults:
-        # `conditions` finds this fault in the history only after a write has failed.
+        # `conditions` finds this fault in the history only after a write has failed. So it is
+        # reported here too, with the same kind and subject, and `find` joins the two failures.
         if fault.name == FaultName.STATE_DIR_FAILS:
             yield Failure(What.DISK, str(fault), present.now, None, fault.member)
         elif fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
@@ -495,7 +496,10 @@ def _subject(fault: Fault) -> str:
 
 
 def is_renamed(old: Failure, new: Failure) -> bool:
-    """Return whether `old`, a lasting fault that was stored without a name, may be `new`."""
+    """Return whether `new` may be the same failure as `old`, although their subjects differ.
+
+    That happens if `old` still lasts, and was stored without the name of its fault.
+    """
     if old.end is not None or old.what is not new.what:
         return False
     if old.what is What.FAULT and not old.subject:

@@ -220,8 +220,8 @@ def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
     """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)
-    # Milestones stay longer while some member's history cannot be read, because that history may
-    # still add to them.
+    # Milestones stay longer while some member's history cannot be read. When that history is read
+    # at last, its milestones must be judged together with the others of the same time.
     since = max(memory.since, min(now, oldest) - DAY, now - LONGEST_DAYS * DAY)
     # The newest milestone of each member and kind stays regardless of its age, so that lasting
     # failures stay known.

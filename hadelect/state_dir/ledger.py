@@ -71,7 +71,10 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return a note for `status` if a start within MENTIONED_SECONDS lacked recent changes."""
+        """Return a note for `status` if the scheduler has started without its last changes.
+
+        The note is shown for MENTIONED_SECONDS after that start.
+        """
         entry = self.newest
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []

@@ -87,7 +87,8 @@ def in_force(config: Config, store: RecordFile | Preview) -> Membership:
     """Return the head nodes and witnesses from `store`, with the addresses of the other members.
 
     Raises StateDirError if this member must not start with that list. For example, the list may
-    name only this member while hadelect.conf names more, so that it may come from an old backup.
+    name only this member while hadelect.conf names more. Such a list may come from an old backup,
+    and this member would then lead beside the others.
     """
     voters, current = store.voters, store.current
     is_agreed = voters_of(store.found.record) is not None

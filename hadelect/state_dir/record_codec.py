@@ -60,8 +60,9 @@ def encode(memory: Memory) -> bytes:
     body = {
         "format": FORMAT,
         # A release that knows only format 1 can read the list of members, but does not understand
-        # that the pool has changed the list. A release with format 3 drops the mode and the state
-        # mark. That is safe: without a mark, a later release assumes that a scheduler was started.
+        # that the pool has changed the list. So after the first change of the agreed configuration,
+        # a reader must know format 3. A release with format 3 drops the mode and the state mark.
+        # That is safe: without a mark, a later release assumes that a scheduler was started.
         "readable_by": 3 if config and config.number > 1 else 1,
         "boot_id": memory.boot_id,
         "members": memory.voters.members,
@@ -151,8 +152,8 @@ def config_from(body: dict[str, Any]) -> PoolConfig:
 # --- The agreed configuration ---
 #
 # The lists in force are in the keys "members" and "witnesses" already, where the first release
-# reads them too. The file has little room. So a name in the old lists that is also in the new lists
-# is written as its index in the new lists.
+# reads them too. During a change, the key "before" has the old lists. The file has little room. So
+# if a name in the old lists is also in the lists in force, it is written as its index there.
 
 
 def _agreed(config: PoolConfig) -> dict[str, Any]:

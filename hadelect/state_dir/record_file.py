@@ -250,8 +250,8 @@ class RecordFile:
     def _overwrite_in_place(self) -> None:
         """Make sure that the record's file can be overwritten on a full disk. Raises OSError.
 
-        A file that an earlier release made on btrfs is copied at every write, so it is replaced
-        here. If that fails, a warning is added.
+        A file that an earlier release made on btrfs uses copy-on-write, so every write needs free
+        space. Such a file is replaced here. If that fails, a warning is added.
         """
         fd, because = double_slot_file.in_place(str(self.path), self._fd)
         if fd != self._fd:

@@ -44,7 +44,9 @@ class BannerLine:
 
     text: str
     fault: Fault | None = None  # The page shows when this fault began.
-    command: str = ""  # For the operator to type, so the page shortens no member's name.
+    # A command for the operator to type. It is apart from `text`, in which the page shortens the
+    # members' names.
+    command: str = ""
 
 
 def page_dict(reply: StatusReply, health: Health) -> dict[str, Any]:

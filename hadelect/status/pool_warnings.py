@@ -59,7 +59,8 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         return f"{words}; `{end_of(known)}`{'' if is_near else f' on {holder}'} ends this"
     if holder in reached(rules, state, now):
         return f"{words}; {holder} does not lead yet: `{HADELECT} explain {holder}` says why"
-    # The other members end the hold only after its length and another fifth have passed.
+    # Without the holder, the other members wait a fifth longer than the hold's length, because
+    # their clocks may run at another speed. For a hold of 60 minutes, they wait 72 minutes.
     if known.until:
         free_at = known.until + (known.until - known.since) // 5
         words += f"; without {holder} it ends by itself, not before {stamp_of(free_at)}"
@@ -124,7 +125,7 @@ def _other_configurations(
     files = {**dict(facts.other_files), rules.me: own_file_difference(facts, state)}
     known = {**digests, rules.me: facts.config_digest}
     # The hash covers the lists and the lease too, so it is compared only among members whose files
-    # agree in these. With the order of `rules.voters`, every member yields the same texts.
+    # agree in these. The loop follows `rules.voters`, so that every member yields the same texts.
     alike: dict[str, list[Name]] = {}
     for name in rules.voters:
         if name in there:

@@ -361,7 +361,7 @@ class ChildReaper:
 # descriptors to serve a thousand clients that watch its status. Programs that the daemon starts get
 # the original limit. The scheduler is not affected, because the supervisor starts it.
 
-# Some hard limits are a billion. Closing this many descriptors one by one would take minutes.
+# Some hard limits are a billion. Closing a billion descriptors one by one would take minutes.
 MAX_OPEN_FILES = 65_536
 
 _given: list[int] = []  # The soft limit from before it was raised.

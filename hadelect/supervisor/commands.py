@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 MAX_RUNNING = 8
 # If this many commands of one name cannot be killed, no further command of that name is started.
-# Such commands are not included in MAX_RUNNING.
+# Commands that cannot be killed do not count towards MAX_RUNNING.
 MAX_STUCK = 4
 REMEDY = "repair what they wait for, most often a file server"
 # If a monitor has not killed its command this long after it should have, the supervisor kills both.
@@ -178,7 +178,7 @@ class CommandRunner:
             self._loop.unwatch(fd)
         running.channel.close()
         if running.kill_loop:
-            running.kill_loop.cancel()  # The loop uses the pidfd that is closed next.
+            running.kill_loop.cancel()  # The kill loop uses the pidfd that is closed next.
         os.close(running.pidfd)
         self._children.status(running.pid)
         if not running.is_reported and not running.is_orphan:

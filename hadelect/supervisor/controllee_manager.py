@@ -313,8 +313,9 @@ class ControlleeManager:
         elif term < self._terms.term or term <= self._terms.released or running not in (0, term):
             in_force = running or self._terms.term or "none"
             self._refuse("stop", term, f"the term in force here is {in_force}")
-        # An init without a term is being killed, for example with a unit that somebody else has
-        # started. The secret is revealed only when that kill is complete.
+        # The init has started no scheduler, but its process tree is being killed. For example,
+        # somebody else has started the scheduler's unit. The secret is revealed only when that kill
+        # is complete.
         elif tree and tree.kill_loop and not running:
             tree.term, tree.stop_reason = term, because or "stopped by command"
             if tree.kill_loop.is_stuck:
@@ -435,7 +436,7 @@ class ControlleeManager:
         tree.close()
         if tree.stop_reason and not tree.is_orphan:
             self._loop.after(_PAUSE_MS, self._get_ready)
-        else:  # The scheduler may be restarted here, or this init had not started one.
+        else:  # No pause: the scheduler may be restarted here, or this init had not started one.
             self._get_ready()
 
     def _report_released(self, term: int, because: str, killed: str = "") -> None:

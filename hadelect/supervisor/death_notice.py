@@ -27,8 +27,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from hadelect.supervisor.linux import EventLoop
 
-# Old peers (since commit 438c4c2) drop datagrams of another version or an unknown kind, and ignore
-# unknown keys.
+# Every release drops datagrams of another version or of an unknown kind, but ignores unknown keys.
+# So a new key needs no new version.
 VERSION = 1
 MAX_BYTES = 1024
 MAX_TEXT = 255  # A name of a pool or a member has at most this many characters.

@@ -78,7 +78,7 @@ class ExternalFence:
         self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
         self._kill_command: Command | None = None  # KILL or STOP while it runs.
-        # True if no START of ours could still start the scheduler when the last KILL or STOP began.
+        # True if the last KILL or STOP began so late that no START of ours can undo it.
         self._kill_is_final = False
         self._kill_code: int | None = None  # The exit code of the last KILL or STOP.
         # True when a KILL or STOP has ended that no START of ours can undo. The next answer of
@@ -98,8 +98,11 @@ class ExternalFence:
     def kill(self) -> None:
         """Kill the unit's cgroup, start KILL (or else STOP), and kill hadelect's init.
 
-        The command is not started if the scheduler is known to have run in that cgroup, if an
-        earlier command is still running or has only just failed, or if STATUS is due first.
+        KILL or STOP is not started in these cases:
+
+        - The scheduler is known to have run in the unit's cgroup, so killing the cgroup is enough.
+        - An earlier KILL or STOP still runs, or has failed less than _RETRY_MS ago.
+        - STATUS runs, or must run next.
         """
         # The cgroup comes first, because a command may hang.
         try:
@@ -180,8 +183,8 @@ class ExternalFence:
             return True
         self.because = f"STATUS {words}"
         self.was_found = self.was_found or code == RUNS
-        # KILL or STOP did not help. The deadline has passed anyway, so the next attempt gets the
-        # longer time limit.
+        # KILL or STOP did not help. The first KILL has a short time limit, so that the scheduler is
+        # dead before the lease ends. That has failed, so the next attempt gets _STOP_LIMIT_MS.
         if self._was_killed:
             self._kill_failed = True
             self._retry_at = boottime_ms() + _RETRY_MS
@@ -385,7 +388,10 @@ class ExternalInit(Init):
         self._next_check = self._loop.after(gap, self._check_cgroup)
 
     def _ask_status(self) -> None:
-        """Start STATUS, unless it still runs. In the phase WARM, a cgroup makes STATUS needless."""
+        """Start STATUS, unless the previous STATUS still runs.
+
+        In the phase WARM, STATUS is not needed if the unit's cgroup is known.
+        """
         if self._next_status:
             self._next_status.cancel()
         external = self._external

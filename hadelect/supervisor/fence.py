@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 
 HOOK_MARK = b"HADELECT_HOOK="
-# `auto` tries these fences in this order, the best one first.
+# With HAD_FENCE_TREE = auto, these fences are tried in this order, the best one first.
 KINDS = ("namespace", "cgroup", "subreaper")
 
 
@@ -221,7 +221,7 @@ def remove_cgroup(path: str) -> None:
 def _own_cgroup() -> str:
     with open("/proc/self/cgroup", encoding="utf-8") as file:
         ours = [line[3:].strip() for line in file if line.startswith("0::")]
-    # Any user may have a FUSE mount, with any bytes in its name.
+    # Invalid UTF-8 is tolerated, because any user may have a FUSE mount with any bytes in its name.
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace", newline="\n") as file:
         mounts = [line.split(" ") for line in file if " - cgroup2 " in line]
     if not ours or not mounts:
@@ -232,7 +232,10 @@ def _own_cgroup() -> str:
 
 
 def _unescaped(path: str) -> str:
-    """Undo the octal escapes in a path of the mount table. The backslash must come last."""
+    """Undo the octal escapes in a path of the mount table.
+
+    The backslash is restored last, so that it cannot be taken for the start of another escape.
+    """
     for char in " \t\n\\":
         path = path.replace(f"\\{ord(char):03o}", char)
     return path

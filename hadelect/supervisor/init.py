@@ -229,7 +229,7 @@ class Init:
         self._ask_to_stop(self._tree_pids() if self._daemonised else [self._main_pid])
 
     def _ask_to_stop(self, pids: list[int]) -> None:
-        for number in (self._spec.stop_signal, signal.SIGCONT):  # A stopped process must wake up.
+        for number in (self._spec.stop_signal, signal.SIGCONT):  # SIGCONT wakes a frozen process.
             for pid in pids:
                 _signal(pid, number)
 
@@ -349,8 +349,8 @@ class Init:
         if self._kind == "namespace":
             # This hits all processes at once, so none can escape by a fork.
             _signal(-1, signal.SIGKILL)
-            # Report before waiting, because the init acknowledges no deadline while the processes
-            # die.
+            # Report before waiting, because the init answers no `extend` while the processes die.
+            # After the report, the supervisor answers the daemon in the init's place.
             packets.send(self._channel, body)
             _wait_for_all()
             os._exit(0)

@@ -97,7 +97,9 @@ def lacks() -> str:
     return ""
 
 
-# --- Files in memory. conda's Python has neither these calls nor those for pidfds ---
+# --- Files in memory ---
+#
+# These calls, and those for pidfds, go through the C library, because conda's Python lacks them.
 
 
 def memory_file(name: str, size: int | None = None) -> int:
@@ -192,7 +194,7 @@ def raise_priority() -> None:
     """Give this thread the real-time policy SCHED_RR, if that is permitted.
 
     Forked processes do not inherit the policy. Do nothing if the administrator has set another
-    policy or a nice value, because our children would then lose that setting.
+    policy or a nice value, because with SCHED_RR our children would not inherit that setting.
     """
     if os.sched_getscheduler(0) != os.SCHED_OTHER or os.getpriority(os.PRIO_PROCESS, 0):
         return

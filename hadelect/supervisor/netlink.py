@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # No address that hadelect adds has a longer lifetime than this. An address from DHCP counts as
-# fixed, because the DHCP client renews it long before so little time is left.
+# fixed, because the DHCP client renews it while its remaining lifetime is still much longer.
 LONGEST_SECONDS = 30
 
 _ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22

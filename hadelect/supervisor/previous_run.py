@@ -49,7 +49,8 @@ def lock_state_dir(state_dir: str) -> int:
     try:
         os.makedirs(state_dir, mode=0o755, exist_ok=True)
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        # Whoever may read the file can lock it. Earlier releases made it readable for everybody.
+        # Other users must not be able to read the file, because any reader could lock it. A file
+        # from an earlier release is readable for everybody.
         if os.fstat(fd).st_mode & 0o044 and os.fstat(fd).st_uid == os.geteuid():
             os.fchmod(fd, 0o600)
     except OSError as error:

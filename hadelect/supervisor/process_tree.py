@@ -68,7 +68,8 @@ class Tree:
         self.end_reason = ""
         self.faults = packets.NO_FAULTS  # The flags that say why the start has failed.
         self.is_clean = False  # True if the scheduler's main process has exited last, with code 0.
-        # True from the scheduler's start until the init reports that it has ended without a kill.
+        # Set at the scheduler's start. Cleared when the init reports that the scheduler has ended
+        # without a kill.
         self.needs_kill = False
 
     def facts(self) -> packets.Body:

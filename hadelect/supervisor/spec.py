@@ -156,6 +156,8 @@ def optional_user(body: Body) -> User | None:
 
 # --- A scheduler that another manager runs ---
 #
+# STATUS, STOP and KILL stand for the administrator's commands <X>_STATUS, <X>_STOP and <X>_KILL.
+#
 # 1. If the scheduler's cgroup is known, the cgroup decides whether the scheduler runs. Otherwise
 #    STATUS decides.
 # 2. STATUS exits with 0 if the scheduler runs, and with 3 if it is stopped. Any other exit code, or

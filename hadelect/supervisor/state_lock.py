@@ -150,8 +150,9 @@ def write_precheck(
     - After a reboot, the entries in `filled` must not be empty.
     - If `content` is true, at least one of the `roots` must contain a file that is not empty.
 
-    Pass `seen=False` if the caller has not just looked at these files. A reboot since the previous
-    call then still triggers the check of `filled`.
+    Pass `seen=False` if the caller has not just looked at these files. The old boot id then stays
+    in state.expected. So if the machine has rebooted since that id was written, the next start
+    still checks `filled`.
     """
     if not roots:
         with contextlib.suppress(FileNotFoundError):

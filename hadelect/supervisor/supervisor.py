@@ -131,7 +131,7 @@ class Supervisor:
         if self._daemon and not self._daemon.has_ended:
             kill(self._daemon.pidfd, number)
             if self._asked_to_end:
-                # A stopped process does not handle its signals.
+                # Wake a daemon that SIGSTOP has frozen, so that it can handle the signal.
                 kill(self._daemon.pidfd, signal.SIGCONT)
         elif self._asked_to_end and not self._ends_without_daemon:
             self._ends_without_daemon = True
@@ -167,7 +167,8 @@ class Supervisor:
                     self._manager.report("warned", because=self._crash_report)
                     self._crash_report = ""
         except OSError as error:
-            # The daemon does not repeat `configure`, and the shortage may pass.
+            # A shortage, such as too many open files, may pass. The daemon does not repeat
+            # `configure`, so the supervisor tries the same packet again.
             if packet.do == "configure":
                 self._manager.report("leftover", because=str(error))
                 daemon.failed_configure = packet

@@ -72,7 +72,10 @@ def _exchange(process: subprocess.Popen[bytes], given: bytes, end: float) -> lis
 
 
 def _send(fd: int, unsent: memoryview) -> memoryview:
-    """Write few enough bytes not to block, and return the rest, or nothing if stdin was closed."""
+    """Write a part of `unsent` that is small enough not to block, and return the rest.
+
+    If the command has closed its stdin, the rest is dropped.
+    """
     try:
         return unsent[os.write(fd, unsent[: select.PIPE_BUF]) :]
     except BrokenPipeError:

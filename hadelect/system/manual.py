@@ -14,7 +14,8 @@ def _installed() -> Path:
     return next(found, PACKAGED)
 
 
-DIRECTORY = _installed()  # Found at the start, so that no daemon waits for a disk in a message.
+# Found at the start, so that a daemon does not wait for a disk when it later builds a message.
+DIRECTORY = _installed()
 
 
 def manual(page: str = "", section: str = "") -> str:

@@ -61,8 +61,9 @@ class HttpView:
 class WebServer(ThreadingHTTPServer):
     """Accepts HTTP connections, and serves each one in a thread.
 
-    It serves at most MAX_CLIENTS connections, so that many clients cannot starve the daemon. One
-    more client replaces the oldest one, so that idle connections cannot block other clients.
+    It serves at most MAX_CLIENTS connections, so that many clients cannot starve the daemon. At
+    that limit, a new connection replaces the oldest one, so that idle connections cannot block
+    other clients.
     """
 
     daemon_threads = True
@@ -173,7 +174,8 @@ class Pages(BaseHTTPRequestHandler):
         if code != HTTPStatus.NOT_IMPLEMENTED:
             super().send_error(code, message, explain)
             return
-        # Closing a connection with unread data resets it, and the client would lose the answer.
+        # Read the request's body first. Closing a connection with unread data resets it, and the
+        # client would lose the answer.
         length = self.headers.get("Content-Length", "")
         if length.isdecimal() and len(length) < len(str(MOST_UNREAD)):
             self.rfile.read(int(length))
