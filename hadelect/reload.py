@@ -217,8 +217,9 @@ class NewConfig:
     Everything in it has been checked, so it can be applied without reading any file.
     """
 
-    config: Config  # As the files have it.
-    # With the old values of the variables that need a restart or the pool's agreement.
+    config: Config  # All values as they are in the files.
+    # What the daemon will use. A variable that needs a restart or the pool's agreement has its old
+    # value here.
     merged: Config
     differences: tuple[Difference, ...]
     pair: KeyPair | None

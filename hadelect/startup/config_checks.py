@@ -321,7 +321,7 @@ def certificate_warnings(subject: Subject) -> Iterator[str]:
 def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     """Return warnings about whatever would keep the scheduler from serving users on this machine.
 
-    The daemon finds the same problems, and its member is then not ready.
+    A running HAD finds the same problems, and reports its member as not ready.
     """
     config = subject.config
     is_usable = subject.is_here and not any(wrong_module(config))

@@ -638,8 +638,8 @@ class BlockCache:
 #
 # 1. The copy has no name until the version is made, so a crash leaves nothing behind. If the file
 #    changes meanwhile or is read again, the early copy is discarded, and the file is copied later.
-# 2. A copy is begun only if there is room for it and for all stored versions. If a write fails
-#    anyway, the file is copied later.
+# 2. A copy is begun only if it leaves room for the file once more, for the held version and for
+#    MOST_RESERVE. If a write fails anyway, the file is copied later.
 
 EARLY_COPY_BYTES = PIECE  # Files up to this size go into the BlockCache instead.
 MAX_EARLY_COPIES = 32  # Each copy is an open file.
