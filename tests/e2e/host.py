@@ -24,6 +24,8 @@ from tests.processes import ROOT, command_of, configure, frozen, signal_each, st
 
 PORT = 51450  # HTCondor's customary HAD port.
 HTTP_PORT = 9460
+# What a busy machine may add to what a fault costs, in seconds.
+PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "10"))
 ANSWER = 10.0  # Seconds within which a busy member answers.
 END = 30.0  # Seconds within which it ends.
 CONSOLE_SCRIPT = "from hadelect.cli.main import main; main()"
@@ -194,7 +196,9 @@ class Host:
             return enter
         return [*enter, "unshare", "--mount", "sh", "-c", IN_ANOTHER_BOOT, str(self._boot_id)]
 
-    def cli(self, *arguments: str, within: float = 20.0) -> subprocess.CompletedProcess[str]:
+    def cli(
+        self, *arguments: str, within: float = ANSWER + PATIENCE
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command line as an administrator on this host would."""
         return subprocess.run(
             self.command(*arguments),

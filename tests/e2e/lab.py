@@ -4,7 +4,6 @@
 2. Deadlines are generous (machines are noisy), "never two" is absolute.
 """
 
-import os
 import signal
 import sys
 import time
@@ -17,7 +16,7 @@ import pytest
 
 from hadelect.demo.journal import Run
 from tests.e2e.disks import Disk
-from tests.e2e.host import HTTP_PORT, Host, Part
+from tests.e2e.host import HTTP_PORT, PATIENCE, Host, Part
 from tests.e2e.judge import Journal, never_none_for, never_two, terms_rise, told
 from tests.e2e.lan import Lan
 from tests.e2e.weather import StormyLan, Weather
@@ -27,9 +26,7 @@ REMAINING = "hadelect_lease_remaining_seconds"
 T = TypeVar("T")
 STORY = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
 LABS = pytest.StashKey[list["Lab"]]()  # Where it happened.
-# What a busy machine may add to what a fault costs, in seconds.
-PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "10"))
-# What it may add to the start of ten processes at once, before a wait is given up.
+# What a busy machine may add to the start of ten processes at once, before a wait is given up.
 STARTS = 3 * PATIENCE
 # A lease that ends by no pause of a process on a busy machine: a leader may sleep for most of it,
 # its supervisor or init for a quarter.
