@@ -25,7 +25,7 @@ def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
     """Handed over, handed back, and stopped by SIGTERM: each scheduler finds all jobs of the one
     before it, and goes on with the next number. In the end an operator goes back to an old version.
     """
-    pool = replicated(mode, REPLICATION_KEEP=100)
+    pool = replicated(mode, REPLICATION_KEEP=1000)  # A slow run makes hundreds of versions.
     pool.start_all()
     pool.lab.calm(lease=5)
     leader = pool.current()
