@@ -1,13 +1,11 @@
 """Real certificates, made by openssl."""
 
-import shutil
 import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import pytest
-
 from hadelect.config.model import TlsSpec
+from tests import needs
 
 AUTHORITY = """
 [ca]
@@ -60,6 +58,5 @@ def authority(home: Path, stem: str, days: int = 99) -> Path:
 
 
 def openssl(home: Path, words: str) -> None:
-    if shutil.which("openssl") is None:
-        pytest.skip("makes its certificates with openssl")
+    needs.program("openssl").require()
     subprocess.run(["openssl", *words.split()], cwd=home, check=True, capture_output=True)

@@ -1,4 +1,4 @@
-"""What holds for every test: in CI a test in tests/e2e that is skipped has failed."""
+"""What holds for every test."""
 
 import gc
 import os
@@ -6,28 +6,27 @@ import signal
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from hadelect.core.texts import pool_name
 
-_skipped: list[str] = []
-
-
-def _in_ci() -> bool:
-    return os.environ.get("CI", "").lower() in {"1", "true", "yes"}
-
-
-def _is_e2e(nodeid: str) -> bool:
-    return nodeid.startswith("tests/e2e/")
+pytest_plugins = ["tests.selection", "tests.skips"]
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """A busy machine is no failure of a property. Who starts us in the background may have SIGINT
-    ignored, and our children would inherit it: Ctrl-C is part of what is tested.
-    """
-    if not _in_ci():  # There Hypothesis has a profile of its own, without deadlines too.
-        settings.register_profile("busy", deadline=None)
-        settings.load_profile("busy")
+    # Hypothesis would choose other settings if the variable CI is set.
+    settings.register_profile(
+        "hadelect",
+        settings.get_profile("default"),
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+        derandomize=config.option.hypothesis_seed is None,
+        print_blob=True,
+    )
+    settings.load_profile("hadelect")
+    # Otherwise, every process that a test starts would compile all that it imports.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    # A shell ignores SIGINT for a job in the background. Some tests press Ctrl-C for a child.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     # A forked child must not collect an earlier test's gRPC objects: the last one waits for ever
@@ -35,44 +34,18 @@ def pytest_configure(config: pytest.Config) -> None:
     os.register_at_fork(after_in_child=gc.freeze)
 
 
-def pytest_collection_finish() -> None:
-    """Thousands of tests and all modules stay until the end. Each search for garbage that went
-    through them would take as long as fifty small tests.
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector away from the tests and modules, which stay until the end.
+
+    Each search through them would take as long as fifty small tests.
     """
-    gc.freeze()
-
-
-def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Sees the reports of xdist's workers too: they are replayed in the session that prints."""
-    if report.skipped and not hasattr(report, "wasxfail") and _is_e2e(report.nodeid):
-        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
-        _skipped.append(f"{report.nodeid}: {reason}")
-
-
-def pytest_collectreport(report: pytest.CollectReport) -> None:
-    """A whole file may be skipped while it is collected."""
-    if report.skipped and _is_e2e(report.nodeid):
-        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
-        _skipped.append(f"{report.nodeid}: {reason}")
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if _skipped and _in_ci():
-        terminalreporter.section(
-            "skipped in CI, where nothing of tests/e2e may be skipped", red=True
-        )
-        for line in _skipped:
-            terminalreporter.line(line)
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_sessionfinish(session: pytest.Session) -> None:
-    if (
-        _skipped
-        and _in_ci()
-        and session.exitstatus in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}
-    ):
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.fixture

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
+from tests import needs
 
 
 @contextmanager
 def bound(source: Path, point: Path) -> Iterator[None]:
-    if subprocess.run(["mount", "--bind", source, point], check=False).returncode:
-        pytest.skip("a bind mount needs root")
+    needs.NAMESPACES.require()
+    subprocess.run(["mount", "--bind", source, point], check=True)
     try:
         yield
     finally:

@@ -9,6 +9,7 @@
 
 import importlib.util
 import shutil
+import socket
 import subprocess
 import tempfile
 import uuid
@@ -16,6 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 
@@ -51,12 +53,26 @@ class Excused(pytest.skip.Exception):
     """A skip that --fail-on-skip allows."""
 
 
-def optional(is_there: object, what: str) -> None:
-    """Skip the test if it lacks something that neither root's rights nor the Makefile can give."""
+def excuse(what: str) -> NoReturn:
+    """Skip the test for want of something that neither root's rights nor the Makefile can give."""
     __tracebackhide__ = True
-    if not is_there:
-        message = f"needs {what}"
-        raise Excused(message)
+    raise Excused(f"needs {what}")
+
+
+def require_file_system(kind: str) -> None:
+    __tracebackhide__ = True
+    LOOP_DISKS.require()
+    program(f"mkfs.{kind}").require()
+    if not succeeds(f"grep -qw {kind} /proc/filesystems || modprobe {kind}"):
+        excuse(f"a kernel with {kind}")
+
+
+def require_ipv6() -> None:
+    __tracebackhide__ = True
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        excuse("the IPv6 address ::1")
 
 
 def program(*names: str) -> Need:

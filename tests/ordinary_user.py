@@ -8,10 +8,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
+from tests import needs
 
 NOBODY = pwd.getpwnam("nobody")
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 
 
 @contextlib.contextmanager
@@ -34,8 +33,7 @@ def users_process(*argv: str | Path) -> Iterator[int]:
 def users_container(commands: str) -> contextlib.AbstractContextManager[int]:
     """Run shell commands in the user's own user and mount namespaces, which then stay."""
     unshare = ("unshare", "--map-root-user", "--mount")
-    if subprocess.run([*unshare, "true"], user=NOBODY.pw_uid, check=False).returncode:
-        pytest.skip("ordinary users cannot make user namespaces here")
+    needs.USER_NAMESPACES.require()
     return users_process(*unshare, "sh", "-ec", f"{commands}; echo; read _")
 
 
@@ -45,7 +43,7 @@ def set_uid_program(path: Path) -> tuple[str | Path, ...]:
     Like sudo, the program makes root its real user, too.
     """
     if os.statvfs(path.parent).f_flag & os.ST_NOSUID or not Path("/usr/bin/perl").exists():
-        pytest.skip("no set-uid program can be made here")
+        needs.excuse("perl, and a temporary directory that allows set-uid programs")
     os.chown(path.parent, 0, NOBODY.pw_gid)
     path.parent.chmod(0o710)
     path.write_bytes(Path("/usr/bin/perl").read_bytes())

@@ -11,6 +11,7 @@ Whole pools are in other places, one for each kind of test:
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -21,6 +22,9 @@ from typing import TypeVar
 
 T = TypeVar("T")
 ROOT = Path(__file__).parent.parent
+QUOTED_PYTHON = shlex.quote(sys.executable)
+# The kernel splits this line at a blank, so it names the Python outside the virtual environment.
+SHEBANG = f"#!{Path(sys.executable).resolve()} -IS"
 PATIENCE_S = float(os.environ.get("HADELECT_TEST_PATIENCE", "60"))  # Mutants are given less.
 
 

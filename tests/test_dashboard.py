@@ -5,11 +5,10 @@ import re
 from pathlib import Path
 from typing import Any
 
-from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.cog.plugins import register_default_plugins
-from grafana_foundation_sdk.models.dashboard import Dashboard
+import pytest
 
 from hadelect.had.telemetry.metrics import Metrics
+from tests import needs
 
 DASHBOARD = Path(__file__).parents[1] / "deploy" / "grafana" / "hadelect.json"
 
@@ -24,8 +23,14 @@ def lost(ours: Any, theirs: Any, place: str = "") -> list[str]:
     return [] if ours == theirs else [f"{place}: {ours!r} became {theirs!r}"]
 
 
+@pytest.mark.ci
+@needs.module("grafana_foundation_sdk").mark
 def test_grafana_knows_every_key() -> None:
     """Read and written again by Grafana's own types, options of its panels included."""
+    from grafana_foundation_sdk.cog.encoder import JSONEncoder  # noqa: PLC0415
+    from grafana_foundation_sdk.cog.plugins import register_default_plugins  # noqa: PLC0415
+    from grafana_foundation_sdk.models.dashboard import Dashboard  # noqa: PLC0415
+
     register_default_plugins()
     ours = json.loads(DASHBOARD.read_text())
     theirs = json.loads(JSONEncoder().encode(Dashboard.from_json(ours)))

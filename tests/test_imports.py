@@ -84,7 +84,7 @@ def test_the_real_stories_can_be_loaded() -> None:
     """They run rarely, so a renamed helper would break one of them unnoticed."""
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
     done = subprocess.run(
-        [*command, "tests/real", "tests/real/soak.py"],
+        [*command, "tests/real", "tests/real/soak.py", "tests/real/anywhere.py"],
         cwd=ROOT,
         capture_output=True,
         text=True,

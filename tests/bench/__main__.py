@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from tests import needs
 from tests.bench import (
     bench_burst,
     bench_busy,
@@ -37,7 +38,7 @@ from tests.bench.contest import FLOOR, MODES, Commit, contest, failure, play_flo
 from tests.bench.pace import Pace
 from tests.bench.results import Load, Results
 from tests.bench.table import HEAD, Row, aligned, cells, times, verdict
-from tests.e2e import lan, releases
+from tests.e2e import releases
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,10 +180,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Exit 0 when every goal was met, 1 when one was missed, 77 when nothing can be measured."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     asked = _parsed(given)
-    reason = lan.unavailable() or ("" if proc_events.available() else "no process events (CN_PROC)")
-    if reason:
-        print(f"cannot measure here: {reason}", file=sys.stderr)
-        return 77
+    for need in (needs.NETWORKS, needs.Need("process events (CN_PROC)", proc_events.available)):
+        if not need.is_met:
+            print(f"cannot measure here: the bench needs {need.what}", file=sys.stderr)
+            return 77
     if missing := system_keepalived.missing():
         print(f"without a comparison: {missing}", file=sys.stderr)
     with TemporaryDirectory(prefix="hadelect-commit-") as home:

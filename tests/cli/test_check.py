@@ -1,6 +1,7 @@
 """`hadelect check config`: first line and exit code as monitoring plug-ins have them."""
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -119,7 +120,7 @@ def test_one_member_under_two_names(good: Path) -> None:
 
 def test_a_service_address_needs_arping(good: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where the hook that moves it is configured and arping is missing, and only there."""
-    recipe = Path(__file__).parents[2] / "deploy" / "slurm" / "service-address"
+    recipe = shutil.copy(Path(__file__).parents[2] / "deploy/slurm/service-address", good.parent)
     hook = ("--set", f"HAD_POST_START={recipe} 10.0.0.100/24 eth0")
     tools = good.parent / "bin"
     tools.mkdir()

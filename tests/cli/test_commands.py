@@ -1,6 +1,5 @@
 """`leader`, `handover`, `drain`, `undrain` against real servers."""
 
-import os
 import socket
 import sys
 import threading
@@ -19,6 +18,7 @@ from hadelect.pb.control_pb2 import (
     RestartRequest,
     RetryRequest,
 )
+from tests import needs
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy, leading, row, view
 from tests.processes import completed
@@ -283,7 +283,7 @@ def shared() -> Iterator[Path]:
 
 
 @pytest.mark.full
-@pytest.mark.skipif(os.getuid() != 0, reason="becomes another user to be refused")
+@needs.OTHER_USERS.mark
 def test_a_socket_that_one_may_not_use(shared: Path) -> None:
     """A user who is not in the socket's group is told what to do."""
     pool = Pool(shared)

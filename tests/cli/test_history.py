@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 import threading
 from collections import deque
@@ -18,6 +17,7 @@ import pytest
 from hadelect.cli.options import parse_time
 from hadelect.history.history_file import excerpt
 from hadelect.system.clock import stamp
+from tests import needs
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 from tests.processes import command_line, completed, our_environment
@@ -235,9 +235,10 @@ def test_who_may_not_read_the_file_asks_the_member(pool: Pool) -> None:
     file = past(pool)
     file.write_text(entry("10:00:00"))
     file.chmod(0)
-    if shutil.which("setpriv") is None or os.getuid() != 0:
-        pytest.skip("needs root and setpriv to give up root's right to read everything")
-    command = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+    command = []
+    if os.access(file, os.R_OK):
+        needs.program("setpriv").require()
+        command = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
     command += command_line("history", "--config", pool.config)
     answer = completed(command)
     assert answer.returncode == 3

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from hadelect import __version__
 from hadelect.cli.main import COMMANDS, cli, main
 from tests.cli.commands_page import below, page
-from tests.processes import ROOT, completed, typed
+from tests.processes import QUOTED_PYTHON, ROOT, completed, typed
 
 
 def test_help_names_every_command() -> None:
@@ -124,7 +124,7 @@ def test_our_own_bug_is_one_line(tmp_path: Path) -> None:
 def test_a_reader_that_leaves() -> None:
     """`hadelect … | head -1` ends quietly, with a code that is no answer."""
     status = "status --set HAD_LIST=127.0.0.1:1"
-    line = f"{sys.executable} -P -m hadelect.cli.main {status} | true; echo ${{PIPESTATUS[0]}}"
+    line = f"{QUOTED_PYTHON} -P -m hadelect.cli.main {status} | true; echo ${{PIPESTATUS[0]}}"
     answer = completed(["bash", "-c", line])
     assert (answer.stdout.strip(), answer.stderr) == ("141", "")
 
@@ -132,7 +132,7 @@ def test_a_reader_that_leaves() -> None:
 @pytest.mark.full
 def test_nowhere_to_write() -> None:
     """A full disk behind stdout is reported, and not as a bug; `had` needs no stdout at all."""
-    shown = f"{sys.executable} -P -m hadelect.cli.main"
+    shown = f"{QUOTED_PYTHON} -P -m hadelect.cli.main"
     for line, code, said in (
         (f"{shown} --help > /dev/full", 74, "cannot be written: No space left on device"),
         (f"{shown} had --config /none >&-", 78, "/none"),

@@ -1,6 +1,7 @@
 """The configuration in deploy/ is in order: nothing in them that hadelect would warn of."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -21,7 +22,7 @@ def test_slurm(tmp_path: Path) -> None:
     """The example with scripts, on a head node where everything is installed."""
     installed = [
         "HAD_MEMBER=cm1:51450",
-        f"LIBEXEC={DEPLOY}/slurm",
+        f"LIBEXEC={shutil.copytree(DEPLOY / 'slurm', tmp_path / 'libexec')}",
         "SLURMCTLD=/bin/sleep",
         "SLURMCTLD_CHECK=/bin/true",
         f"STATE_FILE={tmp_path}/slurmctld",

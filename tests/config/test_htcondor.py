@@ -4,7 +4,6 @@ The package `htcondor` has that parser. It exits at the first file that it refus
 mistakes are in test_parser.py.
 """
 
-import importlib.util
 import json
 import subprocess
 import sys
@@ -16,9 +15,9 @@ from hadelect.config import parser
 from hadelect.config.load import load
 from hadelect.config.own_entry import this_host
 from hadelect.config.schema import builtins
+from tests import needs
 
-if importlib.util.find_spec("htcondor2") is None:
-    pytest.skip("the package htcondor is not installed here", allow_module_level=True)
+pytestmark = [pytest.mark.ci, needs.module("htcondor2").mark]
 
 # Prints the values as JSON. It reads all files in one process: the import takes half a second.
 ASK_HTCONDOR = """

@@ -13,6 +13,7 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import path_faults
 from hadelect.schedulers.state_faults import scheduler_faults, state_outside_roots
 from hadelect.schedulers.table import program_of
+from tests import needs
 from tests.mounting import bound
 
 
@@ -153,9 +154,10 @@ def test_where_the_negotiator_keeps_its_state(tmp_path: Path, tool: str, place: 
     assert (found and str(found.path)) == place
 
 
-@pytest.mark.skipif(not shutil.which("condor_config_val"), reason="HTCondor is not installed")
 def test_with_the_real_condor_config_val(tmp_path: Path) -> None:
     """It reads as the negotiator does: with its subsystem, its local name and its file."""
+    if not shutil.which("condor_config_val"):
+        needs.excuse("an installed HTCondor")
     tool = f'exec {shutil.which("condor_config_val")} "$@"'
     (tmp_path / "config").write_text("SPOOL = /a\nNEGOTIATOR.SPOOL = /b\nN2.SPOOL = /c\n")
     (tmp_path / "other").write_text("SPOOL = /d\n")

@@ -5,6 +5,7 @@ import os
 import pytest
 
 from hadelect.config.state_links import link_warning
+from tests import needs
 
 
 @pytest.fixture
@@ -29,7 +30,7 @@ def test_only_the_first_links_are_named(roots, tmp_path):
     assert warning.isprintable()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a link away")
+@needs.OTHER_USERS.mark
 def test_a_users_link_is_ignored(roots):
     (roots[0] / "link").symlink_to("../big")
     os.lchown(roots[0] / "link", 4711, 4711)

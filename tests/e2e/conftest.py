@@ -1,4 +1,4 @@
-"""Labs for the stories. Without root and namespaces they are skipped: in CI that is a failure."""
+"""Labs for the stories, and which target runs which story."""
 
 import zlib
 from collections.abc import Callable, Generator, Iterator
@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.e2e import disks, lan
 from tests.e2e.judge import TwoSchedulers
 from tests.e2e.lab import LABS, STORY, Lab, Pool
 from tests.e2e.replicas import Replicas
 
 STORIES = Path(__file__).parent
-TWO = "two_schedulers"  # Of a failed story's report.
 
 
-def is_quick(item: pytest.Item) -> bool:
-    return item.get_closest_marker("quick") is not None and mode_of(item) != "none"
+def runs_in_ci(item: pytest.Item) -> bool:
+    return item.get_closest_marker("ci") is not None and mode_of(item) != "none"
 
 
 def mode_of(item: pytest.Item) -> str:
@@ -29,32 +29,29 @@ def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
     return f"{item.path} {item.originalname} {params}" if params.pop("mode", "") == mode else None
 
 
-def turn_of(item: pytest.Item) -> float:
-    """Scatter the stories, so that the heavy ones of one file do not starve each other.
-
-    The long ones fall into the first part of the run, so that none is left at its end.
-    """
-    return zlib.crc32(item.nodeid.encode()) * (0.8 if item.get_closest_marker("slow") else 1)
+def turn_of(item: pytest.Item) -> int:
+    """Scatter the stories, so that the heavy ones of one file do not starve each other."""
+    return zlib.crc32(item.nodeid.encode())
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark each story for its target, and choose their order.
 
-    `make test` has the quick stories in mode majority. `make test-all` has the first variant of
-    each story, in each mode that matters. `make test-release` has the rest.
+    `make test-ci` has the stories with the mark `ci`, in mode majority. `make test-all` has the
+    first variant of each story, in each mode that matters. `make test-release` has the rest.
     """
     stories = [item for item in items if item.path.parent == STORIES]
     with_majority = {twin_in_mode(item, "majority") for item in stories} - {None}
     first_variants = {}
     for item in stories:
         marks = {mark.name for mark in item.iter_markers()}
-        if not is_quick(item):
+        if not runs_in_ci(item):
             item.add_marker("full")
         if twin_in_mode(item, "none") in with_majority and "both_modes" not in marks:
             item.add_marker("release")
         elif "release" not in marks:
             first = first_variants.setdefault((item.path, item.originalname, mode_of(item)), item)
-            if first is not item and not is_quick(item) and "all_variants" not in marks:
+            if first is not item and not runs_in_ci(item) and "all_variants" not in marks:
                 item.add_marker("release")
     scattered = iter(sorted(stories, key=turn_of))
     items[:] = [next(scattered) if item.path.parent == STORIES else item for item in items]
@@ -63,8 +60,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def network() -> Iterator[None]:
     """The means to build networks; what crashed runs left is removed before and after."""
-    if reason := lan.unavailable():
-        pytest.skip(reason)
+    needs.NETWORKS.require()
     disks.sweep()  # First: nobody leaves a namespace who waits for a frozen disk.
     lan.sweep()
     yield
@@ -129,6 +125,5 @@ def pytest_runtest_makereport(
             report.sections.append(("the story", story()))
         broken = any(lab.broke_its_promise() for lab in item.stash.get(LABS, []))
         if call.excinfo.errisinstance(TwoSchedulers) or broken:
-            report.user_properties.append((TWO, "yes"))
             item.session.shouldfail = f"two schedulers at once: {item.nodeid}"
     return report

@@ -25,7 +25,7 @@ from tests.processes import ROOT, command_of, configure, frozen, signal_each, st
 PORT = 51450  # HTCondor's customary HAD port.
 HTTP_PORT = 9460
 # What a busy machine may add to what a fault costs, in seconds.
-PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "10"))
+PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "30"))
 ANSWER = 10.0  # Seconds within which a busy member answers.
 END = 30.0  # Seconds within which it ends.
 CONSOLE_SCRIPT = "from hadelect.cli.main import main; main()"

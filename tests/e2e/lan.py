@@ -12,7 +12,6 @@ import ctypes
 import itertools
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -30,30 +29,11 @@ NETNS = Path("/run/netns")
 NOBODY_HOME = (
     "02:00:00:00:ff:ff"  # A station that does not exist: frames to it are lost in silence.
 )
-TOOLS = ("ip", "mkfs.ext4", "nft", "nsenter", "unshare")
-DEBIAN = "e2fsprogs, iproute2, nftables, util-linux"
 _count = itertools.count(1)
 
 
 class LabError(Exception):
     """The lab itself failed, not what is tested in it."""
-
-
-def unavailable() -> str:
-    """Why no network can be built here; empty when it can."""
-    if os.geteuid() != 0:
-        return "network namespaces need root"
-    missing = [tool for tool in TOOLS if shutil.which(tool) is None]
-    if missing:
-        return f"not installed: {', '.join(missing)} (Debian: {DEBIAN})"
-    probe = f"{PREFIX}-{owner()}-probe"
-    made = subprocess.run(
-        ["ip", "netns", "add", probe], capture_output=True, text=True, check=False
-    )
-    if made.returncode:
-        return f"ip netns add: {made.stderr.strip()}"
-    _remove(probe)
-    return ""
 
 
 def owner() -> str:

@@ -1,9 +1,10 @@
 """An earlier release beside this checkout: its code, from the history, in our environment."""
 
+import shlex
 import subprocess
 from pathlib import Path
 
-import pytest
+from tests import needs
 
 ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The release whose files and streams are understood for good.
@@ -18,17 +19,10 @@ def unpacked(commit: str, into: Path, *more: str) -> Path:
 
     Skips where the history lacks it.
     """
-    found = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", "--format=tar", commit, "hadelect", *more],
-        capture_output=True,
-        check=False,
-    )
-    if found.returncode:
-        why = found.stderr.decode(errors="replace").strip().splitlines()[-1:]
-        pytest.skip(
-            f"commit {commit} is not in this clone's history ({' '.join(why)}):"
-            " `git fetch --unshallow` brings it"
-        )
+    git = ["git", "-C", str(ROOT)]
+    if not needs.succeeds(shlex.join([*git, "cat-file", "-e", f"{commit}^{{commit}}"])):
+        needs.excuse(f"a clone whose git history has the commit {commit}")
+    archive = subprocess.check_output([*git, "archive", "--format=tar", commit, "hadelect", *more])
     into.mkdir()
-    subprocess.run(["tar", "-x", "-C", str(into)], input=found.stdout, check=True)
+    subprocess.run(["tar", "-x", "-C", str(into)], input=archive, check=True)
     return into

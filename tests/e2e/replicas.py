@@ -15,8 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import pytest
-
+from tests import needs
 from tests.e2e import lan
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, until
@@ -72,7 +71,7 @@ def rsync(backup: Path, state: Path) -> None:
     subprocess.run(["rsync", "-a", "--delete", f"{backup}/", state], check=True)
 
 
-needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
+needs_rsync = needs.program("rsync").mark
 
 
 def delete_content(directory: Path) -> None:

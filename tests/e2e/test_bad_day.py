@@ -165,7 +165,6 @@ def one_fault(day: Day, faults: tuple[Fault, ...]) -> None:
         down.start()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 120)
 @proves("bad_day")
 def test_a_bad_day(build: Build, mode: str) -> None:
@@ -185,7 +184,6 @@ def test_a_bad_day(build: Build, mode: str) -> None:
     lab.never_two()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 300)
 @proves("killed_in_a_change", mode="majority")
 @pytest.mark.release
@@ -217,7 +215,6 @@ def test_a_bad_day_for_members(build: Build) -> None:
     lab.never_two()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 240)
 @proves("voter_disk_lost", mode="majority")
 @pytest.mark.release
@@ -255,7 +252,6 @@ def change_hold(day: Day, host: Host) -> None:
     in_trouble(day, host, words)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 300)
 @proves("paused", "disabled", mode="majority")
 @pytest.mark.release

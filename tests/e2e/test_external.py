@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence
+from tests import needs
 from tests.e2e import lan
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part, environment
@@ -18,7 +19,6 @@ from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
 from tests.e2e.test_life import PROBE, check_of
 from tests.processes import command_of
 from tests.supervisor.harness import remove_cgroup
-from tests.supervisor.outside import has_cgroup
 
 Build = Callable[[Pool], Lab]
 MANAGER = Path(__file__).parents[1] / "supervisor" / "other_manager.py"
@@ -90,7 +90,7 @@ class Outside:
         return (host.home / "manager" / "asked").read_text().splitlines()
 
 
-@pytest.fixture(params=["kill", *(["unit"] if has_cgroup() else [])])
+@pytest.fixture(params=["kill", pytest.param("unit", marks=needs.CGROUP.mark)])
 def guard(request: pytest.FixtureRequest) -> str:
     """The sure way to kill: the KILL command, or, where there is a cgroup v2, the unit."""
     return str(request.param)

@@ -92,8 +92,7 @@ def test_a_frozen_standby_moves_nobody(build: Build, mode: str) -> None:
     lab.never_two()
 
 
-@pytest.mark.quick
-@pytest.mark.slow
+@pytest.mark.ci
 @proves("daemon_and_supervisor_frozen")
 @pytest.mark.both_modes
 def test_daemon_and_supervisor_frozen(build: Build, mode: str) -> None:

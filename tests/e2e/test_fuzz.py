@@ -203,7 +203,6 @@ def endure(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) ->
     assert b"Traceback" not in target.log.read_bytes()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)  # It is long when others use the cores.
 @proves("fuzz")
 @pytest.mark.release
@@ -227,7 +226,6 @@ def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mo
     lab.never_two()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 @proves("fuzz")
 @pytest.mark.release

@@ -10,7 +10,6 @@ from tests.interface.listing import OBSERVED, breaches, parsed
 from tests.interface.observed import POOL, observed
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_interface_of_the_last_release_has_only_grown(build: Callable[[Pool], Lab]) -> None:
     found = list(breaches(parsed(OBSERVED.read_text()), observed(build(POOL), ROOT)))

@@ -96,7 +96,6 @@ def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
     until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 240)
 @pytest.mark.release
 def test_a_bad_day(shared: tuple[Lab, Nfs]) -> None:

@@ -2,8 +2,6 @@
 
 import shutil
 
-import pytest
-
 from tests.e2e.faults import proves
 from tests.e2e.judge import never_two
 from tests.e2e.lab import Pool
@@ -12,7 +10,6 @@ LONG = 14  # Seconds: the lease of the pool.
 SILENCE = 16 + LONG  # Whoever lost its disk is silent for 15 s; the old leader lives for a lease.
 
 
-@pytest.mark.slow
 @proves("voter_disk_lost", mode="majority")
 def test_a_replaced_disk_and_a_file_with_the_default_lease(build):
     """The leader may act for 14 s unheard. The voter that promised it so much comes back with an

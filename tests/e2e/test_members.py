@@ -411,7 +411,6 @@ def order(asked: Host, *members: Host) -> CommandReply | None:
         return reply
 
 
-@pytest.mark.slow
 @proves("killed_in_a_change", mode="majority")
 @pytest.mark.parametrize("seed", range(3))
 def test_a_member_is_killed_in_the_middle_of_a_change(build: Build, seed: int) -> None:
@@ -435,7 +434,6 @@ def test_a_member_is_killed_in_the_middle_of_a_change(build: Build, seed: int) -
     lab.never_two()
 
 
-@pytest.mark.slow
 @proves("majority_gone", mode="majority")
 def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
     """`member force` is refused while one of them was heard lately; then the survivor leads alone.

@@ -26,8 +26,7 @@ def nobody_runs_on(lab: Lab, host: Host) -> None:
     )
 
 
-@pytest.mark.quick
-@pytest.mark.slow
+@pytest.mark.ci
 @proves("link_cut")
 @pytest.mark.both_modes
 def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
@@ -173,7 +172,7 @@ def test_a_one_way_link(build: Build, mode: str) -> None:
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("everybody_alone")
 @pytest.mark.both_modes
 def test_everybody_alone(build: Build, mode: str) -> None:

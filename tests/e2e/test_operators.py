@@ -43,7 +43,7 @@ def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) ->
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("handed_over")
 def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
     """`handover --to` moves the scheduler there, at once and without overlap, and exits 0 when it

@@ -2,10 +2,10 @@
 
 import signal
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import CALM, Lab, Pool, until
@@ -13,13 +13,7 @@ from tests.e2e.lab import CALM, Lab, Pool, until
 Build = Callable[[Pool], Lab]
 
 
-def cgroup_writable() -> bool:
-    """Whether there is a cgroup v2 hierarchy to make groups in."""
-    mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
-    return any(m[2] == "cgroup2" and "rw" in m[3].split(",") for m in mounts)
-
-
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("all_start")
 @pytest.mark.both_modes
 def test_cold_start(build: Build, mode: str) -> None:
@@ -36,7 +30,7 @@ def test_cold_start(build: Build, mode: str) -> None:
 @pytest.mark.parametrize(
     "part",
     [
-        pytest.param(Part.DAEMON, marks=[pytest.mark.quick, proves("daemon_killed")]),
+        pytest.param(Part.DAEMON, marks=[pytest.mark.ci, proves("daemon_killed")]),
         pytest.param(Part.SUPERVISOR, marks=proves("supervisor_killed")),
         pytest.param(Part.INIT, marks=proves("init_killed")),
     ],
@@ -62,7 +56,7 @@ def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> 
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("controllee_killed")
 def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
     """A scheduler that ends by itself is started again where it was: no move without need."""
@@ -100,7 +94,7 @@ def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str)
 
 @proves("no_pid_namespaces")
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR], ids=lambda part: part.value)
-@pytest.mark.parametrize("fence", ["subreaper", *(["cgroup"] if cgroup_writable() else [])])
+@pytest.mark.parametrize("fence", ["subreaper", pytest.param("cgroup", marks=needs.CGROUP.mark)])
 @pytest.mark.all_variants
 def test_without_pid_namespaces(build: Build, fence: str, part: Part, mode: str) -> None:
     """Fenced by a cgroup, or a subreaper alone, a tree that double-forks dies with its member."""
@@ -152,7 +146,7 @@ def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("all_machines_lost")
 @pytest.mark.both_modes
 def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
@@ -170,7 +164,7 @@ def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("one_of_two_and_witness")
 @pytest.mark.both_modes
 def test_two_members_and_a_witness(build: Build, mode: str) -> None:
@@ -202,7 +196,7 @@ def test_two_of_three_are_enough_and_one_is_not(build: Build) -> None:
     lab.never_two()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("all_but_one_lost", mode="none")
 def test_one_of_three_leads_in_mode_none(build: Build) -> None:
     """In mode none (HTCondor's semantics) the pool survives the loss of all but one."""

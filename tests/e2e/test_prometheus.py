@@ -20,7 +20,7 @@ from tests.e2e.lab import CALM, Lab, Pool, until
 Build = Callable[[Pool], Lab]
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
-UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"  # By `make e2e`.
+UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"  # By `make test-all`.
 
 PORT = 9090
 
@@ -28,7 +28,7 @@ PORT = 9090
 def program(name: str) -> str:
     found = shutil.which(name, path=f"{UNPACKED}:/usr/bin:/usr/local/bin")
     if found is None:
-        pytest.skip(f"{name} is missing; `make e2e` unpacks Debian's package prometheus")
+        pytest.skip(f"{name} is missing; `make test-all` unpacks Debian's package prometheus")
     return found
 
 
@@ -167,7 +167,6 @@ FIRED = {
 }
 
 
-@pytest.mark.slow
 def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
     """Four pools at once, with the rules as they are shipped."""
     program("prometheus")

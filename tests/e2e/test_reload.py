@@ -46,7 +46,7 @@ def outcomes(answer: dict[str, Any]) -> dict[str, str]:
     return {item["name"]: item["outcome"] for item in answer["variables"]}
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("reloaded")
 def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     """The same file, other timings, one more node, a syntax error, another arbitration: same pids,

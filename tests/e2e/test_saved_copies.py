@@ -322,7 +322,6 @@ def pool_restarted(pool: Replicas, _: Host) -> None:
     pool.start_all()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 @proves("ordinary_failovers")
 @pytest.mark.release

@@ -36,7 +36,6 @@ def pool(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pool]:
     pool.close()
 
 
-@pytest.mark.slow
 def test_no_job_is_lost(pool: Pool) -> None:
     """A pool of three head nodes loses the leader's machine, hands over, and is switched off as a
     whole; then the member with the oldest state is the first to come back and leads. Every job that
@@ -129,7 +128,6 @@ def have_scripts(pool: Pool, count: int) -> None:
     until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
 
 
-@pytest.mark.slow
 def test_a_deleted_queue_comes_back(pool: Pool) -> None:
     """`rm -rf StateSaveLocation/*` on the leader, and slurmctld writes on. The command that
     `status` names brings all jobs back, with their scripts.
@@ -155,7 +153,6 @@ def test_a_deleted_queue_comes_back(pool: Pool) -> None:
     status_ok(pool.heads)
 
 
-@pytest.mark.slow
 def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     """A queue of 100 jobs is cancelled and purged, the leader hands over, and slurmctld is shut
     down in a pause. The purge is saved as a precaution, which raises no alarm.
@@ -186,7 +183,6 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
         assert [head.metric(name) for head in pool.heads] == [0, 0, 0]
 
 
-@pytest.mark.slow
 def test_a_standby_with_a_cold_start_gets_no_handover(pool: Pool) -> None:
     """Only its HAD is reloaded. A forced move shows why: `slurmctld -c` discards every job."""
     pool.boot()

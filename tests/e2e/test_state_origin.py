@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +15,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS, until
 from tests.e2e.replicas import Replicas, needs_rsync, rsync, scripts_in, write_scripts
+from tests.processes import QUOTED_PYTHON
 
 Replicated = Callable[..., Replicas]
 
@@ -25,7 +25,7 @@ def adopt(host: Host) -> str:
     return typed(host, "state", "adopt", "--reason", "these are the right files")
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @proves("standby_damaged")
 @pytest.mark.both_modes
 def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
@@ -79,7 +79,6 @@ def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mod
     pool.lab.never_two()
 
 
-@pytest.mark.slow
 @proves("power_cut_old_version", mode="majority")
 def test_the_files_win_over_an_old_version(keyed: Replicated) -> None:
     """The leader's replication daemon was stopped long before the power cut. The scheduler goes on
@@ -255,7 +254,7 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
     """It was cut off, and the others went on. Its files must not replace what they wrote."""
     pool = keyed("none")
     lab, (first, second, third) = pool.lab, pool.lab.hosts
-    program, works = first.home / "program", f'#!/bin/sh\nexec {sys.executable} "$@"\n'
+    program, works = first.home / "program", f'#!/bin/sh\nexec {QUOTED_PYTHON} "$@"\n'
     program.write_text(works)
     program.chmod(0o755)
     first.configure({**lab.settings(first), **pool.settings(first), "NEGOTIATOR": program})

@@ -100,7 +100,6 @@ class Operator:
         return bool(self.lab.journal.running())
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 600)
 @pytest.mark.parametrize("mode", ["majority", "lock"])
 @pytest.mark.release

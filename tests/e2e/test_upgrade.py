@@ -68,7 +68,6 @@ class Site:
 
 
 @pytest.mark.full
-@pytest.mark.slow
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 @pytest.mark.all_variants
@@ -107,7 +106,6 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 
 
 @pytest.mark.release
-@pytest.mark.slow
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)
 def test_a_second_upgrade_follows_a_way_back(
@@ -130,7 +128,6 @@ def test_a_second_upgrade_follows_a_way_back(
 
 
 @pytest.mark.full
-@pytest.mark.slow
 @pytest.mark.parametrize("release", EACH_RELEASE)
 def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     build: Callable[[Pool], Lab], tmp_path: Path, release: str
@@ -173,7 +170,6 @@ def refuses_to_change(lab: Lab, asked: Host, old: list[Host]) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.slow
 def test_members_of_both_releases_elect_together(
     build: Callable[[Pool], Lab], tmp_path: Path
 ) -> None:

@@ -34,7 +34,6 @@ def lowest_lease(leader: Host, length: float) -> float:
     return lowest
 
 
-@pytest.mark.slow
 @proves("bad_weather")
 @pytest.mark.timeout(LENGTH + 120)
 def test_bad_weather_moves_nobody(build: Build, mode: str) -> None:

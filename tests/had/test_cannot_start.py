@@ -13,6 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.had import readiness
 from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.status.takeover import failures_survived
+from tests import needs
 from tests.faults.pools import pool as pool_state
 from tests.had.members import addresses, config_of, led, pool_of, until
 
@@ -73,7 +74,7 @@ def test_a_script_needs_its_interpreter(tmp_path, script, words):
     assert list(unmet_start_needs(config)) == [f"X: {program} {words}"] * bool(words)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
+@needs.OTHER_USERS.mark
 def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
     (me,) = addresses(1)
     program = shutil.copy("/bin/true", tmp_path)
@@ -88,6 +89,7 @@ def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
 
 
 @pytest.mark.full
+@needs.IMMUTABLE_FILES.mark
 async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     async with pool_of(tmp_path, 3) as pool:
@@ -105,20 +107,12 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
             return fitness.unready_name == FaultName.STATE_DIR_FAILS or fitness.store
 
         await until(lambda: survives(1))
-        if not _chattr("+i", record):
-            pytest.skip("no file can be made immutable here")
+        subprocess.run(["chattr", "+i", record], check=True)
         try:
             await until(lambda: knows() and survives(0))
         finally:
-            _chattr("-i", record)
+            subprocess.run(["chattr", "-i", record], check=True)
         await until(lambda: survives(1))
-
-
-def _chattr(flag, path):
-    return (
-        shutil.which("chattr")
-        and not subprocess.run(["chattr", flag, path], check=False).returncode
-    )
 
 
 async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):

@@ -18,6 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Role
 from hadelect.supervisor import child_process, packets
 from hadelect.system import exits
+from tests import needs
 from tests.certificates import certify
 from tests.had.had import Had
 from tests.had.members import led, pool_of, until
@@ -217,7 +218,7 @@ async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
         await asyncio.sleep(0.02)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a PID namespace")
+@needs.NAMESPACES.mark
 async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
     """The kernel drops a signal for PID 1 that has no handler yet: SIGTERM waits for ours."""
     pid = had.run(["unshare", "--pid", "--fork", "--kill-child", *had.command()]).pid

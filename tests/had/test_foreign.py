@@ -6,7 +6,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -16,14 +15,13 @@ from hadelect.config.load import load
 from hadelect.config.model import ControlleeSpec
 from hadelect.had import foreign
 from hadelect.had.foreign import ForeignWatch, find_foreign
+from tests import needs
 from tests.had import members
 from tests.ordinary_user import set_uid_program, users_container, users_process
-from tests.processes import ROOT, configure
-from tests.supervisor.harness import until
+from tests.processes import ROOT, SHEBANG, configure, processes, until
 
 Start = Callable[..., int]
 NOBODY = pwd.getpwnam("nobody").pw_uid
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root starts processes as other users")
 
 
 @pytest.fixture
@@ -94,19 +92,12 @@ def test_not_what_hadelect_has_started(start: Start, slurmctld: Path) -> None:
     assert found(slurmctld, supervisor=os.getpid()) == 0
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a PID namespace needs root")
+@needs.NAMESPACES.mark
 def test_not_in_a_container(start: Start, slurmctld: Path) -> None:
     """Another PID namespace is another machine's business."""
     start("unshare", "--pid", "--fork", "--kill-child", slurmctld, "600")
-    time_limit = time.monotonic() + 30
-    while not any("slurmctld" in name for name in names()):
-        assert time.monotonic() < time_limit
+    until(lambda: any(words[0] == bytes(slurmctld) for _, words in processes("cmdline")))
     assert found(slurmctld) == 0
-
-
-def names() -> list[str]:
-    done = subprocess.run(["ps", "-eo", "comm"], capture_output=True, text=True, check=True)
-    return done.stdout.split()
 
 
 def test_what_runs_all_kinds_of_things(start: Start) -> None:
@@ -152,8 +143,7 @@ def stopped(pid: int) -> int:
 def test_a_script_whose_interpreter_has_closed_it(start: Start, tmp_path: Path) -> None:
     script = tmp_path / "scheduler"
     script.write_text(
-        f"#!{sys.executable} -IS\nimport os, signal\nos.chdir('/')\n"
-        "signal.raise_signal(signal.SIGSTOP)\n"
+        f"{SHEBANG}\nimport os, signal\nos.chdir('/')\nsignal.raise_signal(signal.SIGSTOP)\n"
     )
     script.chmod(0o755)
     pid = stopped(start("./scheduler", cwd=tmp_path, PWD=str(tmp_path)))
@@ -171,7 +161,7 @@ def public() -> Iterator[Path]:
         yield Path(name)
 
 
-@as_root
+@needs.PTRACE.mark
 def test_only_of_root_or_the_schedulers_user(start: Start, public: Path) -> None:
     """That user is <X>_USER, or the one that the scheduler's own configuration names."""
     slurmctld, negotiator = program(public, "slurmctld"), program(public, "condor_negotiator")
@@ -184,13 +174,13 @@ def test_only_of_root_or_the_schedulers_user(start: Start, public: Path) -> None
     assert found(negotiator, environment=(("CONDOR_IDS", f"{NOBODY}.1"),)) == pids[1]
 
 
-@as_root
+@needs.PTRACE.mark
 def test_not_a_set_uid_program_that_a_user_has_started(public: Path) -> None:
     with users_process(*set_uid_program(public / "scheduler")):
         assert found(public / "scheduler") == 0
 
 
-@as_root
+@needs.PTRACE.mark
 def test_not_of_a_user_who_is_root_in_a_namespace(public: Path) -> None:
     slurmctld = shutil.copy("/bin/sh", public / "slurmctld")
     with users_container(f"exec {slurmctld} -c 'echo; read _'"):

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
 from hadelect.supervisor import previous_run
+from tests import needs
 
 
 class Shell:
@@ -24,8 +23,7 @@ class Shell:
         assert self.init.stdout.readline() == "0\n", commands
 
     def gets_own_mounts(self) -> None:
-        if subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
-            pytest.skip("a mount namespace needs root")
+        needs.NAMESPACES.require()
         self.does("exec unshare --mount bash\n:")
 
     def end(self) -> None:

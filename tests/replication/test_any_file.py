@@ -26,6 +26,7 @@ from hadelect.replication.files.manifest import (
     header_hash,
 )
 from hadelect.replication.watching import watches
+from tests import needs
 from tests.replication.machines import Member, replicate, same, tree
 from tests.seeds import few_first
 
@@ -77,9 +78,6 @@ def without_privileges() -> Iterator[None]:
         assert libc.capset(header, held) == 0
 
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: reads what others cannot")
-
-
 # --- Times ---
 
 
@@ -88,7 +86,7 @@ def test_a_time_beyond_64_bits_becomes_the_nearest(pair: Pair, years: int, copie
     leader, standby = pair
     os.utime(leader.queue, ns=(0, years * YEAR_NS))
     if leader.queue.stat().st_mtime_ns != years * YEAR_NS:
-        pytest.skip("this file system cannot store the time")
+        needs.excuse("a file system that can store this time")
     copy(leader, standby)
     assert standby.queue.stat().st_mtime_ns == copied
     assert leader.store.snapshot(leader.lineage_of(1), exact=True) is None
@@ -264,7 +262,7 @@ def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
         assert same(leader, standby)
 
 
-@needs_root
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize("locked", ["d/file", "d"])
 def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked: str) -> None:
     """All else is replicated meanwhile, and the entry too as soon as it can be read."""
@@ -288,7 +286,7 @@ def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked
 
 
 @pytest.mark.full
-@needs_root
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize("mode", [0, 0o444, 0o111, 0o200])
 def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
     leader, standby = pair
@@ -352,7 +350,6 @@ def test_a_file_that_is_too_large_is_named(pair: Pair) -> None:
 # --- Labels ---
 
 
-@needs_root
 def test_a_new_shadow_gets_the_label_of_the_live_root(pair: Pair) -> None:
     """Otherwise it would have the SELinux label of the directory above."""
     leader, standby = pair
@@ -363,7 +360,7 @@ def test_a_new_shadow_gets_the_label_of_the_live_root(pair: Pair) -> None:
         for root in (standby.spool, standby.queue):
             os.setxattr(root, "security.selinux", label)
     except OSError:
-        pytest.skip("this label cannot be set here")
+        needs.excuse("the right to set an SELinux label")
     copy(leader, standby)
     for root in (standby.spool, standby.queue):
         assert os.getxattr(root, "security.selinux") == label
@@ -412,7 +409,7 @@ def make_readable(top: Path) -> None:
             entry.chmod(mode | needed)
 
 
-@needs_root
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize("seed", few_first(range(30), 1))
 def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, seed: int) -> None:
     """The daemons have no privileges. The lead changes, and the daemons restart."""

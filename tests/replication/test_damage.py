@@ -11,6 +11,7 @@ import pytest
 from hadelect.core.replication import accidents, room
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.versions import BreakCause, Lineage
+from tests import needs
 from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
 
 HOUR = 3600
@@ -246,8 +247,7 @@ def test_rotated_logs_alarm_nobody(target: Member, command: str, alarms: bool, l
     ["rsync -a backup/ spool", "tar c -C backup . | tar x -C spool", "cp -a backup/. spool"],
 )
 def test_a_backup_under_the_scheduler_is_noticed(target: Member, command: str) -> None:
-    if not shutil.which(program := command.split(maxsplit=1)[0]):
-        pytest.skip(f"needs {program}")
+    needs.program(command.split(maxsplit=1)[0]).require()
     submit(target, 3)
     date(target.spool / "job_state", -HOUR)
     shutil.copytree(target.spool, target.path / "backup")

@@ -12,13 +12,14 @@ import pytest
 from hadelect.replication.__main__ import is_transient
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
+from tests import needs
 from tests.replication.machines import Member, fill, replicate, same, send, tree
 
 CLONE_NEWNS = 0x00020000
 MS_RDONLY, MS_REMOUNT, MS_REC, MS_PRIVATE = 1, 32, 16384, 1 << 18
 _libc = ctypes.CDLL(None, use_errno=True)
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system: needs root")
+pytestmark = needs.NAMESPACES.mark
 
 
 def _mount(target: Path, flags: int = 0) -> None:

@@ -9,6 +9,7 @@ import pytest
 from hadelect.core.replication.room import LARGE_BYTES, MIB
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
+from tests import needs
 from tests.replication.machines import (
     ALARM,
     Member,
@@ -20,10 +21,10 @@ from tests.replication.machines import (
     tree,
 )
 from tests.replication.test_job_files import running, with_slurm
-from tests.replication.test_room import leave_free, names, needs_root
+from tests.replication.test_room import leave_free, names
 from tests.replication.test_small_disks import in_a_namespace, mount
 
-pytestmark = needs_root
+pytestmark = needs.NAMESPACES.mark
 INODES = 3000
 JOBS = 800  # Their 2,400 inodes fit once, but not twice.
 

@@ -18,6 +18,7 @@ from hadelect.replication.files.manifest import BLOCK, RUN
 from hadelect.replication.store import shadow, store_parts
 from hadelect.replication.store.shadow import Shadow
 from hadelect.replication.store.version_store import Options, Store
+from tests import needs
 from tests.replication.machines import Member, replicate, same, tree
 
 PROVEN = 0.03  # Seconds after which the time of a file proves that nobody wrote to it since.
@@ -215,7 +216,7 @@ def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) ->
     assert not standby.store.look().dirty
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: becomes somebody else")
+@needs.OTHER_USERS.mark
 def test_read_only_files_without_root(tmp_path: Path) -> None:
     """A file of mode 0400 that is replaced, again and again."""
     child = os.fork()
@@ -259,7 +260,7 @@ def test_an_acl_opens_nothing(pair: tuple[Member, Member], tmp_path: Path) -> No
     try:
         os.setxattr(leader.queue, "system.posix_acl_access", acl)
     except OSError:
-        pytest.skip(f"no ACLs on the file system of {tmp_path}")
+        needs.excuse("a file system with ACLs")
     leader.snap()
     replicate(leader, standby)
     assert leader.queue.stat().st_mode & 0o777 == 0o660

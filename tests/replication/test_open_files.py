@@ -5,7 +5,8 @@ import os
 from pathlib import Path
 
 from hadelect.replication.watching.open_files import Processes, _mapped
-from tests.ordinary_user import NOBODY, as_root, public_directory, users_container
+from tests import needs
+from tests.ordinary_user import NOBODY, public_directory, users_container
 
 
 def test_a_name_that_looks_like_a_line_of_the_maps(tmp_path: Path) -> None:
@@ -17,7 +18,7 @@ def test_a_name_that_looks_like_a_line_of_the_maps(tmp_path: Path) -> None:
         assert b"/journal" not in dict(_mapped(os.getpid()))
 
 
-@as_root
+@needs.PTRACE.mark
 def test_files_that_a_user_has_mounted_over_the_state() -> None:
     """They are the state if that user owns it, as in a container without root."""
     with (

@@ -16,6 +16,7 @@ import pytest
 from hadelect.replication.files import file_tree
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
+from tests import needs
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
 from tests.replication.machines import Member, replicate, same
@@ -24,10 +25,7 @@ from tests.seeds import few_first
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
 JOURNAL = "journal"
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("mkfs.ext4") or not Path("/dev/loop-control").exists(),
-    reason="needs root, mkfs.ext4 and loop devices",
-)
+pytestmark = needs.LOOP_DISKS.mark
 
 
 class Machine(Member):

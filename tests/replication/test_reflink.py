@@ -1,28 +1,22 @@
 """Where the file system can share blocks between files, the second copy takes no room."""
 
 import os
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from hadelect.replication.files.manifest import BLOCK
+from tests import needs
 from tests.e2e.disks import Disk
 from tests.replication.machines import ALARM, KEPT, Member, replace_files, replicate, same
 
 MIB = 1 << 20
 
 
-def possible(kind: str) -> bool:
-    known = kind in Path("/proc/filesystems").read_text().split()
-    return known and os.geteuid() == 0 and shutil.which(f"mkfs.{kind}") is not None
-
-
 @pytest.fixture(params=["xfs", "btrfs"])
 def disk(request: pytest.FixtureRequest) -> Iterator[Path]:
-    if not possible(request.param):
-        pytest.skip(f"{request.param} needs root, its mkfs and the kernel's module")
+    needs.require_file_system(request.param)
     made = Disk(request.param)
     yield made.path
     made.close()

@@ -9,6 +9,7 @@ import pytest
 from hadelect.core.replication.room import MIB, RESERVE_SHARE
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
+from tests import needs
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -23,7 +24,6 @@ from tests.replication.machines import (
 )
 from tests.replication.test_small_disks import in_a_namespace, mount
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system: needs root")
 DISK = 32 * MIB
 RESERVE = DISK // RESERVE_SHARE
 
@@ -57,7 +57,7 @@ def names(member: Member) -> list[str]:
 
 
 @pytest.mark.full
-@needs_root
+@needs.NAMESPACES.mark
 @pytest.mark.parametrize("role", ["leader", "standby"])
 def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, role: str) -> None:
     """Each version that is still listed can be restored, also after a restart."""
@@ -107,7 +107,7 @@ def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
     return leader, small
 
 
-@needs_root
+@needs.NAMESPACES.mark
 def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
     def story() -> None:
         _, small = with_versions_and_copies(place)
@@ -124,7 +124,7 @@ def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
 
 
 @pytest.mark.full
-@needs_root
+@needs.NAMESPACES.mark
 @pytest.mark.parametrize("enough", [True, False])
 def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: bool) -> None:
     def story() -> None:
@@ -145,7 +145,7 @@ def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: boo
 
 
 @pytest.mark.full
-@needs_root
+@needs.NAMESPACES.mark
 @pytest.mark.parametrize("source", ["copy", "version"])
 def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str) -> None:
     def story() -> None:
@@ -163,7 +163,7 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
     in_a_namespace(story)
 
 
-@needs_root
+@needs.NAMESPACES.mark
 def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
     """One that fits only without the old versions is installed."""
 
@@ -188,7 +188,7 @@ def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
     in_a_namespace(story)
 
 
-@needs_root
+@needs.NAMESPACES.mark
 def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Path) -> None:
     """So its scheduler can move to another member. A precaution does not hold it up."""
 

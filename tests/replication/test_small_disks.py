@@ -16,6 +16,7 @@ from hadelect.core.vocabulary import Term
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.provenance_file import MARK_FILE
 from hadelect.supervisor.linux import boot_id
+from tests import needs
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -32,7 +33,7 @@ CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
 NOBODY = 65534
 _libc = ctypes.CDLL(None, use_errno=True)
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system: needs root")
+pytestmark = needs.NAMESPACES.mark
 
 
 def in_a_namespace(story: Callable[[], None]) -> None:

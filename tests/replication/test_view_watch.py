@@ -14,8 +14,9 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.view_watch import ViewTiming
+from tests import needs
 from tests.mounting import bound
-from tests.ordinary_user import NOBODY, as_root, public_directory, users_container
+from tests.ordinary_user import NOBODY, public_directory, users_container
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.shell_scheduler import Shell, scheduler
 
@@ -118,7 +119,7 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
             await until(lambda: not warned(one, "bind_mount"))
 
 
-@as_root
+@needs.PTRACE.mark
 async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
     """The job runs below the scheduler, and has a file open that was replaced."""
     async with running(alone(tmp_path)) as one, Had(one.daemon) as had:
@@ -134,7 +135,7 @@ async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
             assert not warned(one, "detached_file")
 
 
-@as_root
+@needs.PTRACE.mark
 async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
     """It does if that user owns the state, and so may run the scheduler."""
     with public_directory() as home:

@@ -1,9 +1,10 @@
 """Stand-ins for HTCondor's tools. Only tests/real has the true ones."""
 
-import sys
 from pathlib import Path
 
-CONFIG_VAL = f"""#!{sys.executable} -IS
+from tests.processes import SHEBANG
+
+CONFIG_VAL = f"""{SHEBANG}
 import os, re, sys
 known = {{"SHARED_PORT_PORT": "9618", "JOB_QUEUE_LOG": "$(SPOOL)/job_queue.log"}}
 known |= {{name: "$(SBIN)/condor_" + name.lower() for name in ("NEGOTIATOR", "SCHEDD")}}

@@ -17,6 +17,7 @@ from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import default_environment, program_of, service_of, wrong_module
+from tests import needs
 from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
 
@@ -116,7 +117,7 @@ def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head
     assert head.severities() == [Severity.UNABLE]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize(("user", "expected"), [(0, Severity.UNABLE), (65534, Severity.NOT_READY)])
 def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, user, expected):
     install(head.home, "condor_status", "exit 1")
@@ -250,7 +251,7 @@ def test_one_slot_of_a_node_does_not_stand_for_its_others(head, monkeypatch):
     assert obstacles_with(6) == [], "only a collector that has just started is judged"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@needs.OTHER_USERS.mark
 def test_the_tools_have_only_the_rights_of_the_scheduler():
     tools = Tools(["condor_negotiator"], os.environ, "nobody")
     assert tools.run("id", "-un").output == "nobody\n"

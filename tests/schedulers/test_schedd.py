@@ -21,6 +21,7 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.service import journal_obstacles
 from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.service import LostJob, Severity, StartPlan
+from tests import needs
 from tests.configs import replicating
 from tests.schedulers.condor_tools import install
 from tests.schedulers.test_negotiator import Head
@@ -236,7 +237,7 @@ def test_without_any_collector_the_advice_is_condor_on(serving):
         assert not serving.service.obstacles(leads=leads, in_doubt=False)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may change owners")
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize(
     ("leads", "severity"), [(True, Severity.NOT_READY), (False, Severity.UNABLE)]
 )

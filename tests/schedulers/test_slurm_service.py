@@ -21,6 +21,7 @@ from hadelect.schedulers.slurm import service as slurm_service
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, service_of, wrong_module
+from tests import needs
 from tests.configs import config_in
 from tests.replication.slurm_writer import SlurmWriter, directory_of
 
@@ -119,7 +120,7 @@ def test_only_our_own_cluster_is_asked(head, monkeypatch):
     assert head.service.ask(leads=True).outcome is Outcome.DONE
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can run a tool as another user")
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize("tool", ["squeue", "munge"])
 def test_the_tools_run_as_the_user_of_slurmctld(tool):
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
@@ -352,7 +353,7 @@ def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
     assert not head.differs_from(leader)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
+@needs.OTHER_USERS.mark
 def test_the_state_must_be_open_to_its_user():
     nobody = pwd.getpwnam("nobody")
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
@@ -372,7 +373,7 @@ def test_the_state_must_be_open_to_its_user():
             assert machine.closed_directory("nobody", places) == places[1]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change an owner")
+@needs.OTHER_USERS.mark
 def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
     """It would fail every waiting job."""
     uid = pwd.getpwnam("nobody").pw_uid

@@ -5,7 +5,6 @@ import ipaddress
 import shutil
 import signal
 import subprocess
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -20,9 +19,11 @@ from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
+from tests import needs
 from tests.configs import config_in
 from tests.e2e.lab import until
-from tests.ordinary_user import as_root, public_directory, set_uid_program, users_process
+from tests.ordinary_user import public_directory, set_uid_program, users_process
+from tests.processes import SHEBANG
 from tests.schedulers import torque_stand_in
 
 ME = Address("localhost:1", "localhost", 1)
@@ -37,7 +38,7 @@ class Head:
         self.home, self.state, self.daemons = home, home / "server_priv", {}
         for name in ("bin", "proc", "units/multi-user.target.wants", "server_priv/jobs"):
             (home / name).mkdir(parents=True)
-        text = f"#!{sys.executable} -IS\n{Path(torque_stand_in.__file__).read_text()}"
+        text = f"{SHEBANG}\n{Path(torque_stand_in.__file__).read_text()}"
         for name in PROGRAMS:
             (home / "bin" / name).write_text(text)
             (home / "bin" / name).chmod(0o755)
@@ -190,7 +191,7 @@ def test_pbs_sched_must_go_on_running(head, number):
     assert (obstacle.severity, obstacle.text[:22]) == (Severity.UNABLE, "pbs_sched does not run")
 
 
-@as_root
+@needs.PTRACE.mark
 @pytest.mark.parametrize("name", ["trqauthd", "pbs_sched", "maui", "moab"])
 def test_a_users_program_is_no_daemon_of_torque(name):
     """Its end would be taken for a fault of the head node."""
@@ -327,7 +328,7 @@ def test_qterm_meets_only_this_members_server(head, servers, options, server):
     assert (head.home / "asked").read_text() == f"-t quick {server}\n"
 
 
-@as_root
+@needs.OTHER_USERS.mark
 def test_the_commands_have_only_the_rights_of_the_scheduler():
     with public_directory() as home:
         head = Head(home)
@@ -339,11 +340,10 @@ def test_the_commands_have_only_the_rights_of_the_scheduler():
         assert (head.home / "asked").read_text() == "nobody\n"
 
 
+@needs.NAMESPACES.mark
 def test_a_client_in_a_pid_namespace_is_refused(head):
     """That is why no wrapper can stop pbs_server."""
     inside = ["unshare", "--pid", "--fork"]
-    if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("no PID namespace can be made")
     qterm = [*inside, head.home / "bin/qterm"]
     assert b"15008" in subprocess.run(qterm, capture_output=True, check=False).stderr
     assert head.service.shut_down()

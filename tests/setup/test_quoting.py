@@ -10,6 +10,7 @@ import pytest
 from hadelect.config.load import load
 from hadelect.setup.layout import Layout
 from hadelect.setup.steps import carry
+from tests import needs
 from tests.setup.conftest import MEMBERS, PROGRAM, Machine
 
 
@@ -79,8 +80,9 @@ def test_the_command_in_a_unit(machine: Machine, monkeypatch, directory: str, wo
 
 
 @pytest.mark.full
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_finds_that_command(machine: Machine, monkeypatch, tmp_path: Path):
+    if not shutil.which("systemd-analyze"):
+        needs.excuse("a machine with systemd")
     directory = tmp_path / "my env%h; (ü)&#"
     directory.mkdir()
     (directory / "hadelect").symlink_to("/bin/true")

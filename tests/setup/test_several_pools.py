@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.config import own_entry
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from hadelect.schedulers.recipe import deploy
@@ -117,7 +118,9 @@ def test_the_pool_without_a_name_is_refused_too(machine: Machine):
     assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
 
 
-def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine):
+def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine, monkeypatch):
+    # A machine whose network card has no address yet might still turn out to be a member.
+    monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1", "10.77.0.1"}))
     machine.etc.mkdir(parents=True)
     machine.conf.write_text("HAD_LIST = 10.77.0.8:20001, 10.77.0.9:20001\n")
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001")

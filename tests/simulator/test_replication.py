@@ -55,7 +55,6 @@ def pool_with(
     return pool
 
 
-@pytest.mark.no_cover
 @pytest.mark.parametrize("seed", few_first(range(8), 2))
 def test_a_day_with_replication(seed: int) -> None:
     """Nothing is overwritten, lost unsaid, or left different, whatever happens on this day."""

@@ -25,6 +25,7 @@ from hadelect.state_dir.record_file import (
     Voters,
 )
 from hadelect.supervisor import double_slot_file
+from tests import needs
 
 VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
 RECORD = Record(serial=1, term=Term(64), vote=Name("cm1:51450"), clean=True)
@@ -272,7 +273,7 @@ def test_without_a_word_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         assert not is_current(tmp_path)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a file is given to another user")
+@needs.OTHER_USERS.mark
 def test_another_users_word_is_not_believed(tmp_path: Path) -> None:
     """Anybody may write to /dev/shm."""
     lived(tmp_path, 1)
@@ -282,7 +283,7 @@ def test_another_users_word_is_not_believed(tmp_path: Path) -> None:
     assert is_current(tmp_path)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a file is given to another user")
+@needs.OTHER_USERS.mark
 @pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
 def test_what_a_user_puts_into_memory_changes_nothing(tmp_path: Path, monkeypatch, make) -> None:
     """A pipe blocked the start for ever, and a directory cost the vote after each restart."""

@@ -1,11 +1,11 @@
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.supervisor.harness import Had
-from tests.supervisor.outside import GUARDS, Pair, needs_cgroup, pair
+from tests.supervisor.outside import GUARDS, Pair, pair
 
 
 @pytest.fixture
@@ -15,12 +15,6 @@ def had(tmp_path: Path) -> Iterator[Had]:
         yield started
 
 
-@pytest.fixture(autouse=True)
-def _root(request: pytest.FixtureRequest) -> None:
-    if request.node.get_closest_marker("root") and os.geteuid() != 0:
-        pytest.skip("needs root: users and cgroups are changed")
-
-
 @pytest.fixture(params=GUARDS)
 def two(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pair]:
     """A supervisor and another manager; the sure way is the unit's cgroup, or the KILL command."""
@@ -28,7 +22,7 @@ def two(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pair]:
         yield both
 
 
-@pytest.fixture(params=[pytest.param("unit", marks=needs_cgroup)])
+@pytest.fixture(params=[pytest.param("unit", marks=needs.CGROUP.mark)])
 def with_unit(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pair]:
     with pair(tmp_path, str(request.param)) as both:
         yield both

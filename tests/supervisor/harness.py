@@ -13,13 +13,18 @@ import uuid
 from pathlib import Path
 from typing import Any, Self
 
+import pytest
+
 from hadelect.supervisor import death_notice, fence, packets, previous_run
+from tests import needs
 from tests.processes import PATIENCE_S, is_alive, our_environment, processes, until
 
 HERE = Path(__file__).parent
 BARE_PYTHON = (sys.executable, "-I", "-S", "-E")  # Starts twice as fast.
 PIDFD_GETFD = 438  # On every architecture; see pidfd_getfd(2).
 FAR_MS = 600_000  # A deadline that no test lives to see.
+NAMESPACE = pytest.param("namespace", marks=needs.NAMESPACE_FENCE.mark)
+CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
 
 Said = dict[str, Any]
 
@@ -163,6 +168,11 @@ class Had:
             self.said += [json.loads(line) for line in lines]
 
     def configure(self, kind: str = "runs", **given: object) -> None:
+        """Unless the test names a fence, it gets the best one that this machine has."""
+        if "fence" not in given:
+            given.setdefault("allow_unfenced", not needs.NAMESPACE_FENCE.is_met)
+        if kind == "sets-uid":
+            needs.PTRACE.require()  # `living` must see the process of the other user.
         controllee = {"argv": [*BARE_PYTHON, str(HERE / "controllee.py"), kind]}
         extra = given.pop("controllee", {})
         assert isinstance(extra, dict)

@@ -11,19 +11,12 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence
+from tests import needs
 from tests.supervisor.harness import FAR_MS, HERE, Had, Said, is_alive, processes, until
 
 MANAGER = [sys.executable, "-I", "-S", "-E", str(HERE / "other_manager.py")]
 
-
-def has_cgroup() -> bool:
-    path = fence.try_make_cgroup(f"hadelect-test-{uuid.uuid4().hex}")
-    fence.remove_cgroup(path)
-    return bool(path)
-
-
-needs_cgroup = pytest.mark.skipif(not has_cgroup(), reason="no cgroup v2 that we may change")
-GUARDS = [pytest.param("unit", marks=needs_cgroup), "kill"]
+GUARDS = [pytest.param("unit", marks=needs.CGROUP.mark), "kill"]
 
 
 class Outside:

@@ -3,7 +3,6 @@
 import fcntl
 import os
 import queue
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,20 +13,16 @@ from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name
 from hadelect.state_dir.record_file import FILE, LOCK, RecordFile, StateDirError, Voters
 from hadelect.supervisor import double_slot_file, previous_run
+from tests import needs
 from tests.e2e.disks import Disk, Failure
-from tests.e2e.lan import LabError
 
 VOTERS = Voters((Name("cm1:51450"),))
 
 
 @pytest.fixture
 def disk() -> Iterator[Disk]:
-    if os.geteuid() != 0 or not shutil.which("mkfs.btrfs"):
-        pytest.skip("needs root and btrfs-progs: a btrfs is made in a file")
-    try:
-        made = Disk("btrfs")
-    except (OSError, LabError) as error:
-        pytest.skip(f"no btrfs can be mounted from a file here: {error}")
+    needs.require_file_system("btrfs")
+    made = Disk("btrfs")
     yield made
     made.close()
 

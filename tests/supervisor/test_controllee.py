@@ -14,6 +14,7 @@ from hadelect.schedulers.htcondor.defaults import FAMILY_SESSION, FOR_NEGOTIATOR
 from hadelect.startup.supervisor_settings import configure_body
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.spec import Spec
+from tests import needs
 from tests.had.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 
@@ -22,8 +23,6 @@ WARM = 3 + 4 + 5 + 2 + 5
 
 CONDORS = ("_CONDOR_", "CONDOR_")  # HTCondor's variables.
 LONG_STOP = {"stop_timeout": 600.0}  # What ends sooner was not killed for it.
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the user is changed")
 
 
 def lines(had: Had) -> list[str]:
@@ -98,7 +97,7 @@ def test_a_negotiator_is_no_child_of_condor_master(
     assert {k: v for k, v in given.items() if k.upper().startswith(CONDORS)} == expected
 
 
-@needs_root
+@needs.OTHER_USERS.mark
 def test_user(had: Had) -> None:
     """NEGOTIATOR_USER runs it as that user, with its groups and home, and its own stdout."""
     nobody = pwd.getpwnam("nobody")

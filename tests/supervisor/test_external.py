@@ -6,13 +6,16 @@ import signal
 
 import pytest
 
+from tests import needs
 from tests.supervisor.harness import FAR_MS, until
 from tests.supervisor.other_manager import ask
-from tests.supervisor.outside import Pair, needs_cgroup
+from tests.supervisor.outside import Pair
 
 # What does not depend on the sure way to kill: the other one is for `make test-all`.
 kill_first = pytest.mark.parametrize(
-    "two", ["kill", pytest.param("unit", marks=[needs_cgroup, pytest.mark.full])], indirect=True
+    "two",
+    ["kill", pytest.param("unit", marks=[needs.CGROUP.mark, pytest.mark.full])],
+    indirect=True,
 )
 
 

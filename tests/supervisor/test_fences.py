@@ -13,11 +13,14 @@ import pytest
 from hadelect.supervisor import fence, previous_run
 from hadelect.supervisor.linux import children_of
 from hadelect.supervisor.packets import text
-from tests.processes import ROOT
+from tests import needs
+from tests.processes import QUOTED_PYTHON, ROOT
 from tests.seeds import few_first
 from tests.supervisor.harness import (
+    CGROUP,
     FAR_MS,
     HERE,
+    NAMESPACE,
     PATIENCE_S,
     Had,
     is_alive,
@@ -26,29 +29,7 @@ from tests.supervisor.harness import (
 )
 from tests.supervisor.test_whole_tree import TREES
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: users and cgroups change")
-
-
-def has_cgroup() -> bool:
-    try:
-        path = fence.cgroup_path(f"hadelect-test-{os.getpid()}")
-        fence.make_cgroup(path)
-    except OSError:
-        return False
-    fence.remove_cgroup(path)
-    return True
-
-
-fall_backs = pytest.mark.parametrize(
-    "kind",
-    [
-        pytest.param(
-            "cgroup",
-            marks=pytest.mark.skipif(not has_cgroup(), reason="no cgroup v2 that we may change"),
-        ),
-        "subreaper",
-    ],
-)
+fall_backs = pytest.mark.parametrize("kind", [CGROUP, "subreaper"])
 every_tree = pytest.mark.parametrize("tree", TREES)
 one_tree_first = pytest.mark.parametrize("tree", few_first(TREES, 1))  # See test_whole_tree.py.
 
@@ -61,7 +42,6 @@ def raised(had: Had, kind: str, tree: str) -> None:
     until(lambda: len(had.living()) == TREES[tree])
 
 
-@needs_root
 @fall_backs
 @every_tree
 def test_daemon_killed(had: Had, kind: str, tree: str) -> None:
@@ -72,7 +52,6 @@ def test_daemon_killed(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
-@needs_root
 @fall_backs
 @one_tree_first
 def test_supervisor_killed(had: Had, kind: str, tree: str) -> None:
@@ -85,7 +64,6 @@ def test_supervisor_killed(had: Had, kind: str, tree: str) -> None:
 
 
 @pytest.mark.full
-@needs_root
 @fall_backs
 @one_tree_first
 def test_init_killed(had: Had, kind: str, tree: str) -> None:
@@ -96,7 +74,6 @@ def test_init_killed(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
-@needs_root
 @fall_backs
 @one_tree_first
 def test_deadline(had: Had, kind: str, tree: str) -> None:
@@ -108,7 +85,6 @@ def test_deadline(had: Had, kind: str, tree: str) -> None:
     assert "deadline" in ended["because"]
 
 
-@needs_root
 @fall_backs
 @one_tree_first
 def test_frozen_init(had: Had, kind: str, tree: str) -> None:
@@ -142,14 +118,12 @@ def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
 
 
 @pytest.mark.full
-@needs_root
-@pytest.mark.parametrize("kind", fence.KINDS)
+@needs.PTRACE.mark
+@pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
 def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
     """An init that told of the scheduler's background process, and was frozen then, has not
     acknowledged the extend that came after it: the daemon kills all the same.
     """
-    if kind == "cgroup" and not has_cgroup():
-        pytest.skip("no cgroup v2 that we may change")
     first = had.running("daemonises-when-told", fence=kind, allow_unfenced=True)["pid"]
     had.kill(had.process.pid, signal.SIGSTOP)  # Keeps the init's word until we let it.
     had.kill(first, signal.SIGUSR1)
@@ -165,7 +139,6 @@ def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
     assert not had.living()
 
 
-@needs_root
 @fall_backs
 @one_tree_first
 def test_stop(had: Had, kind: str, tree: str) -> None:
@@ -176,7 +149,7 @@ def test_stop(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
-@pytest.mark.skipif(not has_cgroup(), reason="no cgroup v2 that we may change")
+@needs.CGROUP.mark
 def test_cgroup_left_behind(tmp_path: Path) -> None:
     """A later life finds the cgroup of an earlier one and empties it."""
     with Had(tmp_path) as first:
@@ -196,10 +169,9 @@ def test_cgroup_left_behind(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
+@needs.CGROUP.mark
 def test_cgroups_are_removed(had: Had) -> None:
     """Nothing of a cgroup fence stays behind on a clean end."""
-    if not has_cgroup():
-        pytest.skip("no cgroup v2 that we may change")
     raised(had, "cgroup", "forks")
     cgroup = Path(text(previous_run.read(str(had.state_dir / previous_run.FILE)), "cgroup"))
     assert cgroup.is_dir()
@@ -230,7 +202,7 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
     """
     script = tmp_path / "entrypoint"
     left = [tmp_path / "companion", tmp_path / "of_the_hook", tmp_path / "stranger"]
-    script.write_text(f'#!/bin/sh\nsleep 60 &\necho $! > {left[0]}\nexec {sys.executable} "$@"\n')
+    script.write_text(f'#!/bin/sh\nsleep 60 &\necho $! > {left[0]}\nexec {QUOTED_PYTHON} "$@"\n')
     script.chmod(0o755)
     stranger = f"env -u HADELECT_HOOK sleep 60 & echo $! > {left[2]}"
     hook = (["/bin/sh", "-c", f"sleep 60 & echo $! > {left[1]}; {stranger}"], 30.0)
@@ -280,7 +252,7 @@ except PermissionError:
 """
 
 
-@needs_root
+@needs.NAMESPACES.mark
 def test_hidden_processes_hide_nothing_of_ours() -> None:
     """/proc mounted with hidepid=1: what is ours is known and killed, whether it is seen or not."""
     stage = 'mount -t proc -o hidepid=1 proc /proc && "$@"; exit $?'
@@ -291,6 +263,7 @@ def test_hidden_processes_hide_nothing_of_ours() -> None:
     assert (done.stdout, done.stderr) == ("True -9\nFalse True 9\nTrue False\n", "")
 
 
+@needs.NAMESPACE_FENCE.mark
 def test_both_are_killed(had: Had) -> None:
     """SIGKILL goes to the init and to the scheduler's first process, by a pidfd of each."""
     first = had.running()["pid"]
@@ -327,7 +300,7 @@ def python_of_nobody() -> str:
     return ""
 
 
-@needs_root
+@needs.USER_NAMESPACES.mark
 @pytest.mark.parametrize("victim", ["daemon", "supervisor"])
 def test_not_root(tmp_path: Path, victim: str) -> None:
     """Who is not root gets a PID namespace all the same, by a user namespace, where the host allows
@@ -335,7 +308,7 @@ def test_not_root(tmp_path: Path, victim: str) -> None:
     """
     python = python_of_nobody()
     if not python:
-        pytest.skip("no interpreter that another user may run")
+        needs.excuse("a Python and a checkout that another user may read")
     with tempfile.TemporaryDirectory() as directory:  # tmp_path is root's alone.
         os.chown(directory, NOBODY, NOBODY)
         with Had(Path(directory) / "state", python=python, user=NOBODY) as had:
@@ -346,8 +319,7 @@ def test_not_root(tmp_path: Path, victim: str) -> None:
             argv = [python, str(HERE / "controllee.py"), "forks"]
             had.expect("born")
             had.configure(controllee={"argv": argv}, allow_unfenced=True)
-            if had.expect("SupervisorReady")["fence"] != "namespace":
-                pytest.skip("no user namespaces for others than root")
+            assert had.expect("SupervisorReady")["fence"] == "namespace"
             had.order("start", term=1, for_ms=30_000)
             running = had.expect_up(1)
             until(lambda: len(had.living()) == TREES["forks"])

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import sys
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -11,6 +10,7 @@ import pytest
 from hadelect.supervisor import commands, fence
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop
+from tests.processes import QUOTED_PYTHON
 from tests.supervisor.harness import FAR_MS, Had, Said, is_alive, until
 
 HOOK = "HAD_PRE_START"
@@ -212,7 +212,7 @@ def test_at_most_eight_at_once(had: Had) -> None:
 
 def test_deadline_during_a_hook(had: Had) -> None:
     """A hook that hangs holds up neither the deadline nor its report."""
-    had.ready(actions=shell(f"exec {sys.executable} -c 'while True: pass'"))
+    had.ready(actions=shell(f"exec {QUOTED_PYTHON} -c 'while True: pass'"))
     had.order("run", id=1, action=HOOK)
     had.order("start", term=1, for_ms=FAR_MS)
     had.expect("ControlleeChanged", state="running")

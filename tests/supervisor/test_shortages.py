@@ -22,6 +22,7 @@ from hadelect.supervisor import (
 )
 from hadelect.supervisor.child_process import ChildReaper, Command, SimpleReaper, start_tied
 from hadelect.supervisor.fence import KillLoop, kill_each
+from tests import needs
 from tests.processes import children, name_of
 from tests.supervisor.harness import PATIENCE_S, Had, is_alive, until
 from tests.supervisor.stand_in_daemon import config_of
@@ -149,7 +150,7 @@ def test_a_program_that_is_never_executed(had: Had) -> None:
     assert not is_alive(warm)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: nice values are taken back")
+@needs.PRIORITY.mark
 def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
     """By all that runs, the scheduler too (systemd's Nice=)."""
     os.setpriority(os.PRIO_PROCESS, 0, 1)  # More would starve it on a busy machine.

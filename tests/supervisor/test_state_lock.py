@@ -12,8 +12,9 @@ import pytest
 
 from hadelect.supervisor import state_lock
 from hadelect.supervisor.linux import boot_id
-from tests.supervisor.harness import PATIENCE_S, Had, is_alive, until
-from tests.supervisor.outside import Pair, needs_cgroup
+from tests import needs
+from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, Had, is_alive, until
+from tests.supervisor.outside import Pair
 
 
 def lock_of(had: Had) -> Path:
@@ -77,7 +78,7 @@ def test_nothing_is_replicated(had: Had) -> None:
     assert not lock_of(had).exists()
 
 
-@pytest.mark.parametrize("fence", ["namespace", pytest.param("cgroup", marks=needs_cgroup)])
+@pytest.mark.parametrize("fence", [NAMESPACE, CGROUP])
 def test_supervisor_and_daemon_are_killed(had: Had, fence: str) -> None:
     """Who gets the lock finds nobody alive."""
     had.running(replicates=True, fence=fence)
@@ -88,7 +89,7 @@ def test_supervisor_and_daemon_are_killed(had: Had, fence: str) -> None:
     until(lambda: not had.living())
 
 
-@needs_cgroup
+@needs.CGROUP.mark
 def test_a_frozen_init_keeps_it(had: Had) -> None:
     """Its tree lives on without supervisor and daemon: nothing is installed under it."""
     had.running(replicates=True, fence="cgroup")

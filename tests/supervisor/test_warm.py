@@ -12,10 +12,9 @@ from hadelect.supervisor.init import PreforkedProgram
 from hadelect.supervisor.linux import boottime_ms, children_of
 from hadelect.supervisor.packets import Body
 from hadelect.supervisor.spec import Spec
-from tests.supervisor.harness import Had, is_alive, until
+from tests.supervisor.harness import NAMESPACE, Had, is_alive, until
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the fence is chosen")
-fences = pytest.mark.parametrize("kind", ["namespace", "subreaper"])
+fences = pytest.mark.parametrize("kind", [NAMESPACE, "subreaper"])
 
 
 def waits(had: Had) -> int:
@@ -88,7 +87,6 @@ def test_signals_while_it_waits(had: Had) -> None:
 
 
 @pytest.mark.full
-@needs_root
 @fences
 @pytest.mark.parametrize("who", ["init", "supervisor", "daemon"])
 def test_it_dies_with_the_others(had: Had, kind: str, who: str) -> None:
@@ -99,7 +97,6 @@ def test_it_dies_with_the_others(had: Had, kind: str, who: str) -> None:
     until(lambda: not is_alive(init) and not is_alive(warm))
 
 
-@needs_root
 @fences
 def test_stopped_before_it_was_started(had: Had, kind: str) -> None:
     """A term released before its start never runs, though its process was ready to."""

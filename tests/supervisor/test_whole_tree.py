@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
+from tests import needs
 from tests.seeds import few_first
 from tests.supervisor.harness import Had, until
 
@@ -18,7 +19,6 @@ TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 
 # left to do so, and one kind in all other cases: who kills does not know what a tree did to itself.
 every_tree = pytest.mark.parametrize("kind", TREES)
 one_tree_first = pytest.mark.parametrize("kind", few_first(TREES, 1))
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the scheduler changes uid")
 
 
 def raised(had: Had, kind: str) -> str:
@@ -30,7 +30,6 @@ def raised(had: Had, kind: str) -> str:
     return str(ready["secret_hash"])
 
 
-@needs_root
 @every_tree
 def test_daemon_killed(had: Had, kind: str) -> None:
     """When the daemon is killed its tree is dead before the notice is sent, and the notice's secret
@@ -45,7 +44,6 @@ def test_daemon_killed(had: Had, kind: str) -> None:
     had.expect("born")
 
 
-@needs_root
 @one_tree_first
 def test_supervisor_killed(had: Had, kind: str) -> None:
     """When the supervisor is killed the daemon says STOPPED, and then that it is lost, only once
@@ -61,7 +59,7 @@ def test_supervisor_killed(had: Had, kind: str) -> None:
 
 
 @pytest.mark.full
-@needs_root
+@needs.NAMESPACE_FENCE.mark
 @every_tree
 def test_supervisor_and_daemon_killed(had: Had, kind: str) -> None:
     """When both are killed the kernel kills the tree: nobody is left to do it."""
@@ -72,7 +70,6 @@ def test_supervisor_and_daemon_killed(had: Had, kind: str) -> None:
     until(lambda: not had.living())
 
 
-@needs_root
 @one_tree_first
 def test_init_killed(had: Had, kind: str) -> None:
     """When the init is killed the tree dies with it; that is an end by itself, and the same term
@@ -89,7 +86,6 @@ def test_init_killed(had: Had, kind: str) -> None:
     assert not had.notices()
 
 
-@needs_root
 @one_tree_first
 def test_deadline(had: Had, kind: str) -> None:
     """When nobody extends it the tree is killed at its deadline, not before, and soon after."""
@@ -102,7 +98,6 @@ def test_deadline(had: Had, kind: str) -> None:
     assert "deadline passed" in stopped["because"]  # Says the init; on a busy machine the daemon.
 
 
-@needs_root
 @one_tree_first
 def test_frozen_init(had: Had, kind: str) -> None:
     """A frozen init acknowledges nothing: the daemon kills it, and the supervisor, which is awake,
@@ -118,7 +113,6 @@ def test_frozen_init(had: Had, kind: str) -> None:
     assert stopped["secret"]
 
 
-@needs_root
 @one_tree_first
 def test_stop(had: Had, kind: str) -> None:
     """An asked stop reveals the secret once nothing is left; its term never starts again, the next
@@ -139,7 +133,7 @@ def test_stop(had: Had, kind: str) -> None:
 
 
 @pytest.mark.full
-@needs_root
+@needs.NAMESPACE_FENCE.mark
 def test_its_mounts_are_held(had: Had) -> None:
     """An init's end does not wait until the kernel has taken down its mounts: the supervisor has
     them, too, from before the start until the tree is buried.
@@ -160,10 +154,11 @@ def test_its_mounts_are_held(had: Had) -> None:
     until(lambda: mounts not in held())
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a policy of the kernel's scheduler")
-@pytest.mark.skipif(os.getpriority(os.PRIO_PROCESS, 0) != 0, reason="a given nice value is kept")
+@needs.PRIORITY.mark
 def test_who_kills_goes_first(had: Had) -> None:
     """Supervisor and init keep their deadlines on a busy machine; whatever else runs is as ever."""
+    if os.getpriority(os.PRIO_PROCESS, 0) != 0:
+        needs.excuse("the nice value 0, because HAD keeps any other")
     controllee = had.running()["pid"]
     prompt = os.SCHED_RR | os.SCHED_RESET_ON_FORK
     assert [os.sched_getscheduler(pid) for pid in (had.process.pid, had.init)] == [prompt] * 2

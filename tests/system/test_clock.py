@@ -1,11 +1,10 @@
 """The clocks that decide: a suspended machine must see that time has passed."""
 
-import os
 import subprocess
 import sys
 import time
 
-import pytest
+from tests import needs
 
 LATER = 10**6  # Seconds.
 ASK = """
@@ -15,7 +14,7 @@ print(clock.boottime_ms(), linux.boottime_ms())
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a time namespace is made")
+@needs.TIME_NAMESPACES.mark
 def test_time_goes_on_while_a_machine_sleeps() -> None:
     """CLOCK_BOOTTIME alone is ahead, as after a suspend: daemon and supervisor both see it."""
     ahead = ("unshare", "--time", "--fork", f"--boottime={LATER}", sys.executable, "-c", ASK)

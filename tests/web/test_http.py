@@ -18,6 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.net.ports import PortError
 from hadelect.web import server as pages
 from hadelect.web.server import MAX_CLIENTS, HttpServer, HttpView, WebView
+from tests import needs
 from tests.had.members import config_of
 
 
@@ -133,13 +134,13 @@ def test_http_without_a_descriptor_does_not_spin(monkeypatch: pytest.MonkeyPatch
     assert slept == [pages.SHORT_SECONDS]
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="no IPv6 here")
 @pytest.mark.parametrize(
     ("address", "asked"),
     [("[::1]:0", ["::1"]), (":0", ["::1", "127.0.0.1"]), ("*:0", ["::1", "127.0.0.1"])],
 )
 def test_http_speaks_ipv6(address: str, asked: list[str]) -> None:
     """At an address of its own, and beside IPv4 where no address is named."""
+    needs.require_ipv6()
     place = http_address(address)
     assert place
     server = HttpServer(place, view_of({"leads": True}))

@@ -23,6 +23,7 @@ from hadelect.schedulers.htcondor.collector_ad import (
     text_of,
     withdrawal,
 )
+from tests import needs
 from tests.configs import config_in
 from tests.core.member import rules_of
 from tests.had.members import addresses, led, pool_of, until
@@ -166,7 +167,7 @@ def test_text_stays_text() -> None:
     assert withdrawal("had@cm1").endswith('Requirements = TARGET.Name == "had@cm1"\n')
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@needs.OTHER_USERS.mark
 def test_condor_advertise_has_only_the_rights_of_the_scheduler() -> None:
     with tempfile.TemporaryDirectory() as home:
         collector, members = Collector(Path(home)), addresses(1)

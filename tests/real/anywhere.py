@@ -1,0 +1,134 @@
+"""`make test-anywhere`: the README's two commands, on the last commit, in containers of Podman.
+
+Each container has Podman's default rights, only loopback, and a minimal Debian with the packages
+that the README names. pip installs from wheels that were downloaded before.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+import uuid
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.needs import NOBODY
+from tests.processes import ROOT
+
+pytestmark = pytest.mark.timeout(3600, method="signal")  # A signal lets the container be removed.
+
+DEBIAN_PYTHONS = {"bookworm": "3.11", "trixie": "3.13"}
+NEW_HISTORY = "git init -q; git add -A; git -c user.name=A -c user.email=a@example.org commit -qm A"
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    debian: str
+    conda_python: str = ""  # The default is Debian's own Python.
+    user: int = 0
+    directory: str = "/srv/hadelect"
+    has_git: bool = False  # A history of one commit. The default is a source archive.
+    options: tuple[str, ...] = ()  # Of `podman run`.
+
+
+RUNS = {
+    "debian-3.13-root-archive-blank": Surroundings("trixie", directory="/srv/my work"),
+    # Podman hides parts of /proc. Where it does not, a user can have a PID namespace.
+    "debian-3.11-user-git": Surroundings(
+        "bookworm", user=NOBODY, has_git=True, options=("--security-opt=unmask=ALL",)
+    ),
+    "conda-3.14-user-archive-blank": Surroundings("trixie", "3.14", NOBODY, "/srv/my work"),
+    "conda-3.12-root-git": Surroundings("bookworm", "3.12", has_git=True),
+}
+
+
+def run(*command, **how):
+    subprocess.run(command, check=True, **how)
+
+
+def made_once(name, command_for):
+    """Return the directory `name` beside ROOT, which the command fills at the first call."""
+    path = Path(os.environ["HADELECT_ROOT"]).absolute().with_name(name)
+    if not (path / ".made").exists():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        run("rm", "-rf", "--one-file-system", path)
+        run(*command_for(path), stdout=subprocess.DEVNULL)
+        (path / ".made").touch()
+    return path
+
+
+def minimal_debian(suite):
+    debootstrap = ("debootstrap", "--variant=minbase", "--include=git,make,python3-venv", suite)
+    mirror = os.environ.get("DEBIAN_MIRROR", "").split()
+    return made_once(f"minimal-{suite}", lambda path: (*debootstrap, path, *mirror))
+
+
+def conda_environment(version):
+    tool = shutil.which("micromamba") or shutil.which("conda")
+    assert tool, "conda-forge's Python needs micromamba or conda on the PATH"
+    create = (tool, "create", "-y", "--override-channels", "-c", "conda-forge", f"python={version}")
+    return made_once(f"conda-{version}", lambda path: (*create, "-p", path))
+
+
+def download_wheels(source, python_version, into):
+    settings = tomllib.loads((source / "pyproject.toml").read_text())
+    run(
+        *(sys.executable, "-m", "pip", "download", "-qq", "--only-binary=:all:", "--dest", into),
+        f"--python-version={python_version}",
+        *settings["project"]["dependencies"],
+        *settings["project"]["optional-dependencies"]["test"],
+        *settings["build-system"]["requires"],
+        "editables",  # hatchling asks for it during the build.
+    )
+
+
+@pytest.fixture
+def home():
+    with tempfile.TemporaryDirectory() as name:
+        yield Path(name)
+
+
+@pytest.fixture
+def container():
+    name = f"hadelect-test-{uuid.uuid4().hex}"
+    yield name
+    run("podman", "rm", "--force", "--ignore", name)
+
+
+@pytest.mark.parametrize("given", RUNS.values(), ids=RUNS)
+def test_make_demo_and_make_test_pass(given, home, container):
+    source, wheels = home / "source", home / "wheels"
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", "--prefix=source/", "HEAD"])
+    run("tar", "-x", "-C", home, input=archive)
+    if given.has_git:
+        run("sh", "-ec", NEW_HISTORY, cwd=source)
+    download_wheels(source, given.conda_python or DEBIAN_PYTHONS[given.debian], wheels)
+    run("chown", "-R", f"{given.user}:{given.user}", source, wheels)
+    options = [
+        *("--rm", f"--name={container}", "--network=none", "--runtime=runc", "--ulimit=host"),
+        *(f"--user={given.user}:{given.user}", f"--workdir={given.directory}", *given.options),
+        *(f"--volume={source}:{given.directory}", f"--volume={wheels}:/wheels:ro"),
+        *("--env=PIP_NO_INDEX=1", "--env=PIP_FIND_LINKS=/wheels", "--env=CI=true"),
+    ]
+    if given.conda_python:
+        conda = conda_environment(given.conda_python)
+        options += [f"--volume={conda}:{conda}:ro", f"--env=PYTHON={conda}/bin/python"]
+    root = f"{minimal_debian(given.debian)}:O"  # The container writes only to an overlay.
+
+    done = subprocess.run(
+        ["podman", "run", *options, "--rootfs", root, "sh", "-ec", "make demo; make test"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+
+    print(done.stdout)
+    assert done.returncode == 0
+    assert f"-- Python {given.conda_python or DEBIAN_PYTHONS[given.debian]}." in done.stdout
+    assert re.match(r"=+ \d+ passed", done.stdout.splitlines()[-1])
