@@ -7,7 +7,7 @@ run git. It reads some small files, once per process.
 import os
 import time
 
-RELEASE = "0.5.0"  # Only the commit with this tag has this version. Others get a ".dev" version.
+RELEASE = "0.6.0"  # Only the commit with this tag has this version. Others get a ".dev" version.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
 # At each build, scripts/built-from writes the time, the hash and the tags into a file with this
 # name, beside this module.

@@ -14,7 +14,7 @@ from hadelect.had import member
 from tests.had.members import led, pool_of, until
 
 ROOT = Path(__file__).parent.parent
-RELEASE = "0.5.0"
+RELEASE = "0.6.0"
 FIRST, SECOND = "2026-12-20T12:53:00Z", "2026-12-21T07:05:00Z"
 
 
