@@ -8,7 +8,8 @@ import os
 import time
 
 RELEASE = "0.6.0"  # Only the commit with this tag has this version. Others get a ".dev" version.
-ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
+# `git archive` writes time, hash and tags here (.gitattributes), so the line may get any length.
+ARCHIVED = "$Format:%ct %H %D$"  # noqa: E501, RUF100  # fmt: skip
 # At each build, scripts/built-from writes the time, the hash and the tags into a file with this
 # name, beside this module.
 NOTED = "built_from"

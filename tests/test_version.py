@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
+from hadelect.build import ARCHIVED
 from hadelect.config.model import Config
 from hadelect.had import member
 from tests.had.members import led, pool_of, until
@@ -31,6 +32,9 @@ class Clone:
         for path in (*map(ROOT.joinpath, ours), *(ROOT / "hadelect").glob("*.py")):
             if path.exists():
                 shutil.copy(path, home / path.relative_to(ROOT))
+        if ARCHIVED[0].isdecimal():  # Our own files come from an archive.
+            build = home / "hadelect/build.py"
+            build.write_text(build.read_text().replace(ARCHIVED, "$Format:%ct %H %D$"))
         self.git("init", "--quiet", "--initial-branch=main")
         self.git("add", "--all")
         self.first = self.commit(FIRST)
@@ -119,9 +123,10 @@ def test_wherever_git_keeps_the_commit(clone: Clone) -> None:
 
 def test_without_git(clone: Clone) -> None:
     """An archive of git's knows its commit, a copy what was installed last, others the release."""
-    clone.git("archive", "--output=../archive.tar", "HEAD")
+    # Python 3.12 warns if a tar is unpacked without a filter, and 3.11.2 has no filters.
+    clone.git("archive", "--output=../archive.zip", "HEAD")
     archive = clone.home.parent / "archive"
-    shutil.unpack_archive(archive.with_suffix(".tar"), archive)
+    shutil.unpack_archive(archive.with_suffix(".zip"), archive)
     assert version_in(archive) == f"{RELEASE}.dev202612201253+g{clone.first}"
     clone.install()
     shutil.rmtree(clone.home / ".git")
