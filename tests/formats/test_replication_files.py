@@ -42,7 +42,8 @@ def kept(tmp_path: Path) -> Path:
 
 def unpack(sample: str, tmp_path: Path) -> Path:
     with tarfile.open(HERE / sample) as packed:
-        packed.extractall(tmp_path / "member", filter="tar")
+        packed.extraction_filter = getattr(tarfile, "tar_filter", None)  # Python 3.11.2 has none.
+        packed.extractall(tmp_path / "member")
     roots = [str(tmp_path / "member" / name) for name in ("job_queue", "spool")]
     changed(tmp_path / "member", "roots", json.dumps(roots))
     return tmp_path / "member"
