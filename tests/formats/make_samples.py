@@ -8,6 +8,7 @@ test helpers; where these have changed, this file changes with them.
 """
 
 import asyncio
+import gzip
 import json
 import shutil
 import sys
@@ -39,9 +40,10 @@ from hadelect.history.history_file import History, entry_for
 from hadelect.net.wire import Wire, put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BlockRef
-from hadelect.replication.network import wire
+from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.peers import LocalMember, MessageSealer, Seal, transcript
 from hadelect.replication.store.json_files import put_note
+from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.setup import carried_file, certificates
@@ -59,9 +61,25 @@ IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 VERSION = Version(Term(64), 7, "ab" * 32)
 LINEAGE = Lineage(VERSION, (TermEnd(Term(1), 3, 9), TermEnd(Term(2), 5, 8)), 7)
 SECRET = "5e" * 32
-JOB_IDS = say.JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)
+JOB_IDS = say.JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1, is_misread=True)
 SERVICE = say.ServiceReport(
-    "it does not answer", Term(64), (("slurm.conf", "c0ffee"),), JOB_IDS, ("a fault",), ("a hint",)
+    unserved="it does not answer",
+    term=Term(64),
+    facts=(("slurm.conf", "c0ffee"),),
+    ids=JOB_IDS,
+    faults=("a fault",),
+    warnings=("a hint",),
+    is_served=True,
+    remedies=2,
+    warning_names=("disk_filling",),
+)
+REPLICA = replace(
+    Replica(VERSION, VERSION, True, Millis(20), "a problem", Term(64)),
+    problem_name="copy_unusable",
+    warnings=("an alarm",),
+    warning_names=("saved_copy_alarm 1.1",),
+    needs_consent=True,
+    link_warning="a link leads out of the state",
 )
 
 
@@ -81,7 +99,7 @@ def peer_state() -> say.PeerState:
         controllee=say.Controllee(
             "NEGOTIATOR", ControlleeState.RUNNING, 4711, "2026-12-20T00:00:00Z", 2
         ),
-        replica=Replica(VERSION, VERSION, True, Millis(20), "a problem", Term(64)),
+        replica=REPLICA,
         led=Term(64),
         longest_lease_ms=Millis(3000),
         config=CHANGING.id,
@@ -92,6 +110,10 @@ def peer_state() -> say.PeerState:
         twins=(C,),
         faults=("a fault",),
         service=SERVICE,
+        killed_stop=say.KilledStop(B, Term(1), "2026-12-20T00:00:00Z", "it took too long", True),
+        unfit_name="state_dir_fails",
+        unready_name="munge_fails",
+        fault_names=("foreign_scheduler",),
     )
 
 
@@ -138,8 +160,10 @@ def replication() -> dict[str, str]:
     key = Seal("pool", b"0123456789abcdef")
     lives = bytes(range(16)), bytes(range(16, 32))
     nonces = bytes(range(32, 48)), bytes(range(48, 64))
+    roots = Path("/var/spool/state"), Path("/var/lib/journal")
+    order = root_order.path_digests(roots), root_order.name_digests(roots)
     greetings = [
-        wire.put_greeting(wire.Greeting("0.1.0", (A, B), 2, life, nonce))
+        wire.put_greeting(wire.Greeting("0.1.0", (A, B), 2, life, nonce, True, *order))
         for life, nonce in zip(lives, nonces, strict=True)
     ]
     dialler, other = MessageSealer("pool", B, key), MessageSealer("pool", A, key)
@@ -159,6 +183,7 @@ def replication() -> dict[str, str]:
             echoes=4,
         )
     )
+    advert += wire.put_restorations([Restoration(VERSION, "1.3", Position("1 9 -", 3, 5))])
     asker = LocalMember("pool", B, (A, B), 2, lives[0], key, None, 5.0).asker(lives[1])
     ref, content = BlockRef(1, b"deep/file", 0, 1), b"one line\n"
     entry = pb.EntryChange(
@@ -221,7 +246,7 @@ def catalog(into: Path, scratch: Path) -> None:
 
 
 def pool(into: Path, scratch: Path) -> None:
-    """What a member keeps that led, handed over and was stopped."""
+    """What a member keeps that led, handed over and was stopped, and its backup."""
     failing = (("HAD_POST_START", "/bin/false"),)  # So `monitor` has a failure to remember.
     lab = Lab(scratch / "lab", Pool("majority", more=failing))
     try:
@@ -230,6 +255,9 @@ def pool(into: Path, scratch: Path) -> None:
             host.start_replication()
             host.start()
         leader = lab.calm()
+        backup = scratch / "backup.tar"
+        leader.cli("state", "backup", str(backup)).check_returncode()
+        (into / "backup.tar.gz").write_bytes(gzip.compress(backup.read_bytes()))
         successor = lab.peers(leader)[0]
         leader.cli("handover", "--to", successor.name, "--reason", "a sample is made")
         lab.settled()

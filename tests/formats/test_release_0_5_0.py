@@ -1,0 +1,122 @@
+"""What the code of release 0.5.0 has written (make_samples.py) opens whole."""
+
+import gzip
+import json
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import msgspec
+import pytest
+from google.protobuf.json_format import MessageToDict
+
+from hadelect.cli.lost import losses_in
+from hadelect.core.messages import JobIds
+from hadelect.core.replication.versions import Version
+from hadelect.history import history_file
+from hadelect.history.milestones import event_of
+from hadelect.monitor import memory as monitor_memory
+from hadelect.net.wire import Wire
+from hadelect.pb.election_pb2 import Envelope
+from hadelect.replication.network import root_order, wire
+from hadelect.replication.store.backup_file import Backup
+from hadelect.replication.store.named_copy import Tally
+from hadelect.replication.store.restorations import Position, Restoration
+from hadelect.state_dir.ledger import Ledger
+from tests.formats.test_flight_files import typed
+from tests.formats.test_replication_files import unpack
+from tests.formats.test_stream_samples import IDENTITY, A, B, contains
+from tests.replication.machines import Member
+
+SAMPLES = Path(__file__).with_name("0.5.0")
+
+
+def stored(name: str) -> dict:
+    return json.loads((SAMPLES / name).read_text())
+
+
+def replication_payload(name: str) -> bytes:
+    return wire.open_word(bytes.fromhex(stored("replication-stream.json")[name])).payload
+
+
+@pytest.fixture
+def state_dir(tmp_path: Path) -> Path:
+    return shutil.copytree(SAMPLES, tmp_path / "state")
+
+
+def test_the_job_ids(state_dir: Path) -> None:
+    ids = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1, is_misread=True)
+    assert Ledger(state_dir, pytest.fail).newest == ids
+
+
+def test_a_backup() -> None:
+    with gzip.open(SAMPLES / "backup.tar.gz") as file:
+        backup, tally = Backup(file.read), Tally()
+        items = list(backup.items())
+    for item in items:
+        tally.add(item)
+    assert tally.content() == backup.manifest.content
+    assert backup.manifest.release.endswith("+g4b4e920")
+    assert items[1].startswith(b"103 0.0 JobStatus 1\n")
+
+
+def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
+    member = Member(unpack("0.5.0/catalog.tar.gz", tmp_path))
+    with closing(member.store) as store:
+        assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
+        (copy,) = store.saved_copies()
+        assert copy.alarms
+        assert copy.position == Position(**stored("why.json")["position"])
+        store.restore("1.1", member.lineage_of(2))
+        assert member.queue.read_text() == "job 1\n"
+
+
+def test_the_history() -> None:
+    lines = history_file.excerpt(SAMPLES / "history").lines
+    assert list(lines) == (SAMPLES / "history").read_text().splitlines()
+    assert all(event_of(json.loads(line))[0] for line in lines)
+
+
+def test_only_operators_see_the_owner_of_a_lost_job(state_dir: Path) -> None:
+    path = state_dir / "history-loss"
+    history_file.History(path, 0).close()  # As at HAD's start.
+    assert "alice" not in "".join(history_file.excerpt(path).lines)
+    (loss,) = losses_in(map(json.loads, history_file.for_operator(path, "", "").lines))
+    assert (loss["first_void_id"], loss["last_void_id"]) == (10_008, 20_008)
+    job = {"id": 10_008, "user": "alice", "directory": "/home/alice", "script": "/a/job"}
+    assert contains(loss["jobs"][0], job)
+
+
+def test_the_flight_record() -> None:
+    code, out, err = typed(str(SAMPLES / "flight.jsonl.gz"))
+    assert code == 0, err
+    assert "a sample is made" in out
+
+
+def test_the_memory_of_monitor(state_dir: Path) -> None:
+    again = json.loads(msgspec.json.encode(monitor_memory.load(state_dir / "monitor.json")))
+    written = stored("monitor.json")
+    for key in ("events", "known"):
+        assert written[key]
+        assert all(contains(*pair) for pair in zip(again[key], written[key], strict=True))
+    assert contains(again["members"], written["members"])
+
+
+@pytest.mark.parametrize("kind", stored("election-stream.json"))
+def test_a_message_of_the_election(kind: str) -> None:
+    heard = bytes.fromhex(stored("election-stream.json")[kind])
+    message = Wire(B, IDENTITY, "c0ffee").decode(heard).message
+    said = Wire(A, IDENTITY, "c0ffee").encode(message)
+    assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))
+
+
+def test_the_order_of_the_paths_in_a_greeting() -> None:
+    greeting = wire.take_greeting(replication_payload("greeting of the dialler"))
+    roots = Path("/var/spool/state"), Path("/var/lib/journal")
+    assert greeting.root_paths == root_order.path_digests(roots)
+    assert greeting.root_names == root_order.name_digests(roots)
+
+
+def test_a_restore_in_an_advert() -> None:
+    restore = Restoration(Version(64, 7, "ab" * 32), "1.3", Position("1 9 -", 3, 5))
+    assert wire.take_restorations(replication_payload("advert of the dialler")) == [restore]
