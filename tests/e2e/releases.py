@@ -10,8 +10,10 @@ ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The release whose files and streams are understood for good.
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 WITHOUT_STAND_IN = "cf9464f"  # The last one whose leader needs HAD to be stopped first.
-LAST_RELEASE = "196c4b72"  # Release 0.4.0.
-RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, LAST_RELEASE)
+WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0. It also cannot read format 2 of job-ids.json.
+LAST_RELEASE = "4b4e9207"  # Release 0.5.0.
+RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, WITHOUT_BACKUPS, LAST_RELEASE)
+ON_REAL_MACHINES = (WITHOUT_BACKUPS, LAST_RELEASE)  # tests/real upgrades from these, and goes back.
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:

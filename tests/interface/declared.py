@@ -20,6 +20,7 @@ from hadelect.cli import activate
 from hadelect.cli.main import cli
 from hadelect.cli.output import Exit, PluginStatus
 from hadelect.config import schema
+from hadelect.core.fault_names import FaultName
 from hadelect.had.telemetry import metrics as had_metrics
 from hadelect.replication import metrics as replication_metrics
 from tests.interface.listing import REQUIRES, Listing
@@ -32,6 +33,7 @@ def declared() -> Listing:
     listing = Listing()
     add_command(listing, "hadelect", click.Context(cli, **cli.context_settings))
     add_exit_codes(listing)
+    add_fault_names(listing)
     add_variables(listing)
     add_metrics(listing, "had", had_metrics.Metrics())
     add_metrics(listing, "replication", replication_metrics.Metrics([]))
@@ -81,6 +83,11 @@ def add_parameter(listing: Listing, thing: str, about: dict) -> None:
 def add_exit_codes(listing: Listing) -> None:
     for code in (*Exit, *PluginStatus):
         listing.add(f"exit code {code.value}")
+
+
+def add_fault_names(listing: Listing) -> None:
+    for name in FaultName:
+        listing.add(f"fault {name}")
 
 
 def add_json_keys(listing: Listing, path: str, record: type) -> None:

@@ -23,7 +23,7 @@ POOL = Pool("majority", witnesses=1)
 HISTORY_WITH_A_LOSS = Path(__file__).parents[1] / "formats/0.4.0/history-loss"
 PORTS = {"had": HTTP_PORT, "replication": HTTP_PORT + 1}
 HOOKS = ("PRE_START", "POST_START", "PRE_STOP", "POST_STOP", "ON_LEADER_CHANGE")
-WITH_TEXT_ONLY = ("had", "replication", "certs issue", "certs renew", "certs install")
+WITH_TEXT_ONLY = ("had", "replication", "help", "certs issue", "certs renew", "certs install")
 GROUPS = ("certs", "check", "lock", "member", "state")
 # The keys below these are not promised, are names of files or members, or depend on chance.
 NOT_ENTERED = {"page", "files", "unread", "facts", "event"}
@@ -201,7 +201,8 @@ def before_the_start(user: User) -> None:
     user.types("without a daemon", host, "status", "leader", "explain", "history", "lost")
     user.types("without a daemon", host, "check config", "check pool", "monitor", "drill --yes")
     user.types("without a daemon", host, "handover", "reload", "member list", "state list")
-    user.types("without a daemon", host, "replay", "lock create --reason r")
+    user.types("without a daemon", host, "replay", "lock create --reason r", "state backup b.tar")
+    user.types("without a daemon", host, "help", "help no_leader", "help status", "help nonsense")
     wrong = user.home / "wrong.conf"
     wrong.write_text(f"{host.config.read_text()}HAD_LEASE_DURATION = soon\n")
     commands = ("had", "replication", "check config", "check pool", "drill --yes", "monitor")
@@ -253,6 +254,13 @@ def moves(user: User) -> None:
     user.waits_for_leader(first)
     user.types(when, first, "state forget COPY --reason r", "restart")
     user.waits_for_leader(first)
+    user.types(when, first, "state backup b.tar", "state backup missing/b.tar")
+    user.types(when, first, "state restore missing.tar --yes --reason r")
+    user.types(when, first, "state restore b.tar --yes --reason r")
+    user.waits_for_leader(first)
+    (state,) = user.types(when, first, "state list")
+    user.names["COPY"] = Path(state["asides"][0]["path"]).name
+    user.types(when, first, "state forget COPY --pool --reason r")
     user.types(when, first, "handover --to SECOND --reason r")
     user.waits_for_leader(user.second)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import LAST_RELEASE
+from tests.e2e.releases import ON_REAL_MACHINES
 from tests.real import manual, packages
 from tests.real.machines import Machine, Site, run
 
@@ -61,16 +61,17 @@ def test_lintian_finds_errors_only_in_bundled_libraries(package: Path) -> None:
     assert [error for error in errors if not OF_A_LIBRARY.search(error)] == []
 
 
-def test_back_to_the_last_release_and_up_again(
-    site: Site, stable_root: Path, package: Path
+@pytest.mark.parametrize("release", ON_REAL_MACHINES)
+def test_back_to_an_earlier_release_and_up_again(
+    site: Site, stable_root: Path, package: Path, release: str
 ) -> None:
     """The upgrade restarts nothing, and keeps every file that users may have named."""
     (machine,) = site.machines
     shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"
-    shutil.copy(packages.released(stable_root, LAST_RELEASE), site.shared / "earlier.deb")
+    shutil.copy(packages.released(stable_root, release), site.shared / "earlier.deb")
     machine.sh("apt-get install -y --allow-downgrades /shared/earlier.deb")
     machine.sh(manual.restart())
-    machine.wait_for(f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}")
+    machine.wait_for(f"{SCHEDULER} && hadelect status | grep -F {release[:7]}")
     before, files = machine.sh(f"{DAEMONS}; {SCHEDULER}"), machine.sh(shipped).splitlines()
     (printed,) = manual.install([machine], package)
     assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before

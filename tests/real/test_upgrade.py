@@ -1,4 +1,4 @@
-"""A Slurm pool with HAD_SCHEDULER is upgraded from the last release, and fails halfway.
+"""A Slurm pool with HAD_SCHEDULER is upgraded from an earlier release, and fails halfway.
 
 Members of both releases must agree on the scheduler's service and on the job ids. The judge submits
 jobs all the while.
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import LAST_RELEASE
+from tests.e2e.releases import ON_REAL_MACHINES
 from tests.real import manual, packages
 from tests.real.faults import takes_over
 from tests.real.judge import judged
@@ -22,9 +22,14 @@ INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --addr
 MAY_LOSE_SECONDS = 30
 
 
+@pytest.fixture(scope="module", params=ON_REAL_MACHINES)
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def earlier(stable_root: Path) -> Path:
-    return packages.released(stable_root, LAST_RELEASE)
+def earlier(stable_root: Path, release: str) -> Path:
+    return packages.released(stable_root, release)
 
 
 @pytest.fixture(scope="module")
@@ -64,23 +69,23 @@ def test_a_standby_is_upgraded(cluster: Cluster, package: Path) -> None:
 
 
 @pytest.mark.parametrize("lost", ["the earlier release", "this release"])
-def test_the_leader_loses_power(cluster: Cluster, lost: str) -> None:
+def test_the_leader_loses_power(cluster: Cluster, release: str, lost: str) -> None:
     """The other release takes over. It gives no id twice, and names the lost jobs."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    assert (LAST_RELEASE[:7] in leader.sh("hadelect --version")) == (lost != "this release")
+    assert (release[:7] in leader.sh("hadelect --version")) == (lost != "this release")
     with judged(cluster, f"{lost} loses power", may_lose_seconds=MAY_LOSE_SECONDS) as judge:
         leader.power_off()
         takes_over(judge, standby)
         leader.boot()
 
 
-def test_the_others_are_upgraded(cluster: Cluster, package: Path) -> None:
+def test_the_others_are_upgraded(cluster: Cluster, release: str, package: Path) -> None:
     others = (cluster.login, cluster.controllers.leader())
     with judged(cluster, "upgrade of the witness and the leader"):
         manual.install(others, package)
         for machine in others:
             restart(machine, cluster)
-    assert LAST_RELEASE[:7] not in cluster.login.sh("hadelect status --format json")
+    assert release[:7] not in cluster.login.sh("hadelect status --format json")
 
 
 def test_all_go_back(cluster: Cluster, earlier: Path) -> None:
