@@ -247,7 +247,7 @@ def test_which_promise_holds_is_said() -> None:
 
 def test_what_weakens_it_is_said_beside_it() -> None:
     """By the name of what would live on."""
-    assert unfenced(rules_of()).startswith(f"{rules_of().identity.controllee} would outlive")
+    assert unfenced(rules_of()).startswith(f"{rules_of().identity.controllee} has no PID")
 
 
 def test_every_event_has_words() -> None:

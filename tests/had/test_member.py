@@ -179,7 +179,7 @@ async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
         assert not running.member.status().warnings
         running.supervisor.fence_kind = "subreaper"
         (warning,) = running.member.status().warnings
-        assert "would outlive a SIGKILL" in warning
+        assert "may survive a failover" in warning
 
 
 async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:

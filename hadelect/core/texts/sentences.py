@@ -422,8 +422,9 @@ def survives(failures: int) -> str:
 def unfenced(rules: Rules) -> str:
     """Return the warning that the scheduler could outlive its supervisor."""
     return (
-        f"{rules.identity.controllee} would outlive a SIGKILL to both supervisor processes at"
-        " once: no PID namespace and no cgroup can be had here; run hadelect as root"
+        f"{rules.identity.controllee} has no PID namespace and no cgroup of its own, so its"
+        " processes may survive a failover; hadelect needs root with CAP_SYS_ADMIN, and"
+        " HAD_FENCE_TREE = auto"
     )
 
 
