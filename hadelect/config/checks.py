@@ -223,8 +223,7 @@ def _check_fence(settings: Settings, config: Config) -> None:
 
     The scheduler's processes may escape a subreaper.
     """
-    sure = config.fence_tree != "subreaper" or config.allow_unfenced
-    if config.arbitration != "none" and not sure:
+    if config.fence_tree == "subreaper" and not config.may_be_unfenced:
         settings.error(
             "HAD_FENCE_TREE",
             f"a subreaper cannot be sure of all processes, which mode {config.arbitration} needs",

@@ -209,6 +209,11 @@ class Config:
         return self.me in self.witnesses
 
     @property
+    def may_be_unfenced(self) -> bool:
+        """Return whether the scheduler may run with the fence `subreaper`."""
+        return self.arbitration == "none" or self.allow_unfenced
+
+    @property
     def state_lock(self) -> Path:
         """Return the file that is locked while a scheduler may be using the replicated state."""
         return self.state_dir / "state.lock"

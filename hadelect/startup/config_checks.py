@@ -35,6 +35,7 @@ from hadelect.net import tls
 from hadelect.net.address_place import trouble_with
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
+from hadelect.startup.fence_check import why_no_fence
 from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
@@ -184,6 +185,10 @@ def control_socket(subject: Subject) -> Iterator[str]:
         yield f"HAD_CONTROL_SOCKET: {path} is a directory; name a socket in it"
     elif subject.is_here and not (path.parent.is_dir() or made.is_relative_to(path.parent)):
         yield f"HAD_CONTROL_SOCKET: {path.parent} does not exist; make it, or name another path"
+
+
+def fence(subject: Subject) -> Iterable[str]:
+    return filter(None, [why_no_fence(subject.config)]) if subject.is_here else ()
 
 
 def replication_certificate(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
@@ -389,6 +394,7 @@ CHECKS = (
     ConfigCheck(history_file, Refusal.HAD_START),
     ConfigCheck(http_address, Refusal.HAD_START),
     ConfigCheck(control_socket, Refusal.HAD_START),
+    ConfigCheck(fence, Refusal.HAD_START),
     ConfigCheck(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
     ConfigCheck(_if_replicated(replication_log), Refusal.REPLICATION_START),
     ConfigCheck(_if_replicated(replication_key), Refusal.REPLICATION_START),
@@ -413,9 +419,15 @@ CHECKS = (
     ConfigCheck(_if_replicated(state_of_others)),
     ConfigCheck(_if_replicated(links_out_of_state)),
 )
-HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
+# At a real start, the supervisor tries the fences.
+HAD_START_CHECKS = tuple(
+    check for check in CHECKS if check.refusal is Refusal.HAD_START and check.find is not fence
+)
 # `init` and `activate` leave out the checks for problems that the set-up has yet to remove. For
-# example, the scheduler's own unit may still be enabled at that time.
+# example, the scheduler's own unit may still be enabled at that time. They try no fence, because
+# they may have fewer rights than the service will have, as in the build of an image.
 INIT_CHECKS = tuple(
-    check for check in CHECKS if check.find not in {obstacles_to_serving, conflicts_of_scheduler}
+    check
+    for check in CHECKS
+    if check.find not in {obstacles_to_serving, conflicts_of_scheduler, fence}
 )

@@ -14,7 +14,8 @@ below it.
 | subreaper | SIGKILL to each descendant in /proc | No descendant is left. |
 
 No process can escape from a namespace. A root process can escape from a cgroup by moving to another
-one. Processes escape from a subreaper if the supervisor and the init die at the same time.
+one. Processes can escape from a subreaper in several ways, even if the supervisor is PID 1 of a
+container (docs/developer/supervision.md).
 """
 
 from __future__ import annotations
@@ -43,8 +44,10 @@ if TYPE_CHECKING:
 
 
 HOOK_MARK = b"HADELECT_HOOK="
+# The modes majority and lock need one of these fences, unless HAD_ALLOW_UNFENCED is set.
+SAFE_KINDS = ("namespace", "cgroup")
 # With HAD_FENCE_TREE = auto, these fences are tried in this order, the best one first.
-KINDS = ("namespace", "cgroup", "subreaper")
+KINDS = (*SAFE_KINDS, "subreaper")
 
 
 class NamespaceFence:

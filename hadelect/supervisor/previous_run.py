@@ -158,6 +158,16 @@ def read(path: str) -> packets.Body:
     return body
 
 
+def fence_in_use(state_dir: str) -> str:
+    """Return the kind of the recorded init's fence, or "" unless that init is known to be alive."""
+    try:
+        body = read(f"{state_dir}/{FILE}")
+        is_alive = start_time(number(body, "pid")) == number(body, "start_time") != 0
+        return text(body, "fence") if is_alive and text(body, "boot_id") == boot_id() else ""
+    except (OSError, ValueError, double_slot_file.NewerSlotError):
+        return ""
+
+
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
     """Return a fence for a scheduler that an earlier supervisor has left, or None if there is none.
 

@@ -234,7 +234,7 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     kinds = fence.KINDS if spec.fence == "auto" else (spec.fence,)
     reasons = []
     for kind in kinds:
-        if kind == "subreaper" and not spec.may_be_unfenced:
+        if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:
             reasons.append(
                 "subreaper: cannot be sure of all processes, which modes majority and lock need"
             )
@@ -247,9 +247,23 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
             reasons.append(f"{kind}: {error}")
     raise NoFenceError(
         f"HAD_FENCE_TREE = {spec.fence}: no fence for the scheduler ({'; '.join(reasons)}); "
-        "run hadelect as root, or in a container with CAP_SYS_ADMIN, "
-        "or set HAD_ALLOW_UNFENCED = true"
+        + _remedy(spec.fence)
     )
+
+
+def _remedy(fence_tree: str) -> str:
+    if fence_tree == "cgroup":
+        rights = "give hadelect a writable cgroup v2 (systemd: Delegate=yes)"
+    elif os.geteuid() != 0:
+        rights = "run hadelect as root with CAP_SYS_ADMIN"
+    else:
+        rights = (
+            "give hadelect CAP_SYS_ADMIN (Docker: --cap-add SYS_ADMIN) and let it call unshare and"
+            " mount"
+        )
+    if fence_tree in fence.SAFE_KINDS:  # HAD_ALLOW_UNFENCED would not help.
+        return f"{rights}, or remove HAD_FENCE_TREE"
+    return f"{rights}, or accept the risk of two schedulers with HAD_ALLOW_UNFENCED = true"
 
 
 def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tree:
@@ -273,7 +287,8 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
             tree.fence = fence.SubreaperFence(tree.pid, tree.pidfd, os.getpid())
         if fence_factory:
             tree.fence = fence_factory(kind, tree.pid, tree.pidfd, tree.cgroup)
-        _record(spec, kind, tree)
+        if spec.runs_something:  # The init of trial.py has nothing to start.
+            _record(spec, kind, tree)
         if tree.cgroup:
             if kind != EXTERNAL:
                 fence.make_cgroup(tree.cgroup)

@@ -16,6 +16,7 @@ GOOD = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001
 NEGOTIATOR = /bin/sleep
 HAD_STATE_DIR = /tmp/hadelect-check
+HAD_ALLOW_UNFENCED = true
 """
 
 

@@ -277,4 +277,23 @@ DAEMON = (
     ),
 )
 
-SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON)
+FENCE = (
+    Mutant(
+        "PID 1 needs no fence",
+        "supervisor/process_tree.py",
+        "if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:",
+        "if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced and os.getpid() != 1:",
+        "the scheduler outlives its init while PID 1 is frozen, and another member starts one",
+        test("startup/test_fence_check.py::test_both_refuse_pid_1_of_a_container"),
+    ),
+    Mutant(
+        "a dead init proves its fence",
+        "supervisor/previous_run.py",
+        "if is_alive and text(",
+        "if text(",
+        "`check config` says OK in a container that has lost its rights since the last start",
+        test("startup/test_fence_check.py::test_a_running_had_proves_its_own_fence"),
+    ),
+)
+
+SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE)

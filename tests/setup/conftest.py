@@ -43,6 +43,11 @@ class Machine:
     def report(self, *words: object) -> dict:
         return json.loads(self.init(*words, "--format", "json").stdout)
 
+    def warned(self) -> str:
+        """Return the output of a `check config` that warns. This machine need not have a fence."""
+        unfenced = ("--set", "HAD_ALLOW_UNFENCED=true")
+        return self.run("check", "config", "--config", self.conf, *unfenced, code=1).stdout
+
     def certs(self, *words: object, code: int = 0) -> Result:
         return self.run("certs", *words, "--config", self.conf, code=code)
 

@@ -70,5 +70,5 @@ def test_check_config_warns_while_the_share_is_away(machine: Machine, tmp_path: 
     machine.init(*SHARED, *WITNESS, "--state", tmp_path / "share/jobs")
     (tmp_path / "fstab").write_text(f"files:/state {tmp_path}/share nfs defaults 0 0\n")
     monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
-    printed = machine.run("check", "config", "--config", machine.conf, code=1).stdout
+    printed = machine.warned()
     assert f"let HAD_PRE_START run `/usr/bin/mountpoint -q {tmp_path}/share`" in printed

@@ -285,7 +285,7 @@ def test_a_pool_that_replicates_slurmds_files_is_warned(machine: Machine, home: 
     machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)
     with (home / "more.conf").open("a") as file:
         file.write(f"SlurmdSpoolDir={home}/server_priv/d\n")
-    printed = machine.run("check", "config", "--config", machine.conf, code=1).stdout
+    printed = machine.warned()
     assert f"warning: STATE_FILE: {home}/server_priv also holds SlurmdSpoolDir" in printed
     config = load(machine.conf)
     (warning,) = crowded_state(config.controllee, config.replication.roots)

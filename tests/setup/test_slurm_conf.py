@@ -288,9 +288,7 @@ def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, inst
     slurm.write(f"{READY}\n{line}")
     named = f"`{line}` ({slurm.conf}, line 6)"
     assert named in slurm.init()
-    assert (
-        named in slurm.machine.run("check", "config", "--config", slurm.machine.conf, code=1).stdout
-    )
+    assert named in slurm.machine.warned()
     steps = slurm.ask("required_changes")
     assert pasted(steps) == instead
     slurm.obey(steps)

@@ -1,0 +1,41 @@
+"""Finds out, without starting HAD, whether the supervisor would get a fence for the scheduler."""
+
+import subprocess
+import sys
+from functools import cache
+
+from hadelect.config.model import Config
+from hadelect.supervisor.fence import SAFE_KINDS
+from hadelect.supervisor.previous_run import fence_in_use
+from hadelect.system.commands import run_command
+
+TRIAL_SECONDS = 10.0
+
+
+def why_no_fence(config: Config) -> str:
+    """Return the error of a start that would find no fence, or "" if no such error is known.
+
+    The service may have more rights than this process. So nothing is tried if a running HAD has the
+    fence already.
+    """
+    is_named = config.fence_tree in SAFE_KINDS
+    if config.witness or config.controllee.external or (config.may_be_unfenced and not is_named):
+        return ""
+    wanted = (config.fence_tree,) if is_named else SAFE_KINDS
+    if fence_in_use(str(config.state_dir)) in wanted:
+        return ""
+    return try_fences(config.fence_tree) or ""
+
+
+@cache
+def try_fences(fence_tree: str) -> str | None:
+    """Return why this process can get no safe fence, "" if it can, or None if the trial failed.
+
+    The trial is a program of its own, because a process that has loaded gRPC must not fork.
+    """
+    argv = [sys.executable, "-P", "-m", "hadelect.supervisor.trial", fence_tree]
+    try:
+        done = run_command(argv, TRIAL_SECONDS)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    return done.stdout if done.returncode == 0 else None

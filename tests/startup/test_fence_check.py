@@ -1,0 +1,110 @@
+"""`check config` and the start agree about the fence, with all rights and in a container."""
+
+import json
+import sys
+import uuid
+from pathlib import Path
+
+import pytest
+
+from hadelect.supervisor import fence, previous_run
+from tests import needs
+from tests.ports import free_ports
+from tests.processes import command_line, completed, configure
+from tests.supervisor.harness import Had
+
+# Root without CAP_SYS_ADMIN, and without a cgroup.
+FEW_RIGHTS = [
+    *("unshare", "--mount", "sh", "-ec", 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"', ""),
+    *("setpriv", "--inh-caps=-all", "--bounding-set=-sys_admin"),
+]
+AS_PID_1 = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", *FEW_RIGHTS]
+TRIAL = [sys.executable, "-P", "-m", "hadelect.supervisor.trial"]
+# One process judges several files, because each start of Python is slow.
+JUDGE = """
+import pathlib, sys
+from hadelect.config.load import load
+from hadelect.startup.fence_check import why_no_fence
+print(*(path.stem for path in map(pathlib.Path, sys.argv[1:]) if why_no_fence(load(path))))
+"""
+
+
+def written(home: Path, name: str, **more: object) -> Path:
+    me, path = f"127.0.0.1:{free_ports(1)[0]}", home / f"{name}.conf"
+    settings = {
+        "HAD_MEMBER": me,
+        "HAD_LIST": me,
+        "HAD_ARBITRATION": "majority",
+        "HAD_STATE_DIR": home / "var",
+        "HAD_HTTP_ADDRESS": "off",
+        "NEGOTIATOR": "/bin/cat",
+    }
+    configure(path, settings | more)
+    return path
+
+
+def refused_with_few_rights(*files: Path) -> list[str]:
+    done = completed([*FEW_RIGHTS, sys.executable, "-P", "-c", JUDGE, *map(str, files)])
+    assert done.returncode == 0, done.stderr
+    return done.stdout.split()
+
+
+@needs.NAMESPACES.mark
+def test_both_refuse_pid_1_of_a_container(tmp_path: Path) -> None:
+    config = ("--config", written(tmp_path, "usual"))
+    check = completed([*AS_PID_1, *command_line("check", "config", "--format", "json", *config)])
+    report = json.loads(check.stdout)
+    assert (check.returncode, [one["refuses"] for one in report["effects"]]) == (2, ["had_start"])
+    assert not (tmp_path / "var").exists()
+    # The name of the cgroup stands between these two parts, and differs each time.
+    (error,) = report["errors"]
+    cause, remedy = error.partition("cgroup: ")[0], error.rpartition("); ")[2]
+    assert remedy.startswith("give hadelect CAP_SYS_ADMIN")
+    start = completed([*AS_PID_1, *command_line("had", *config)])
+    assert start.returncode == 78
+    assert cause in start.stderr
+    assert remedy in start.stderr
+
+
+@needs.NAMESPACES.mark
+def test_which_members_need_a_fence(tmp_path: Path) -> None:
+    manager = {f"NEGOTIATOR_{word}": "/bin/true" for word in ("START", "STOP", "STATUS", "KILL")}
+    others = "127.0.0.1:1 127.0.0.1:2"
+    assert refused_with_few_rights(
+        written(tmp_path, "usual"),
+        written(tmp_path, "named", HAD_FENCE_TREE="namespace", HAD_ALLOW_UNFENCED=True),
+        written(tmp_path, "allowed", HAD_ALLOW_UNFENCED=True),
+        written(tmp_path, "none", HAD_ARBITRATION="none"),
+        written(tmp_path, "witness", HAD_LIST=others, HAD_WITNESS_LIST="$(HAD_MEMBER)"),
+        written(tmp_path, "managed", NEGOTIATOR="", **manager),
+    ) == ["usual", "named"]
+
+
+@needs.NAMESPACES.mark
+def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
+    files = written(tmp_path, "usual"), written(tmp_path, "other", HAD_FENCE_TREE="cgroup")
+    with Had(tmp_path / "var") as had:
+        had.ready(fence="namespace")
+        assert refused_with_few_rights(*files) == ["other"]
+    assert previous_run.fence_in_use(str(tmp_path / "var")) == ""
+
+
+@needs.NAMESPACES.mark
+@pytest.mark.parametrize("kind", fence.SAFE_KINDS)
+def test_the_remedy_for_a_named_fence_is_not_to_allow_a_weaker_one(kind: str) -> None:
+    assert completed([*FEW_RIGHTS, *TRIAL, kind]).stdout.endswith(", or remove HAD_FENCE_TREE")
+
+
+@needs.NAMESPACE_FENCE.mark
+def test_the_trial_finds_a_namespace() -> None:
+    done = completed([*TRIAL, "namespace"])
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+
+
+@needs.CGROUP.mark
+def test_the_trial_removes_its_cgroup() -> None:
+    ours = fence.try_make_cgroup(f"hadelect-test-{uuid.uuid4().hex}")
+    inside = ["sh", "-ec", 'echo $$ > "$0/cgroup.procs"; exec "$@"', ours]
+    done = completed([*inside, *TRIAL, "cgroup"])
+    Path(ours).rmdir()  # This fails if a process or a cgroup is left inside.
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
