@@ -192,8 +192,8 @@ class Demonstration:
         self.log(f"ask them: hadelect status --config {self.pool.members[0].config}")
         if not self.pool.fenced:
             self.log(
-                "no right to make PID namespaces here (not root?): schedulers are ended through a "
-                "cgroup or a subreaper, which a double SIGKILL may defeat",
+                "the schedulers get no PID namespace and no cgroup here, so the demo sets "
+                "HAD_ALLOW_UNFENCED; run a real pool as root with CAP_SYS_ADMIN",
                 "yellow",
             )
 

@@ -28,6 +28,7 @@ from hadelect.cli.output import Exit, Failure
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import Blow
 from hadelect.history.history_file import FILE, excerpt
+from hadelect.startup.fence_check import try_fences
 from hadelect.system import proc
 
 EXIT_SECONDS = 10.0  # After a fatal signal, the demo waits this long for the supervisor to exit.
@@ -102,7 +103,7 @@ class DemoPool:
     """
 
     def __init__(self, count: int, arbitration: str, settings: tuple[str, ...]) -> None:
-        self.fenced = _namespaces_allowed()
+        self.fenced = try_fences("auto") == ""
         home = tempfile.gettempdir()
         if len(home) > LONGEST_HOME:
             home = "/tmp"  # noqa: S108 - mkdtemp makes a directory of our own in it.
@@ -218,17 +219,6 @@ def free_ports(count: int) -> list[int]:
                     held.enter_context(socket.socket(type=kind)).bind(("127.0.0.1", port))
                 ports.append(port)
     return ports
-
-
-def _namespaces_allowed() -> bool:
-    """Return whether this user may create PID namespaces, the safest way to kill a scheduler."""
-    try:
-        done = subprocess.run(
-            ["unshare", "--pid", "--mount", "--fork", "true"], capture_output=True, check=False
-        )
-    except OSError:
-        return False
-    return done.returncode == 0
 
 
 def _signal(pid: int, number: signal.Signals) -> None:
