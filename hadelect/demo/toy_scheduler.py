@@ -17,7 +17,7 @@ import signal
 import sys
 import time
 
-PERIOD_NS = 10_000_000
+PAUSE_SECONDS = 0.01
 
 
 def run(journal: str) -> None:
@@ -26,12 +26,9 @@ def run(journal: str) -> None:
     term = os.environ.get("HADELECT_TERM", "0")
     member = os.environ.get("HADELECT_MEMBER", "-")
     tail = f" {term} {os.getpid()} {member}\n".encode()
-    due = time.monotonic_ns()
     while True:
-        now = time.monotonic_ns()
-        os.write(out, b"%d" % now + tail)
-        due = max(due + PERIOD_NS, now)
-        time.sleep(max(0, due - time.monotonic_ns()) / 1e9)
+        os.write(out, b"%d" % time.monotonic_ns() + tail)
+        time.sleep(PAUSE_SECONDS)
 
 
 def main() -> None:

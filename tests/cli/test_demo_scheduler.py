@@ -21,15 +21,15 @@ def test_writes_who_it_is_until_sigterm(tmp_path: Path) -> None:
     )
     until(lambda: journal.exists() and journal.read_text().count("\n") >= 30)
     assert scheduler.poll() is None
-    asked = time.monotonic_ns()
     scheduler.send_signal(signal.SIGTERM)
+    asked = time.monotonic_ns()
     assert scheduler.wait(30) == 0
     text = journal.read_text()
     assert text.endswith("\n")
     (run,) = judge(text).runs
     assert (run.member, run.term, run.pid) == ("cm2:51450", 65, scheduler.pid)
     lines = lines_of(text)
-    assert lines[-1].at < asked + 1_000_000_000, "it ran on"
+    assert sum(line.at > asked for line in lines) <= 2, "it ran on"
     mean = (lines[-1].at - lines[0].at) / (len(lines) - 1)
     assert mean >= 10_000_000, "never faster than 100 Hz"
 
