@@ -20,7 +20,7 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.get_profile("default"),
         deadline=None,
         suppress_health_check=[HealthCheck.too_slow],
-        derandomize=config.option.hypothesis_seed is None,
+        derandomize=config.getoption("hypothesis_seed", None) is None,
         print_blob=True,
     )
     settings.load_profile("hadelect")

@@ -49,14 +49,12 @@ class Need:
             pytest.skip(f"needs {self.what}")
 
 
-class Excused(pytest.skip.Exception):
-    """A skip that --fail-on-skip allows."""
-
-
 def excuse(what: str) -> NoReturn:
     """Skip the test for want of something that neither root's rights nor the Makefile can give."""
     __tracebackhide__ = True
-    raise Excused(f"needs {what}")
+    skip = pytest.skip.Exception(f"needs {what}")
+    skip.is_excused = True  # From --fail-on-skip.
+    raise skip
 
 
 def require_file_system(kind: str) -> None:

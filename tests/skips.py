@@ -1,10 +1,9 @@
-"""The option --fail-on-skip, so that no test is left out unnoticed on a machine that can run it."""
+"""Sums up why tests were skipped. With --fail-on-skip, a skipped test fails."""
 
+from collections import Counter
 from collections.abc import Generator
 
 import pytest
-
-from tests import needs
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -15,13 +14,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo) -> Generator:
     report = yield
-    is_excused = call.excinfo and call.excinfo.errisinstance(needs.Excused)
+    is_excused = call.excinfo and hasattr(call.excinfo.value, "is_excused")
     return report if is_excused or hasattr(report, "wasxfail") else _judged(report, item.config)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator:
     return _judged((yield), collector.config)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    skipped = terminalreporter.stats.get("skipped", ())
+    reasons = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in skipped)
+    for reason, count in reasons.most_common():
+        terminalreporter.line(f"{count:3} skipped: {reason}")
 
 
 def _judged(report, config: pytest.Config):

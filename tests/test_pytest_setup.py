@@ -75,7 +75,7 @@ def test_slow_tests_run_only_if_they_are_asked_for(run, arguments, expected):
 def test_a_skip_says_what_it_needs_and_the_variable_ci_does_not_fail_it(run):
     done = run(SKIPS, CI="true")
     assert done.returncode == pytest.ExitCode.OK
-    assert done.stdout.count("needs no-such-program on the PATH") == 2
+    assert "2 skipped: needs no-such-program on the PATH" in done.stdout
 
 
 def test_fail_on_skip_spares_only_excused_tests(run):

@@ -64,7 +64,9 @@ def fails(names: list[str]) -> str:
     calm = ("cacheprovider",)
     options = [word for name in calm for word in ("-p", f"no:{name}")]
     limit = ("--timeout=60", "--timeout-method=signal")  # A test that hangs has failed.
-    code = pytest.main([*options, "-q", "-x", "--no-header", "--tb=line", *limit, *names])
+    code = pytest.main(
+        [*options, "-q", "-x", "--no-header", "--tb=line", "-Werror", *limit, *names]
+    )
     if code not in (0, 1):
         print(f"pytest ended with {code}: is the test still there?", file=sys.stderr)
         sys.exit(2)

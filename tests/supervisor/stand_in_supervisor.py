@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from hadelect.supervisor import init, state_lock, supervisor
-from hadelect.supervisor.fence import NamespaceFence
+from hadelect.supervisor.fence import make_fence
 from hadelect.supervisor.supervisor import Supervisor
 
 DAEMON = [sys.executable, "-P", str(Path(__file__).with_name("stand_in_daemon.py"))]
@@ -19,8 +19,8 @@ class StuckFence:
     there.
     """
 
-    def __init__(self, pidfd: int, file: str) -> None:
-        self._fence = NamespaceFence(pidfd)
+    def __init__(self, fence, file: str) -> None:
+        self._fence = fence
         self._file = file
 
     def kill(self) -> None:
@@ -45,7 +45,7 @@ def main() -> int:
         be_patient()
     if sys.argv[1:2] == ["--stuck"]:
         file = sys.argv[2]
-        return Supervisor(DAEMON, lambda _kind, _pid, pidfd, _: StuckFence(pidfd, file)).run()
+        return Supervisor(DAEMON, lambda *tree: StuckFence(make_fence(*tree), file)).run()
     return Supervisor(DAEMON).run()
 
 

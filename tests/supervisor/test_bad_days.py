@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.seeds import few_first
 from tests.supervisor.harness import FAR_MS, Had, is_alive, until
 
@@ -68,6 +69,7 @@ class Day:
         assert not had.living()
 
 
+@needs.NAMESPACE_FENCE.mark  # A subreaper loses the scheduler if the init dies unseen.
 @pytest.mark.parametrize("seed", few_first(range(8), 1))
 def test_bad_day(tmp_path: Path, seed: int) -> None:
     """No tree outlives its deadline, no secret its tree, and no term starts twice; afterwards the

@@ -44,6 +44,7 @@ def end_controllee(had: Had) -> None:
     had.expect("ControlleeChanged", state="stopped")
 
 
+@needs.NAMESPACE_FENCE.mark  # The other fences need a descriptor to verify the end.
 def test_no_tree_can_be_raised_for_a_moment(had: Had) -> None:
     """The leader hears why, the supervisor lives on; afterwards the same fence as before is there,
     not a lesser one.

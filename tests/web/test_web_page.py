@@ -29,6 +29,8 @@ from hadelect.web.server import HttpServer, HttpView, WebView
 from tests.seeds import few_first
 from tests.status import test_status as member
 
+pytestmark = pytest.mark.ci
+
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "google-chrome"))), None)
 PICTURES = os.environ.get("HADELECT_PICTURES")
 PATIENT = 120_000  # Milliseconds; a busy machine is no failure.
@@ -46,7 +48,7 @@ def api() -> Any:
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Any]:
     if CHROMIUM is None:
-        pytest.skip("no browser; `make test-all` installs chromium")
+        pytest.skip("needs chromium, which `make test-ci` installs")
     with api().sync_playwright() as playwright:
         running = playwright.chromium.launch(executable_path=CHROMIUM, timeout=PATIENT)
         yield running
