@@ -6,11 +6,13 @@ import os
 import resource
 import signal
 from contextlib import contextmanager
+from functools import partial
 
 from hadelect.supervisor.fence import kill_each
 from hadelect.supervisor.linux import (
     boottime_ms,
     children_of,
+    close_from,
     die_with_parent,
     has_ended,
     memory_file,
@@ -42,7 +44,7 @@ if TYPE_CHECKING:
 # blocked or ignored, and it inherits no other descriptor. Errors are raised as OSError.
 
 NOT_RUN = 127  # A shell gives this exit code when a program is missing or cannot be run.
-MAX_FD = 1 << 20
+MAX_FD = 1 << 20  # The default of fs.nr_open, which bounds every limit of open files.
 # A process that watches over a program ignores the signals that a terminal or a user may send.
 SIGNALS_TO_IGNORE = (
     *(signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT),
@@ -69,7 +71,25 @@ def close_other_fds(*fds: int) -> None:
     for fd in sorted(fds):
         os.closerange(low, fd)
         low = fd + 1
-    os.closerange(low, MAX_FD)
+    # os.closerange(low, MAX_FD) would take a second with conda's Python or an old kernel, because
+    # it then calls close() for every number.
+    try:
+        close_from(low)
+    except OSError:
+        _close_listed_from(low)
+
+
+def _close_listed_from(low: int) -> None:
+    os.closerange(low, low + 1)  # The listing needs a free descriptor.
+    try:
+        listed = [int(name) for name in os.listdir("/proc/self/fd")]
+    except OSError:
+        # The present limit is no bound, because it may have been lowered after a file was opened.
+        os.closerange(low, MAX_FD)
+        return
+    for fd in listed:
+        if fd >= low:
+            os.closerange(fd, fd + 1)  # Unlike os.close, it ignores errors.
 
 
 def ignored_signals() -> list[int]:
@@ -250,16 +270,22 @@ def start_by_spawn(argv: list[str], environment: Environment, output: int) -> in
     """Start a program without a fork of this process, and wait for the exec. Raises OSError."""
     null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
     outs = [(os.POSIX_SPAWN_DUP2, output, number) for number in (1, 2)]
+    spawn = partial(
+        os.posix_spawnp,
+        argv[0],
+        argv,
+        environment,
+        file_actions=[null, *outs],
+        setsigmask=(),
+        setsigdef=_PYTHON_IGNORES,
+    )
     with original_fd_limit():
-        return os.posix_spawnp(
-            argv[0],
-            argv,
-            environment,
-            file_actions=[null, *outs],
-            setsid=True,
-            setsigmask=(),
-            setsigdef=_PYTHON_IGNORES,
-        )
+        try:
+            return spawn(setsid=True)
+        except NotImplementedError:
+            # conda's Python cannot start a session. A process group is enough for `Command.kill`,
+            # but a program that asks at our terminal then waits until its time limit.
+            return spawn(setpgroup=0)
 
 
 def start_by_fork(argv: list[str], environment: Environment, output: int) -> int:

@@ -41,7 +41,7 @@ _F_ADD_SEALS, _F_GET_SEALS = 1033, 1034
 _SEAL_SHRINK, _SEAL_GROW = 2, 4
 # These numbers are the same on all architectures except Alpha and MIPS. glibc has wrappers for
 # these calls only from version 2.36 on.
-_SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434}
+_SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434, "close_range": 436}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -75,6 +75,11 @@ def _checked(name: str, result: int) -> int:
 def send_to(fd: int, data: bytes, address: bytes) -> None:
     """Call sendto(2) with `address` as the raw bytes of a `struct sockaddr`."""
     _call("sendto", fd, data, ctypes.c_size_t(len(data)), 0, address, len(address))
+
+
+def close_from(low: int) -> None:
+    """Close the descriptor `low` and all higher ones. This needs Linux 5.9."""
+    _system_call("close_range", low, -1, 0)
 
 
 def lacks() -> str:

@@ -296,4 +296,31 @@ FENCE = (
     ),
 )
 
-SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE)
+CHILDREN = (
+    Mutant(
+        "an old kernel closes no descriptor",
+        "supervisor/child_process.py",
+        "        _close_listed_from(low)\n",
+        "        pass\n",
+        "the scheduler inherits the supervisor's locks and sockets",
+        test("supervisor/test_child_process.py::test_only_open_descriptors_are_closed"),
+    ),
+    Mutant(
+        "no descriptor is freed for the listing",
+        "supervisor/child_process.py",
+        "os.closerange(low, low + 1)",
+        "pass",
+        "a million calls of close() delay the start",
+        test("supervisor/test_child_process.py::test_only_open_descriptors_are_closed"),
+    ),
+    Mutant(
+        "a command stays in the daemon's process group",
+        "supervisor/child_process.py",
+        "spawn(setpgroup=0)",
+        "spawn()",
+        "its children survive the time limit",
+        test("supervisor/test_child_process.py::test_a_command_has_its_own_group_if_python_lacks_setsid"),
+    ),
+)
+
+SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN)

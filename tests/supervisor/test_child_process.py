@@ -1,0 +1,67 @@
+"""Children start quickly and inherit nothing, also with an old kernel or with conda's Python."""
+
+import json
+import os
+import signal
+import sys
+
+import pytest
+
+from hadelect.supervisor.child_process import start_by_spawn
+from tests.processes import completed
+
+# It prints the descriptors that stay open, and how many numbers os.closerange had to try.
+CLOSING = """
+import json, os, resource, sys
+from hadelect.supervisor import child_process, linux
+
+for fd in (*range(3, 20), 200):
+    os.dup2(1, fd)
+tried, closerange, listdir = [], os.closerange, os.listdir
+os.closerange = lambda low, high: (tried.append(high - low), closerange(low, min(high, 256)))
+if "old-kernel" in sys.argv:
+    linux._SYSTEM_CALLS["close_range"] = 9999
+if "none-free" in sys.argv:
+    resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
+if "no-proc" in sys.argv:
+    os.listdir = lambda path: listdir("/nonexistent" + path)
+child_process.close_other_fds(*json.loads(sys.argv[1]))
+print([[fd for fd in range(256) if os.path.lexists(f"/proc/self/fd/{fd}")], sum(tried)])
+"""
+
+
+def close_all_but(kept: list[int], troubles: str) -> tuple[list[int], int]:
+    command = [sys.executable, "-P", "-c", CLOSING, str(kept), *troubles.split()]
+    return json.loads(completed(command).stdout)
+
+
+@pytest.mark.parametrize("kept", [[], [9, 3, 5]], ids=["all", "some"])
+@pytest.mark.parametrize("troubles", ["", "old-kernel", "old-kernel none-free"])
+def test_only_open_descriptors_are_closed(troubles: str, kept: list[int]) -> None:
+    left, tried = close_all_but(kept, troubles)
+    assert left == [0, 1, 2, *sorted(kept)]
+    assert tried < 30
+
+
+def test_a_descriptor_above_the_limit_is_closed_without_proc() -> None:
+    left, _ = close_all_but([5], "old-kernel none-free no-proc")
+    assert left == [0, 1, 2, 5]
+
+
+def test_a_command_has_its_own_group_if_python_lacks_setsid(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    spawn = os.posix_spawnp
+
+    def spawn_of_conda(*arguments, setsid=False, **options):
+        if setsid:
+            raise NotImplementedError("posix_spawnp: setsid unavailable on this platform")
+        return spawn(*arguments, **options)
+
+    monkeypatch.setattr(os, "posix_spawnp", spawn_of_conda)
+    pid = start_by_spawn(["sleep", "1000"], dict(os.environ), 2)
+    try:
+        assert os.getpgid(pid) == pid
+    finally:
+        os.kill(pid, signal.SIGKILL)
+        os.waitpid(pid, 0)
