@@ -11,7 +11,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
-from io import TextIOWrapper
 from pathlib import Path
 from stat import S_ISREG
 from typing import Generic, TextIO, TypeVar
@@ -275,7 +274,13 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
 
     def emit(self, record: logging.LogRecord) -> None:
         self._failed = ""
-        super().emit(record)
+        try:
+            if self.trouble:
+                self._end_half_line()
+        except OSError:
+            self.handleError(record)
+        else:
+            super().emit(record)
         self.trouble = self._failed
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - inherited name
@@ -293,13 +298,12 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
             with contextlib.suppress(OSError):
                 old.close()
 
-    def _open(self) -> TextIOWrapper:
-        """Open the log file. If a failed write has left half a line at its end, add a newline."""
-        stream = super()._open()
+    def _end_half_line(self) -> None:
+        """Add a newline if a failed write has left half a line. Raises OSError."""
         path = Path(self.baseFilename)
-        if self.trouble and path.is_file() and not ends_a_line(path):
-            stream.write("\n")
-        return stream
+        if path.is_file() and not ends_a_line(path):
+            with path.open("ab") as file:
+                file.write(b"\n")
 
     def shouldRollover(self, record: logging.LogRecord) -> int:  # noqa: N802 - inherited name
         """Return whether the log file must be rotated before `record` is written.
@@ -311,7 +315,15 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
             # Writing this log line opens the new file. If that fails, the next line tries again.
             old, self.stream = self.stream, None
             old.close()
-        return super().shouldRollover(record)
+        # The inherited method asks for the position of our stream. In newer Pythons, that position
+        # leaves out the lines of the other daemons, and the question fails for a pipe.
+        try:
+            found = Path(self.baseFilename).stat()
+        except FileNotFoundError:
+            return False
+        if not (self.maxBytes and S_ISREG(found.st_mode) and found.st_size):
+            return False
+        return found.st_size + len(self.format(record) + self.terminator) >= self.maxBytes
 
     def close(self) -> None:
         """Close the file and ignore errors, because a full disk may refuse the buffered lines."""

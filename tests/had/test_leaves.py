@@ -121,6 +121,18 @@ def test_two_daemons_may_write_to_one_log(tmp_path: Path) -> None:
     assert [line[-1] for line in path.read_text().splitlines()] == ["b", "c"]
 
 
+def test_a_log_with_a_size_limit_may_be_a_pipe(tmp_path: Path) -> None:
+    path = tmp_path / "pipe"
+    os.mkfifo(path)
+    with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        log = opened(LogSpec(path=path, max_bytes=500))
+        for text in ("a" * 300, "b" * 300):
+            log.handle(logging.LogRecord("cm1:1", logging.INFO, "", 0, text, None, None))
+        log.close()
+        assert [line[-2:] for line in reader] == [b"a\n", b"b\n"]
+    assert list(tmp_path.iterdir()) == [path]
+
+
 def test_a_log_that_cannot_be_opened_for_a_moment_goes_on(tmp_path: Path) -> None:
     """Another daemon has rotated it, and its new file cannot be made: one line is lost."""
     path = tmp_path / "HADLog"
