@@ -1,6 +1,7 @@
 """Sends an announcement by mail, or through the administrator's own command."""
 
 import os
+import re
 import subprocess
 import tempfile
 from dataclasses import dataclass
@@ -62,15 +63,26 @@ def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     # which would begin another header.
     subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
     message["Subject"] = shortened(subject, LONGEST_SUBJECT)
-    try:
-        message["To"] = spec.mail_to
-    except (ValueError, IndexError, AttributeError) as error:  # A bad address can raise all three.
-        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: {error}") from error
-    if not message["To"].addresses:
-        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: that names nobody")
+    _set_recipients(message, spec.mail_to)
     message["Auto-Submitted"] = "auto-generated"  # Prevents automatic replies.
     message.set_content(announcement.text)
     return message.as_bytes()
+
+
+def _set_recipients(message: EmailMessage, mail_to: str) -> None:
+    """Raises NotSent. For a bad address, older Pythons raise any error, and newer ones guess."""
+    refusal = NotSent(
+        f"HAD_MONITOR_MAIL_TO = {mail_to}: that is no list of mail addresses; write it like"
+        " root, ops@example.org"
+    )
+    try:
+        message["To"] = mail_to
+    except Exception as error:
+        raise refusal from error
+    has_user = any(address.username for address in message["To"].addresses)
+    # A mail server accepts some addresses that Python cannot read, such as one with a final dot.
+    if not (has_user or re.search(r"\w@\w", mail_to)) or re.search(r"@\[[^]]*$", mail_to):
+        raise refusal
 
 
 def shortened(text: str, longest: int) -> str:

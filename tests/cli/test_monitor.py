@@ -360,7 +360,9 @@ def test_the_announcement_can_be_tried(monitored: Monitored) -> None:
     """Without any failure."""
     assert monitored.run("--test") == 0
     assert "this is a test of `hadelect monitor`" in monitored.mail()
-    for nobody in ("all:;", "a@[", "("):
+    for somebody in ("root", "a@[127.0.0.1]", "a@example.org.", "A <a@example.org>, root,"):
+        assert monitored.run("--test", "--set", f"HAD_MONITOR_MAIL_TO={somebody}") == 0
+    for nobody in ("all:;", "a@[", "(", "a@[1", "a@", "@", "<"):
         answer = monitored.hadelect("monitor", "--test", "--set", f"HAD_MONITOR_MAIL_TO={nobody}")
         assert answer.code == 3
         assert f"HAD_MONITOR_MAIL_TO = {nobody}: " in answer.err
