@@ -74,8 +74,11 @@ def test_had_hands_over_without_reading_the_configuration() -> None:
 
 def test_nothing_needs_what_condas_python_lacks() -> None:
     """It is built against an old C library."""
-    lacking = re.compile(r"os\.(pidfd_open|memfd_create|MFD_)|signal\.pidfd|fcntl\.F_\w*SEAL")
-    sources = (Path(__file__).parent.parent / "hadelect").rglob("*.py")
+    lacking = re.compile(
+        r"os\.(pidfd_open|memfd_create|copy_file_range|MFD_|RWF_|P_PIDFD)|signal\.pidfd"
+        r"|fcntl\.F_\w*SEAL|mmap\.MADV_FREE|select\.EPOLLEXCLUSIVE|socket\.TCP_NOTSENT_LOWAT"
+    )
+    sources = (*ROOT.glob("hadelect/**/*.py"), *ROOT.glob("tests/**/*.py"))
     assert [source.name for source in sources if lacking.search(source.read_text())] == []
 
 

@@ -8,6 +8,7 @@ import signal
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
+from hadelect.supervisor.linux import kill, pidfd_open
 from tests.bench.blows import Blow
 from tests.bench.lives import Schedulers
 from tests.e2e.judge import Journal
@@ -53,7 +54,7 @@ class Frozen:
         self._held: list[int] = []
 
     def hold(self, pids: Iterable[int]) -> Strike:
-        self._held = [os.pidfd_open(pid) for pid in pids]
+        self._held = [pidfd_open(pid) for pid in pids]
         return lambda: self._send(signal.SIGSTOP)
 
     def thaw(self) -> None:
@@ -64,10 +65,7 @@ class Frozen:
 
     def _send(self, number: signal.Signals) -> None:
         for descriptor in self._held:
-            try:
-                signal.pidfd_send_signal(descriptor, number)
-            except ProcessLookupError:
-                continue  # It was killed while frozen: that is a way to be safe.
+            kill(descriptor, number)
 
 
 def killed(pids: list[int]) -> Strike:
@@ -79,13 +77,12 @@ def killed(pids: list[int]) -> Strike:
     held: list[int] = []
     for pid in reversed(pids):
         with contextlib.suppress(ProcessLookupError):  # A passer-by.
-            held.append(os.pidfd_open(pid))
+            held.append(pidfd_open(pid))
 
     def strike() -> None:
         for number in (signal.SIGSTOP, signal.SIGKILL)[len(held) == 1 :]:
             for process in held:
-                with contextlib.suppress(ProcessLookupError):  # It died with another one.
-                    signal.pidfd_send_signal(process, number)
+                kill(process, number)
                 if number is signal.SIGKILL:
                     select.select([process], [], [])
         for process in held:

@@ -319,7 +319,9 @@ CHILDREN = (
         "spawn(setpgroup=0)",
         "spawn()",
         "its children survive the time limit",
-        test("supervisor/test_child_process.py::test_a_command_has_its_own_group_if_python_lacks_setsid"),
+        test(
+            "supervisor/test_child_process.py::test_a_command_has_its_own_group_if_python_lacks_setsid"
+        ),
     ),
 )
 

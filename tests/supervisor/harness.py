@@ -16,6 +16,7 @@ from typing import Any, Self
 import pytest
 
 from hadelect.supervisor import death_notice, fence, packets, previous_run
+from hadelect.supervisor.linux import pidfd_open
 from tests import needs
 from tests.processes import PATIENCE_S, is_alive, our_environment, processes, until
 
@@ -32,7 +33,7 @@ Said = dict[str, Any]
 def unread(pid: int) -> list[bytes]:
     """What waits first in each socket of a process, left where it is; root may look."""
     syscall = ctypes.CDLL(None, use_errno=True).syscall
-    pidfd = os.pidfd_open(pid)
+    pidfd = pidfd_open(pid)
     found = []
     for path in Path(f"/proc/{pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError, BlockingIOError):

@@ -1,7 +1,6 @@
 """The daemon's death is seen before the kernel has taken down its memory."""
 
 import _thread
-import fcntl
 import mmap
 import os
 import signal
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import death_watch, packets
-from hadelect.supervisor.linux import EventLoop
+from hadelect.supervisor.linux import EventLoop, memory_file
 from hadelect.supervisor.packets import JunkError, Packet
 from tests.supervisor.harness import Had, until
 
@@ -75,7 +74,7 @@ def said(*fds: int) -> Packet:
 def test_what_is_no_page_is_refused() -> None:
     """Without a descriptor, or with one that may shrink under us, it is junk."""
     loop = EventLoop()
-    unsealed = os.memfd_create("test", os.MFD_ALLOW_SEALING)
+    unsealed = memory_file("test")
     os.ftruncate(unsealed, mmap.PAGESIZE)
     ours, theirs = socket.socketpair()
     with ours, theirs:
@@ -87,9 +86,7 @@ def test_what_is_no_page_is_refused() -> None:
 
 def test_no_thread_to_be_had() -> None:
     """The supervisor goes on without: the closing socket will say the same."""
-    page = os.memfd_create("test", os.MFD_ALLOW_SEALING)
-    os.ftruncate(page, mmap.PAGESIZE)
-    fcntl.fcntl(page, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
+    page = memory_file("test", mmap.PAGESIZE)
     loop, before = EventLoop(), descriptors_of("self")
     size = _thread.stack_size(1 << 46)  # More than there is room for.
     try:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence, previous_run
-from hadelect.supervisor.linux import children_of
+from hadelect.supervisor.linux import children_of, pidfd_open
 from hadelect.supervisor.packets import text
 from tests import needs
 from tests.processes import QUOTED_PYTHON, ROOT
@@ -229,6 +229,7 @@ HIDDEN = f"""
 import os, signal, subprocess, sys
 sys.path.insert(0, {str(ROOT)!r})
 from hadelect.supervisor.fence import SubreaperFence, kill_below
+from hadelect.supervisor.linux import pidfd_open
 os.setgroups([])
 os.setresgid(65534, 65534, 65534)
 os.setresuid(65534, 65534, 65534)
@@ -238,7 +239,7 @@ except PermissionError:
     # Who is in the middle of its exec is hidden too, for an instant: it says when it is through.
     child = subprocess.Popen(["/bin/sh", "-c", "echo; read _"], stdin=-1, stdout=-1)
     child.stdout.readline()
-    init = os.pidfd_open(child.pid)
+    init = pidfd_open(child.pid)
     print(kill_below(), child.wait())
     # Not executed anything since the change of user: hidden for as long as it lives.
     if not (hidden := os.fork()):
@@ -274,8 +275,8 @@ def test_both_are_killed(had: Had) -> None:
     for pid in (had.init, first):
         assert any(f"Pid:\t{pid}\n" in info for info in held)
     with subprocess.Popen(["sleep", "60"]) as init, subprocess.Popen(["sleep", "60"]) as besides:
-        namespace = fence.NamespaceFence(os.pidfd_open(init.pid))
-        namespace.first = os.pidfd_open(besides.pid)
+        namespace = fence.NamespaceFence(pidfd_open(init.pid))
+        namespace.first = pidfd_open(besides.pid)
         namespace.kill()
         assert (init.wait(PATIENCE_S), besides.wait(PATIENCE_S)) == (-9, -9)
 
