@@ -12,9 +12,10 @@ from hadelect.had.service.stuck import BUSY_BYTES, SAMPLES, Sign, ThreadWatch, t
 from tests.supervisor.harness import until
 
 # One thread waits for requests. Two others do what the first request says. As in Slurm, each
-# request is awaited by another thread.
+# request is awaited by another thread. Each of these must wait at the same depth of its stack. So it
+# calls `read` through a partial, because Python optimises a direct call when it is repeated.
 SCHEDULER = """
-import os, queue, socket, sys, threading
+import functools, os, queue, socket, sys, threading
 work, lock, pair = queue.SimpleQueue(), threading.Lock(), socket.socketpair()
 lock.acquire()
 def worker(is_first):
@@ -26,8 +27,9 @@ def worker(is_first):
     while order == "load": open("/dev/zero", "rb").read(2**21)
     threading.Event().wait(3600)
 for is_first in (True, False): threading.Thread(target=worker, args=[is_first]).start()
+read = functools.partial(os.read, 0, 99)
 def listener():
-    order = os.read(0, 99).decode()
+    order = read().decode()
     work.put(order); work.put(order)
     threading.Thread(target=listener).start()
 threading.Thread(target=listener).start()
