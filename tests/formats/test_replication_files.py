@@ -85,6 +85,16 @@ def test_a_damaged_catalog_names_its_remedy(kept: Path, value: object) -> None:
         Member(kept)
 
 
+@pytest.mark.parametrize("damaged", ["catalog.sqlite", "packs", "aside"])
+def test_a_store_that_cannot_be_opened_leaves_nothing_open(tmp_path: Path, damaged: str) -> None:
+    (tmp_path / "replication").mkdir()
+    (tmp_path / "replication" / damaged).write_text("junk" * 100)
+    with pytest.raises(StoreError) as refusal:  # Its traceback keeps the garbage collector away.
+        Member(tmp_path)
+    opened = [fd.resolve() for fd in Path("/proc/self/fd").iterdir()]
+    assert [path for path in opened if path.is_relative_to(tmp_path)] == [], refusal
+
+
 def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
     """Today's tables are those of the newest sample with its number. If this fails: give FORMAT
     the next number, migrate from the last, and add a sample (README.md).

@@ -4,7 +4,7 @@ import asyncio
 import fcntl
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any, Self
 
@@ -114,18 +114,23 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
     around = MemberDeps(core, lambda: crashed.append("bug"), Notifier({}), read=lambda: one.written)
     root = config.replication.roots[0]
     worker = Worker()
-    store = await worker.do(lambda: Peer.open(*options_of(config)))
-    daemon = Daemon(prepare(config), around, (worker, store))
-    await daemon.start()
-    one = Running(daemon, store, root)
-    one.task = asyncio.create_task(daemon.run())
-    try:
-        yield one
-    finally:
-        daemon.stop_soon()
-        await one.task
-        await daemon.stop()
-        assert not crashed
+    async with AsyncExitStack() as at_exit:
+        store = await worker.do(lambda: Peer.open(*options_of(config)))
+        # A real daemon leaves its store and its threads to the end of its process.
+        at_exit.callback(store.close)
+        daemon = Daemon(prepare(config), around, (worker, store))
+        for each in (worker, daemon._upload_worker):
+            at_exit.push_async_callback(asyncio.to_thread, each._thread.shutdown)
+        await daemon.start()
+        one = Running(daemon, store, root)
+        one.task = asyncio.create_task(daemon.run())
+        try:
+            yield one
+        finally:
+            daemon.stop_soon()
+            await one.task
+            await daemon.stop()
+            assert not crashed
 
 
 @asynccontextmanager

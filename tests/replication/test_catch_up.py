@@ -1,5 +1,6 @@
 """After an installation the shadow catches up, so that the fetched version exists twice."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from tests.replication.machines import ALARM, Member, fill, replicate, same, sen
 
 
 @pytest.fixture
-def fetched(place: Path) -> Member:
+def fetched(place: Path) -> Iterator[Member]:
     """A member that has installed a second version from another one."""
     source, member = Member(place / "source"), Member(place / "member")
     fill(source)
@@ -21,7 +22,8 @@ def fetched(place: Path) -> Member:
     source.snap()
     replicate(source, member)
     source.store.close()
-    return member
+    yield member
+    member.store.close()
 
 
 def overwrite(member: Member, text: bytes) -> None:

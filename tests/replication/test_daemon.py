@@ -226,7 +226,6 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
     async with running(alone) as one:
         one.daemon.local.tell("7.2 is restored: a mistake (ann)", warning=True)
         await until(lambda: kept.exists() and "ann" in kept.read_text())
-    one.store.close()
     async with running(alone) as one:
         async with Had(one.daemon) as had:
             await had._call.write(pb.FromHad(protocol=99).SerializeToString())

@@ -82,7 +82,6 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
     peer = Name(apart.me.name)
     async with running(first) as one, running(with_root(apart, one.root)):
         await until((first.state_dir / SHARED_FILE).exists)
-    one.store.close()
     async with running(first) as one:
         assert one.state.setup == (SharesFiles((peer,)),)
         assert one.daemon.setup.why_unsafe(replaces=True)

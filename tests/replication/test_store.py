@@ -768,6 +768,7 @@ def test_all_files_are_lost_in_the_middle_of_a_switch(
     with pytest.raises(StoreError, match="the disk is failing"):
         target.store.install(lineage)
     monkeypatch.undo()
+    target.store.read_only.close()
     target.store._parts.close()
     os.close(target.store._lock)
     for path in (target.queue, target.spool):

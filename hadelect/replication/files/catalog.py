@@ -21,7 +21,7 @@ import sqlite3
 import time
 from array import array
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
@@ -137,13 +137,13 @@ class Catalog:
         self.path = path
         self.buckets, self.small_files = Buckets(), SmallFiles()
         try:
-            self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-            self._open(roots)
-            # No version with a higher number than this has added an empty file.
-            self.last_with_empty_file = self.head()
-        except StoreError:
-            self.db.close()
-            raise
+            with ExitStack() as held:
+                self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+                held.callback(self.close)
+                self._open(roots)
+                # No version with a higher number than this has added an empty file.
+                self.last_with_empty_file = self.head()
+                held.pop_all()
         except (sqlite3.Error, ValueError) as error:
             raise self._damaged(str(error)) from error
 

@@ -87,9 +87,12 @@ class ReadOnlyStore:
         """
         # The number of readers of each version. The store must not drop these versions.
         self.pins: Counter[int] = Counter()
-        self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
-        self._roots = [Root(root) for root in roots]
-        self._packs = Packs(directory / "packs", self._catalog)
+        with contextlib.ExitStack() as held:
+            self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
+            held.callback(self._catalog.close)
+            self._roots = [held.enter_context(contextlib.closing(Root(root))) for root in roots]
+            self._packs = Packs(directory / "packs", self._catalog)
+            held.pop_all()
         self._reader = Reader(self._catalog, self._roots, self._packs)
         self._reader.rows = ServedRows(self._catalog)
         self.keeps_files_open: Callable[[], bool] = lambda: False

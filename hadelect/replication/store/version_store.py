@@ -21,7 +21,7 @@ import fcntl
 import os
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import Self
@@ -136,15 +136,17 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
+        held.callback(catalog.close)
         if options.habits.append_only or options.habits.job_directories:
             catalog.expect_many_versions()
-        trees = [Root(root) for root in roots]
-        packs = Packs(directory / "packs", catalog)
+        trees = [held.enter_context(closing(Root(root))) for root in roots]
+        packs = held.enter_context(closing(Packs(directory / "packs", catalog)))
         reader = Reader(catalog, trees, packs)
+        held.callback(reader.forget)
         caches = BlockCache(directory), EarlyCopies(trees)
-        copies = SavedCopies(directory / "aside", trees)
+        copies = held.enter_context(closing(SavedCopies(directory / "aside", trees)))
         room = Room(catalog, trees, packs, copies)
-        watches = Watches(trees, options.habits.append_only)
+        watches = held.enter_context(closing(Watches(trees, options.habits.append_only)))
         parts = StoreParts(
             catalog, trees, packs, reader, RotCheck(), watches, *caches, copies, room, set()
         )
@@ -152,7 +154,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
-        held.pop_all()  # The store owns the lock from here on.
+        held.pop_all()  # The store owns the lock and the parts from here on.
     return parts, lock
 
 
@@ -293,11 +295,14 @@ class Store:
         # one of its blocks.
         self._lost = NOTHING
         self.expected_files = ExpectedFiles(parts, options.lock)
-        self._read_held()
-        self.expected_files.write(seen=False)
-        # Earlier releases did not record the directory.
-        if not self.provenance_file.stored.directory:
-            self._note_directory()
+        with ExitStack() as held:
+            held.callback(self.read_only.close)
+            self._read_held()
+            self.expected_files.write(seen=False)
+            # Earlier releases did not record the directory.
+            if not self.provenance_file.stored.directory:
+                self._note_directory()
+            held.pop_all()
 
     def close(self) -> None:
         with contextlib.suppress(StoreError):  # The next open() recovers.
