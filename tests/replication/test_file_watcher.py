@@ -122,6 +122,19 @@ async def test_a_standby_hears_of_writes_and_of_no_check(leader: Leader) -> None
     assert leader.told == [Changed(settled=False)]
 
 
+async def test_a_write_is_reported_before_a_check_that_ends_at_once(
+    leader: Leader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def at_once(work, **arguments):
+        return work(**arguments)
+
+    await leader.trigger.start()
+    await leader.becomes_idle()
+    monkeypatch.setattr(asyncio, "to_thread", at_once)
+    leader.member.queue.write_bytes(b"1")
+    assert await leader.has_changed()
+
+
 async def test_names_that_are_not_utf8(leader: Leader) -> None:
     """Such a file is seen, and so is one in such a new directory."""
     await leader.trigger.start()

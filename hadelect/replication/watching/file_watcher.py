@@ -192,6 +192,9 @@ class SnapshotTrigger:
         """
         at = Millis(boottime_ms() - TICK_MS)
         result = await asyncio.to_thread(self._watch.check, may_run=self._may_run())
+        # The writes that the thread has reported must arrive before Checked. Newer Pythons do not
+        # return to the event loop above if the thread has finished already.
+        await asyncio.sleep(0)
         if self._closed:
             return 0.0
         self._show(self._watch.problem)
