@@ -17,6 +17,7 @@ from typing import Generic, TextIO, TypeVar
 
 from hadelect.config.model import LogSpec
 from hadelect.system.clock import stamp_at
+from hadelect.system.paths import is_file
 from hadelect.system.text import printable
 
 # --- Lines that a remote peer can trigger are rate-limited ---
@@ -301,7 +302,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
     def _end_half_line(self) -> None:
         """Add a newline if a failed write has left half a line. Raises OSError."""
         path = Path(self.baseFilename)
-        if path.is_file() and not ends_a_line(path):
+        if is_file(path) and not ends_a_line(path):
             with path.open("ab") as file:
                 file.write(b"\n")
 

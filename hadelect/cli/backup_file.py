@@ -18,6 +18,7 @@ from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.had.admin.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.system.paths import real_path
 
 # The time limit of each call. Without it, a command that hangs would make the daemon keep the
 # version of the backup on its disk for ever.
@@ -79,8 +80,8 @@ def _check_place(path: Path, roots: Iterable[Path]) -> None:
     with contextlib.suppress(FileNotFoundError):
         if not stat.S_ISREG(path.lstat().st_mode):
             why = "is a directory, a link or a device; name a plain file"
-    place = path.parent.resolve() / path.name
-    if any(place.is_relative_to(root.resolve()) for root in roots):
+    place = real_path(path.parent) / path.name
+    if any(place.is_relative_to(real_path(root)) for root in roots):
         why = "is a part of the state; name a file outside STATE_FILE"
     if why:
         raise Failure(f"{NOT_WRITTEN}: {path} {why}", Exit.CANNOT_WRITE)

@@ -55,6 +55,7 @@ from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
 from hadelect.setup.pool import entry_of, with_value
 from hadelect.setup.steps import carry
+from hadelect.system.paths import real_path
 from hadelect.system.text import printable
 
 days_option = click.option(
@@ -111,7 +112,7 @@ class Site:
     def require_key_of_its_own(self, key_file: str | None) -> None:
         """Raise SetupError if the authority's key is in a file that a renewal overwrites."""
         path = Path(key_file) if key_file else self.layout.authority_key
-        if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
+        if real_path(path) in {real_path(self.tls.cert), real_path(self.tls.key)}:
             raise SetupError(
                 f"{path} holds the authority's key, and would be replaced by this machine's new"
                 " key; copy it to another file, and name the copy with --ca-key"

@@ -16,6 +16,7 @@ import click
 from hadelect.cli.options import Command, ConfigSource, config_options
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.supervisor.linux import lacks
+from hadelect.system.paths import is_dir
 
 
 def daemon_options(command: Command) -> Command:
@@ -158,7 +159,7 @@ def print_next_steps(arguments: tuple[str, ...]) -> None:
     from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 
     start = f"{HADELECT} {shlex.join(('had', *arguments))}"
-    if SYSTEMD_RUNS.is_dir():
+    if is_dir(SYSTEMD_RUNS):
         start = f"systemctl start {HAD_UNIT}"
     print_line(
         f"next: {HADELECT} had --reset-membership on every other member that is stopped; when all"

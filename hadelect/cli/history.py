@@ -41,6 +41,7 @@ from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.history.moves import Move, moves_in
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
 from hadelect.system.clock import seconds_of
+from hadelect.system.paths import is_dir
 
 FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
@@ -352,7 +353,7 @@ class LocalHistory(HistorySource):
 
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
         try:
-            if not self._path.parent.is_dir():
+            if not is_dir(self._path.parent):
                 raise HistoryUnreadable(
                     f"{self._path.parent} does not exist: no member has run here; name one with"
                     " --member, or its configuration with --config"

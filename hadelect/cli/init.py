@@ -34,6 +34,7 @@ from hadelect.setup.layout import Layout
 from hadelect.setup.other_pools import ports_for
 from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
 from hadelect.startup.config_checks import INIT_CHECKS
+from hadelect.system.paths import real_path
 
 UNITS = "etc/systemd/system"
 CORRECT_FIRST = Instruction(
@@ -152,7 +153,7 @@ def init(
         if carried_path and carried:
             follow_file(carried_path, carried.pool_name)
         layout = Layout(conf_of(pool_name.chosen(), top), top)
-        if not dry_run and layout.conf.parent.resolve().is_relative_to(top.resolve()):
+        if not dry_run and real_path(layout.conf.parent).is_relative_to(real_path(top)):
             finish_writing(layout.conf.parent)
         if carried:
             plan = other_machine(carried, layout, top / UNITS)
@@ -208,9 +209,9 @@ def _ports_in_words(settings: Settings) -> str:
 def _require_below(root: Path, plan: Installation) -> None:
     """Raise SetupError if a symbolic link would make `init` write a file outside --root."""
     for file in plan.files:
-        if not file.path.resolve().is_relative_to(root.resolve()):
+        if not real_path(file.path).is_relative_to(real_path(root)):
             raise SetupError(
-                f"{file.path} leads to {file.path.resolve()}, which is outside --root; remove that"
+                f"{file.path} leads to {real_path(file.path)}, which is outside --root; remove that"
                 " link, or name an empty directory"
             )
 

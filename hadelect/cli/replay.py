@@ -33,6 +33,7 @@ from hadelect.core.texts.sentences import happening, line
 from hadelect.core.vocabulary import Millis, public_name
 from hadelect.had.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
 from hadelect.system.clock import stamp
+from hadelect.system.paths import is_dir
 
 # All builds up to commit 438c4c2 have this version number, although their cores differ.
 AMBIGUOUS_VERSION = "0.1.0"
@@ -94,7 +95,7 @@ def _expanded(given: Path) -> list[Path]:
 
     Raises Failure if there are none.
     """
-    if not given.is_dir():
+    if not is_dir(given):
         return [given]
     found = files_in(given)
     if not found:

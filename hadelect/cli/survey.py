@@ -16,6 +16,7 @@ from hadelect.setup.cutover import Survey, Voter
 from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Stage
+from hadelect.system.paths import exists
 
 ANSWER_SECONDS = 5.0
 
@@ -38,7 +39,7 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
         _voter(entry, answer, is_witness=entries[entry])
         for entry, answer in zip(entries, answers, strict=True)
     )
-    has_run = stored.stage is not Stage.ACTIVE or (config.state_dir / RECORD_FILE).exists()
+    has_run = stored.stage is not Stage.ACTIVE or exists(config.state_dir / RECORD_FILE)
     return Survey(
         me,
         others,

@@ -17,6 +17,7 @@ from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
+from hadelect.system.paths import is_dir, is_file
 
 LONGEST_POOL = 255  # In characters.
 LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
@@ -207,7 +208,7 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     elif not program.startswith("/"):
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
-    elif not Path(program).is_file():
+    elif not is_file(Path(program)):
         remedy = f"install it on this machine, or correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
@@ -267,7 +268,7 @@ def _check_paths(settings: Settings, config: Config) -> None:
 def _check_log(settings: Settings, name: str, path: Path | None) -> None:
     if path is None:
         return
-    if path.is_dir():
+    if is_dir(path):
         settings.error(name, "must be a file, this is a directory", "name a file in it")
     else:
         _check_writable(settings, name, path.parent)
@@ -281,7 +282,7 @@ def _check_writable(settings: Settings, name: str, directory: Path) -> None:
     nearest = directory
     while not os.path.lexists(nearest) and nearest != nearest.parent:
         nearest = nearest.parent
-    if not nearest.is_dir():
+    if not is_dir(nearest):
         settings.error(name, f"{nearest} is not a directory", f"remove it, or correct {name}")
         return
     try:

@@ -13,6 +13,7 @@ from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, C
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 from hadelect.system.commands import run_command
 from hadelect.system.mounts import mounts
+from hadelect.system.paths import is_dir, is_file
 
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
@@ -91,7 +92,7 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
         found = shutil.which(program)
         allowed = "the program must be given with its full path"
         settings.error(spec.name, allowed, f"write {found}" if found else "begin it with /")
-    elif not Path(program).is_file():
+    elif not is_file(Path(program)):
         settings.absence_error(
             spec.name, f"{program} does not exist", "correct the path, or install it"
         )
@@ -101,7 +102,7 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
 
 def why_not_runnable(program: str) -> str:
     """Return why the program cannot run, such as "does not exist", or "". Raises OSError."""
-    if not Path(program).is_file():
+    if not is_file(Path(program)):
         return "does not exist"
     return "" if os.access(program, os.X_OK) else "is not executable"
 
@@ -320,7 +321,7 @@ def _cgroup_mount() -> str | None:
 
 def _unit_properties(unit: str) -> dict[str, str]:
     """Return some of the unit's properties, or {} if systemd does not run or does not answer."""
-    if unit.startswith("/") or not SYSTEMD_RUNS.is_dir():
+    if unit.startswith("/") or not is_dir(SYSTEMD_RUNS):
         return {}
     command = ["systemctl", "show", "--property=ControlGroup,Slice,Restart", "--", unit]
     try:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from hadelect.config.model import Config
 from hadelect.config.shared_place import guard_command, mount_point_of, mounts_to_guard
+from hadelect.system.paths import is_file, real_path
 
 # The PATH that a systemd service gets.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -56,7 +57,7 @@ def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
     """
     words = re.split(r"""[\s;&|'"]+""", " ".join(argv))
     if any(Path(word).name in MOUNT_PROGRAMS for word in words):
-        paths = (Path(word).resolve() for word in words if word.startswith("/"))
+        paths = (real_path(Path(word)) for word in words if word.startswith("/"))
         return point in paths
     scripts = [Path(word) for word in words if word.startswith("/")]
     return any(_script_runs(name, script) for script in scripts for name in MOUNT_PROGRAMS)
@@ -65,7 +66,7 @@ def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
 def _script_runs(program: str, script: Path) -> bool:
     """Return whether the file begins with #! and mentions `program` outside its comments."""
     try:
-        lines = script.read_text(errors="replace").splitlines() if script.is_file() else []
+        lines = script.read_text(errors="replace").splitlines() if is_file(script) else []
     except OSError:
         return False
     is_script = bool(lines) and lines[0].startswith("#!")

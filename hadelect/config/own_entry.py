@@ -19,6 +19,7 @@ from hadelect.config.errors import InvalidValue, Unresolved
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
+from hadelect.system.paths import exists
 
 RESOLVE_SECONDS = 2.0
 
@@ -34,7 +35,7 @@ class Host:
 def this_host() -> Host:
     addresses = own_addresses()
     apart = any(not ipaddress.ip_address(a).is_loopback for a in addresses)
-    cards = [path for path in Path("/sys/class/net").glob("*/device") if path.exists()]
+    cards = [path for path in Path("/sys/class/net").glob("*/device") if exists(path)]
     waits = bool(cards) and not apart
     return Host(socket.gethostname().lower(), addresses, resolve_within_limit, waits)
 

@@ -18,6 +18,7 @@ from hadelect.config import places, schema
 from hadelect.config.errors import ConfigError, Finding, InvalidValue, Place
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
+from hadelect.system.paths import exists, is_dir, is_file, real_path
 from hadelect.system.text import printable
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
@@ -352,7 +353,7 @@ class Language:
             text = text.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         self.files.append(path)
         if self._follows:
-            self.followed.add(path.resolve())
+            self.followed.add(real_path(path))
         before = self._local_names()
         self.read_lines(text, path, depth)
         if self._local_names() != before and not self._follows and self._is_main_file(path):
@@ -428,7 +429,7 @@ class Language:
         if match is None or match[1].lower() != "include":
             return False
         name = match[2].strip(" \t\"'")
-        return bool(_CONFIGURATION.fullmatch(name)) or self._path(name, place).is_file()
+        return bool(_CONFIGURATION.fullmatch(name)) or is_file(self._path(name, place))
 
     def _definition(self, line: str, place: Place) -> bool:
         """Parse a rare definition, such as `NAME += value`. Return False for any other line."""
@@ -477,7 +478,7 @@ class Language:
     def _include(self, how: list[str], target: str, place: Place, depth: int) -> None:
         optional = bool(how) and how[0].lower() in {"ifexist", "ifexists"}
         how = how[1:] if optional else how
-        if len(how) == 3 and how[1].lower() == "into" and self._path(how[2], place).is_file():
+        if len(how) == 3 and how[1].lower() == "into" and is_file(self._path(how[2], place)):
             # HTCondor stores the command's output in that file at the first run, and reads the file
             # from then on.
             how, target = [], how[2]
@@ -770,7 +771,7 @@ def _reason(error: Exception) -> str:
 def _files_in(directory: Path) -> list[Path]:
     """Return the sorted files in the directory, or [] if it does not exist. Raises OSError."""
     try:
-        return sorted(file for file in directory.iterdir() if not file.is_dir())
+        return sorted(file for file in directory.iterdir() if not is_dir(file))
     except (FileNotFoundError, NotADirectoryError):
         return []
 
@@ -817,7 +818,7 @@ def _read_files(
         builtin["config_root"] = str(main.absolute().parent)
         _read(language, main)
     for file in beside:
-        if file.resolve() in language.followed:
+        if real_path(file) in language.followed:
             continue
         if file.suffix == ".conf":
             _read(language, file)
@@ -829,7 +830,7 @@ def _read_files(
 
 def _sets_had_variables(file: Path) -> bool:
     """Return whether the file sets HAD_* or REPLICATION_*, and HTCondor would not skip it."""
-    if re.search(schema.EXCLUDED, file.name) or not file.is_file():
+    if re.search(schema.EXCLUDED, file.name) or not is_file(file):
         return False
     try:
         return re.search(r"^\s*(HAD|REPLICATION)_\w+\s*[=+@:]", read_file(file), _LINES) is not None
@@ -856,7 +857,7 @@ def _files(
     named = path or (Path(environ["HADELECT_CONFIG"]) if environ.get("HADELECT_CONFIG") else None)
     main = named or places.conf_of(pool_name.chosen())
     beside = _config_d(main)
-    if named is not None or main.exists():
+    if named is not None or exists(main):
         return main, beside
     if nothing_else and not any(file.suffix == ".conf" for file in beside):
         text = (

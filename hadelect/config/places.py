@@ -4,6 +4,7 @@ import contextlib
 from pathlib import Path
 
 from hadelect.core.texts import pool_name
+from hadelect.system.paths import is_dir
 
 DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
 POOLS = "pools"  # A directory beside DEFAULT_PATH, with one subdirectory for each name.
@@ -35,7 +36,7 @@ def pool_names(root: Path = Path("/")) -> list[str]:
     """Return the names of the pools that have a configuration directory on this machine."""
     with contextlib.suppress(OSError):
         found = sorted((conf_of("", root).parent / POOLS).iterdir())
-        return [path.name for path in found if pool_name.is_valid(path.name) and path.is_dir()]
+        return [path.name for path in found if pool_name.is_valid(path.name) and is_dir(path)]
     return []
 
 

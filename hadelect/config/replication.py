@@ -16,6 +16,7 @@ from hadelect.config.model import ActionSpec, Address, Config, LogSpec, Replicat
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.system.paths import is_dir, is_symlink
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
 SHORTEST_KEY = 16  # In bytes.
@@ -193,7 +194,7 @@ def never(root: Path) -> Iterator[tuple[str, str]]:
     """Yield each reason why this path can never be an entry of STATE_FILE, with its remedy."""
     if ".." in root.parts:
         yield "must not contain ..", "write the path itself"
-    if root.is_symlink():
+    if is_symlink(root):
         yield "is a symbolic link", "name what it points to"
     if root == Path("/") or os.path.ismount(root):
         yield (
@@ -226,7 +227,7 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
 def _check_parent_directory(settings: Settings, root: Path) -> None:
     """Warn unless the entry's parent is writable, as the shadow (bind_mounts.py) is made there."""
     parent = root.parent
-    if not parent.is_dir():
+    if not is_dir(parent):
         settings.warn(
             STATE,
             f"{parent} is not there: the replication daemon will not start",

@@ -7,6 +7,7 @@ from pathlib import Path
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
 from hadelect.system.mounts import file_system_of, mounts
+from hadelect.system.paths import is_dir, is_mount, real_path
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
@@ -49,7 +50,7 @@ def place_warnings(config: Config) -> Iterator[str]:
         return
     if mount := unmounted(path):
         yield f"HAD_LOCK_FILE = {path}: {mount} is not mounted; mount it"
-    elif not path.parent.is_dir():
+    elif not is_dir(path.parent):
         yield f"HAD_LOCK_FILE = {path}: there is no directory {path.parent}; make it"
     elif kind := is_private(path, config.members):
         yield (
@@ -89,7 +90,7 @@ def place_advice(config: Config) -> Iterator[str]:
 def unmounted(path: Path) -> str:
     """Return the mount point of `path` in /etc/fstab if nothing is mounted there, or else ""."""
     nearest = _nearest(path, _places_in_fstab())
-    return str(nearest) if nearest != ROOT and not nearest.is_mount() else ""
+    return str(nearest) if nearest != ROOT and not is_mount(nearest) else ""
 
 
 def mount_point_of(path: Path) -> Path:
@@ -116,7 +117,7 @@ def guard_command(points: Sequence[Path]) -> str:
 
 
 def _nearest(path: Path, places: Iterable[Path]) -> Path:
-    above = filter(path.resolve().is_relative_to, places)
+    above = filter(real_path(path).is_relative_to, places)
     return max(above, key=lambda place: len(place.parts), default=ROOT)
 
 

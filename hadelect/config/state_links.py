@@ -33,7 +33,7 @@ def _leading_out(roots: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
     for link in (link for root in roots for link in _links_below(root)):
         target = Path(os.path.realpath(link))
         is_copied = any(map(target.is_relative_to, inside))
-        # Unlike Path.is_dir, os.path.isdir never raises.
+        # Unlike paths.is_dir, os.path.isdir never raises.
         if not is_copied and os.path.isdir(target) and file_system_of(target) not in FILE_SERVERS:  # noqa: PTH112
             yield link, target
 

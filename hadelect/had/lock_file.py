@@ -53,6 +53,7 @@ from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, T
 from hadelect.state_dir.record_codec import config_from, config_to
 from hadelect.system.clock import boottime_ms
 from hadelect.system.files import unique_beside, write_whole
+from hadelect.system.paths import exists
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
 FORMAT = 2  # The format of the files list-….json.
@@ -115,7 +116,7 @@ class LockDirectory:
 
         The file is read each time, because an operator may change it at any time.
         """
-        return self._known.read_text().strip() if self._known.exists() else ""
+        return self._known.read_text().strip() if exists(self._known) else ""
 
     def remember(self, lock: str) -> None:
         """Store `lock` as the id of the pool's lock, on this member's own disk."""
@@ -253,8 +254,8 @@ class LockFiles:
                 if mount := unmounted(place):
                     return f"{mount} is not mounted, and may hold the scheduler's state: mount it"
             for place in places:
-                is_bare = self.directory.is_relative_to(place) and not self.directory.exists()
-                if is_bare or not place.exists():
+                is_bare = self.directory.is_relative_to(place) and not exists(self.directory)
+                if is_bare or not exists(place):
                     return f"STATE_FILE {place} is not there: mount its file system"
         except OSError as error:
             return f"the scheduler's state cannot be read ({error}): mount its file system"

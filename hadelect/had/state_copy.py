@@ -1,5 +1,6 @@
 """Saves a copy of the scheduler's state on the leader, before a drill or an upgrade."""
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -13,6 +14,7 @@ from hadelect.pb.replication_pb2 import SaveRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.system.commands import run_command
 from hadelect.system.files import sync_directory, sync_file
+from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
 
 # These files in HAD_STATE_DIR are the copies of a state that is not replicated.
@@ -68,7 +70,7 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
     The previous archive is kept too. The previous drill or upgrade may have damaged the state, and
     the new archive would then have only the damaged files.
     """
-    paths = [str(root.resolve(strict=True)) for root in roots]
+    paths = [os.path.realpath(root, strict=True) for root in roots]
     sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()
     # The size is doubled, because tar pads each file.
     needed = int(sizes[-1].split()[0]) * 2 + RESERVE
@@ -79,7 +81,7 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
         new.touch(mode=0o600)
         _output(["tar", "-cPf", str(new), *paths], seconds)
         sync_file(new)
-        if archive.exists():
+        if exists(archive):
             archive.replace(archive.with_suffix(".tar.old"))
         new.replace(archive)
         sync_directory(archive.parent)

@@ -13,6 +13,7 @@ from typing import Any
 
 from hadelect.core.texts.log_events import Kind
 from hadelect.log import ends_a_line, old_name
+from hadelect.system.paths import exists, is_file
 
 KINDS = (Kind.JOB_LOST.name.lower(), Kind.JOB_HARMED.name.lower())
 # The private fields. `script` is one of them, because in HTCondor it is a path that a user chose.
@@ -79,7 +80,7 @@ def _stored(history: Path) -> Iterator[str]:
 def store(history: Path, lines: Iterable[str], max_bytes: int = 0, *, sync: bool = False) -> None:
     """Append the lines to the private file, which is rotated at `max_bytes`. Raises OSError."""
     path = private_name(history)
-    if max_bytes and path.exists() and path.stat().st_size >= max_bytes:
+    if max_bytes and exists(path) and path.stat().st_size >= max_bytes:
         path.replace(old_name(path))
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab") as file:
         begin = "" if ends_a_line(path) else "\n"  # A power cut may have left half a line.
@@ -95,7 +96,7 @@ def move_out_of(history: Path) -> None:
     Each line is overwritten in its place and filled up with blanks, so that the readers' cursors
     stay valid. Raises OSError.
     """
-    for path in filter(Path.is_file, (old_name(history), history)):
+    for path in filter(is_file, (old_name(history), history)):
         with path.open("r+b") as file:
             found, offset = {}, 0
             for raw in file:

@@ -16,6 +16,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
 from hadelect.system.commands import run_command
+from hadelect.system.paths import exists, real_path
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
@@ -139,7 +140,7 @@ def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
     unit = f"{name}.service"
     is_masked = os.path.realpath(UNITS / unit) == os.devnull
     wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))
-    if not is_masked and any((directory / unit).exists() for directory in wanting):
+    if not is_masked and any(exists(directory / unit) for directory in wanting):
         yield Obstacle(
             Severity.NOT_READY,
             f"{unit} is enabled, so a reboot would start a second scheduler;"
@@ -197,7 +198,7 @@ def may_not_run(user: str, program: Path, *, is_script: bool) -> bool:
     account, rights = account_of(user), "rx" if is_script else "x"
     bits = stat.S_IXOTH | stat.S_IROTH * is_script
     with contextlib.suppress(OSError):
-        above = {*program.parents, *program.resolve().parents}
+        above = {*program.parents, *real_path(program).parents}
         is_public = all(one.stat().st_mode & stat.S_IXOTH for one in above)
         is_public = is_public and program.stat().st_mode & bits == bits
         return account is not None and not is_public and _is_denied(account, rights, program)

@@ -27,6 +27,7 @@ from hadelect.config.load import controllee_of
 from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
+from hadelect.system.paths import exists, is_file, is_symlink, real_path
 
 SYSTEM_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 UNITS = Path("/etc/systemd/system")
@@ -277,7 +278,7 @@ SCHEDULER_ARGS = {self._arguments}
         if not self.unit:
             return []
         file = UNITS / (self.unit if "." in self.unit else f"{self.unit}.service")
-        is_local = file.is_file() and not file.is_symlink()
+        is_local = is_file(file) and not is_symlink(file)
         wanted = (verb for verb in verbs if not (is_local and verb == "mask"))
         return [f"systemctl {verb} {shlex.quote(self.unit)}" for verb in wanted]
 
@@ -310,7 +311,7 @@ def installed(name: str, spec: ControlleeSpec | None = None) -> str:
     found = shutil.which(name, path=f"{environ_of(spec).get('PATH', '')}:{SYSTEM_PATH}")
     if found is None:
         raise SetupError(f"{name} is not installed here; install it, or add its directory to PATH")
-    return str(Path(found).parent.resolve() / name)
+    return str(real_path(Path(found).parent) / name)
 
 
 def host_in(entry: str) -> str:
@@ -327,6 +328,6 @@ def deploy() -> Path:
     """Return the directory that has hadelect's examples and scripts. Raises SetupError."""
     places = (Path(__file__).parents[2] / "deploy", Path(sys.prefix, "share/hadelect"), PACKAGED)
     for place in places:
-        if (place / "slurm/slurmctld-answers").exists():
+        if exists(place / "slurm/slurmctld-answers"):
             return place
     raise SetupError(f"the examples are not in {PACKAGED}; install hadelect again")

@@ -16,6 +16,7 @@ from hadelect.schedulers.interface import Advertiser, ClusterFindings, Module, P
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
 from hadelect.system.manual import manual
+from hadelect.system.paths import is_file
 
 MODULES = (htcondor.MODULE, htcondor.SCHEDD_MODULE, slurm.MODULE, torque.MODULE)
 NAMES = ", ".join(module.name for module in MODULES)
@@ -129,7 +130,7 @@ def recipe_named(text: str) -> Recipe:
         return module.recipe(None)
     if not program.startswith("/"):
         raise SetupError(f"{text} is no scheduler: name {NAMES}, or a program's full path")
-    if not (Path(program).is_file() and os.access(program, os.X_OK)):
+    if not (is_file(Path(program)) and os.access(program, os.X_OK)):
         raise SetupError(f"{program} is no program; correct the path")
     return Recipe(program, arguments=arguments.strip())
 

@@ -14,6 +14,7 @@ from functools import cached_property
 from pathlib import Path
 
 from hadelect.schedulers.recipe import SetupError
+from hadelect.system.paths import is_file, real_path
 
 # A file in an earlier directory hides a file of the same name in a later one.
 DIRECTORIES = (
@@ -59,7 +60,7 @@ class UnitFiles:
     def _entries(self) -> dict[str, list[Path]]:
         """All files and directories by their name, in the order of DIRECTORIES."""
         entries: dict[str, list[Path]] = {}
-        for directory in dict.fromkeys((self.root / one).resolve() for one in DIRECTORIES):
+        for directory in dict.fromkeys(real_path(self.root / one) for one in DIRECTORIES):
             for path in _listed(directory):
                 entries.setdefault(path.name, []).append(path)
         return entries
@@ -131,7 +132,7 @@ def _listed(directory: Path) -> list[Path]:
 
 def text_of(file: Path) -> str:
     with contextlib.suppress(OSError):
-        if file.is_file():
+        if is_file(file):
             with file.open("rb") as opened:
                 return os.fsdecode(opened.read(MAX_FILE_BYTES))
     return ""
@@ -182,7 +183,7 @@ def variables_in(file: Path) -> dict[str, str]:
     The syntax is that of systemd's EnvironmentFile, not that of a shell.
     """
     try:
-        if not file.is_file():
+        if not is_file(file):
             return {}
         if file.stat().st_size > MAX_FILE_BYTES:
             raise SetupError(f"{file} is too large for the variables of a unit; correct it")

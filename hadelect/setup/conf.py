@@ -21,6 +21,7 @@ from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
 from hadelect.system.mounts import file_system_of
+from hadelect.system.paths import is_dir
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # `init` chooses these variables itself, or has an option for them. So --set must not change them.
@@ -115,7 +116,7 @@ def _sharing(request: InitRequest) -> tuple[bool, str]:
 
 
 def _lock_beside(state: Path) -> Path:
-    return (state if state.is_dir() else state.parent) / f"hadelect{SUFFIX}.lock"
+    return (state if is_dir(state) else state.parent) / f"hadelect{SUFFIX}.lock"
 
 
 def text_of(request: InitRequest, choice: Choice) -> str:

@@ -18,6 +18,7 @@ from pathlib import Path
 from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.unit_files import Setting, UnitFiles, full_name
 from hadelect.system.commands import run_command
+from hadelect.system.paths import is_dir, is_file, is_symlink, real_path
 
 REQUIRING = ("Requires", "Requisite", "BindsTo", "PartOf")
 REQUIRED_BY = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf"
@@ -36,7 +37,7 @@ def of_scheduler(unit: str, files: UnitFiles) -> Iterator[Advice]:
     """Yield the step that makes all other units independent of the scheduler's own unit."""
     unit = full_name(unit)
     file = files.local / unit
-    if file.is_file() and not file.is_symlink():
+    if is_file(file) and not is_symlink(file):
         harm = f"cannot be masked, because its file is in {files.local}. So these units would start"
         harm += " a second scheduler"
         for advice in _advice(unit, files, (*REQUIRING, *WANTING), harm):
@@ -74,7 +75,7 @@ def _advice(unit: str, files: UnitFiles, kinds: tuple[str, ...], harm: str) -> I
 def _loaded_dependents(unit: str, files: UnitFiles) -> list[str]:
     asked = ("systemctl", "show", "--value", f"--property={REQUIRED_BY}", "--", unit)
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-        if (files.root / "run/systemd/system").is_dir():  # See sd_booted(3).
+        if is_dir(files.root / "run/systemd/system"):  # See sd_booted(3).
             return shlex.split(run_command(asked, ANSWER_SECONDS).stdout)
     return []
 
@@ -83,7 +84,7 @@ def _edits(unit: str, names: set[str], kinds: tuple[str, ...], files: UnitFiles)
     """Yield the commands that remove each dependency of `unit` on one of `names`."""
     for setting in files.settings_of(unit):
         if setting.name in kinds and names.intersection(setting.value.split()):
-            file = setting.file.resolve()
+            file = real_path(setting.file)
             if files.is_packaged(file) or file.is_relative_to(files.root / "run/systemd/generator"):
                 # Edit a copy, because a package upgrade or a daemon-reload overwrites this file.
                 parent = setting.file.parent.name

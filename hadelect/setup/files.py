@@ -32,6 +32,7 @@ from pathlib import Path
 from hadelect.config.parser import LARGEST_FILE
 from hadelect.schedulers.recipe import SetupError
 from hadelect.system.files import sync_directory
+from hadelect.system.paths import exists, is_symlink, real_path
 
 PUBLIC, SECRET = 0o644, 0o600
 SWITCH, LOCK = ".writing", ".lock"
@@ -89,7 +90,7 @@ def write_all(files: Sequence[File], home: Path) -> list[str]:
         return []
     with contextlib.ExitStack() as stack:
         stack.callback(os.umask, os.umask(0o022))  # Every user may read the configuration.
-        for directory in (home.resolve(), *(file.path.resolve().parent for file in changed)):
+        for directory in (real_path(home), *(real_path(file.path).parent for file in changed)):
             with _writing(directory):
                 _make_directory(directory, stack)
         switch = stack.enter_context(_locked(home))
@@ -131,7 +132,7 @@ class _Switch:
 
     def prepare(self, files: Sequence[File]) -> None:
         """Write the new files, and turn each place into a link (steps 1, 2). Raises SetupError."""
-        places = [file.path.resolve() for file in files]
+        places = [real_path(file.path) for file in files]
         with _writing(self.directory):
             self._list(places)
         for number, (file, place) in enumerate(zip(files, places, strict=True)):
@@ -188,7 +189,7 @@ class _Switch:
             for entry in self._entries(side):
                 entry.unlink()
         for entry in list(self.directory.iterdir()):
-            entry.unlink() if entry.is_symlink() else entry.rmdir()
+            entry.unlink() if is_symlink(entry) else entry.rmdir()
         self.directory.rmdir()
 
     def _entries(self, side: str) -> list[Path]:
@@ -219,7 +220,7 @@ def _locked(home: Path) -> Iterator[_Switch]:
         with _writing(home):
             os.fsync(fd)
             _sync([home])
-        yield _Switch(home.resolve() / SWITCH)
+        yield _Switch(real_path(home) / SWITCH)
 
 
 @contextlib.contextmanager
@@ -232,14 +233,14 @@ def _deleted_afterwards(path: Path) -> Iterator[None]:
 
 
 def _require_different_places(files: Sequence[File]) -> None:
-    places = [file.path.resolve() for file in files]
+    places = [real_path(file.path) for file in files]
     if twice := [place for place in places if places.count(place) > 1]:
         raise SetupError(f"{twice[0]} would be written twice; give each purpose a file of its own")
 
 
 def _make_directory(path: Path, stack: contextlib.ExitStack) -> None:
     """Make `path` and its missing parents. Closing `stack` removes those that are still empty."""
-    for directory in reversed([one for one in (path, *path.parents) if not one.exists()]):
+    for directory in reversed([one for one in (path, *path.parents) if not exists(one)]):
         directory.mkdir(mode=0o755)
         stack.callback(_remove_if_empty, directory)
         _sync([directory.parent])
@@ -253,7 +254,7 @@ def _remove_if_empty(directory: Path) -> None:
 def _exists(path: Path) -> bool:
     """Return whether the path exists. Every error but FileNotFoundError is raised.
 
-    `Path.exists` may take an error of the disk for a missing file.
+    `exists` would take a loop of links for a missing file.
     """
     try:
         path.stat()

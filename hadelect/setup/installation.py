@@ -38,6 +38,7 @@ from hadelect.setup.sessions import Sessions
 from hadelect.setup.site_settings import advice_on_units
 from hadelect.supervisor import netlink
 from hadelect.system.mounts import file_system_of
+from hadelect.system.paths import exists
 
 
 @dataclass(slots=True)
@@ -87,7 +88,7 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
             own.files += layout.to_carry(
                 CarriedFile(host, Purpose.FOUNDER, conf, issuer.issue(host))
             )
-        if is_due or layout.carried_file_of(host).exists():
+        if is_due or exists(layout.carried_file_of(host)):
             waiting.append(host)
     if issuer.is_new:
         own.files += [issuer.key_file(), layout.record(me.host, identity)]
@@ -143,7 +144,7 @@ class Issuer:
 
     def has_missed(self, host: str) -> bool:
         """Return whether the authority's key is here, but no certificate was issued for `host`."""
-        return self.has_key and not self._layout.record_of(host).exists()
+        return self.has_key and not exists(self._layout.record_of(host))
 
     def key_file(self) -> File:
         assert self._authority is not None

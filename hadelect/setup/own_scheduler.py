@@ -19,6 +19,7 @@ from hadelect.schedulers.machine import listening_ports, run_tool
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
 from hadelect.schedulers.unit_files import UnitFiles, values_of
+from hadelect.system.paths import is_dir
 
 POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
@@ -262,7 +263,7 @@ def _times_in(roots: Iterable[Path]) -> Iterator[float]:
     """Yield the modification time of each non-empty file at or below these paths."""
     for root in roots:
         below = (Path(place, name) for place, _, names in os.walk(root) for name in names)
-        for path in below if root.is_dir() else [root]:
+        for path in below if is_dir(root) else [root]:
             with contextlib.suppress(OSError):
                 if (found := path.lstat()).st_size:
                     yield max(1, found.st_mtime)

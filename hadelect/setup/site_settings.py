@@ -32,6 +32,7 @@ from hadelect.schedulers.unit_files import (
 from hadelect.setup import dependents
 from hadelect.setup.dependents import RELOAD, REQUIRING, WANTING, Advice
 from hadelect.setup.files import File
+from hadelect.system.paths import real_path
 
 NEEDING = (*(name for name in REQUIRING if name != "PartOf"), *WANTING)
 LIMITS = ("LimitNOFILE", "LimitMEMLOCK", "LimitSTACK", "LimitNPROC")
@@ -232,7 +233,7 @@ class SiteSettings:
 def _additions(unit: str, files: UnitFiles) -> list[Setting]:
     """Return the settings of the unit's drop-ins, and those that a local unit file has added."""
     own = files.files_of(unit)
-    packaged = [file for file in own if files.is_packaged(file.resolve())]
+    packaged = [file for file in own if files.is_packaged(real_path(file))]
     usual = {(one.name, one.value) for one in settings_in(packaged[:1])}
     added = [one for one in settings_in(own[:1]) if (one.name, one.value) not in usual]
     return [*added, *settings_in(files.drop_ins(unit))]

@@ -40,6 +40,7 @@ from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
 from hadelect.state_dir.record_file import RecordFile, StateDirError, preview
+from hadelect.system.paths import is_dir, is_file
 from hadelect.system.text import printable
 
 
@@ -181,9 +182,9 @@ def control_socket(subject: Subject) -> Iterator[str]:
     The socket's directory must exist, because the daemon creates no directory except HAD_STATE_DIR.
     """
     path, made = subject.config.control_socket, subject.config.state_dir
-    if subject.is_here and path.is_dir():
+    if subject.is_here and is_dir(path):
         yield f"HAD_CONTROL_SOCKET: {path} is a directory; name a socket in it"
-    elif subject.is_here and not (path.parent.is_dir() or made.is_relative_to(path.parent)):
+    elif subject.is_here and not (is_dir(path.parent) or made.is_relative_to(path.parent)):
         yield f"HAD_CONTROL_SOCKET: {path.parent} does not exist; make it, or name another path"
 
 
@@ -239,7 +240,7 @@ def _append_error(path: Path) -> OSError | None:
     A pipe or a device is not opened, because its reader would notice that.
     """
     try:
-        if path.is_file() or path.is_dir():
+        if is_file(path) or is_dir(path):
             os.close(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC))
     except OSError as error:
         return error

@@ -18,6 +18,7 @@ from hadelect.core.messages import JobIds
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.system.clock import stamp_at
 from hadelect.system.files import write_whole
+from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
 
 FILE = "job-ids.json"
@@ -97,7 +98,7 @@ def read(path: Path) -> JobIds:
     Raises OSError if the file cannot be read. Raises ValueError, KeyError or TypeError if it is
     damaged, or if a newer release wrote it.
     """
-    if not path.exists():
+    if not exists(path):
         return JobIds()
     body = json.loads(path.read_text())
     if body["format"] == 1:

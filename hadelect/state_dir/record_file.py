@@ -31,6 +31,7 @@ from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
 from hadelect.system.mounts import mounts
+from hadelect.system.paths import exists
 
 LAST_SECONDS = 5.0  # A timeout for `RecordFile.close`, long enough if no record is queued.
 LOCK = "opening.lock"
@@ -235,7 +236,7 @@ class RecordFile:
     # --- The file ---
 
     def _open(self, proposed: Voters) -> int:
-        if not self.path.exists():
+        if not exists(self.path):
             double_slot_file.create(
                 str(self.path), self._content(Memory(proposed, self._boot_id, None))
             )
@@ -455,5 +456,5 @@ def _remove_orphans() -> None:
             if path.lstat().st_uid != os.geteuid():
                 continue
             directory = os.fsdecode(path.read_bytes()[2 * SUM :])
-            if directory and not Path(directory).exists():
+            if directory and not exists(Path(directory)):
                 path.unlink()

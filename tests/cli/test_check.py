@@ -221,6 +221,14 @@ def test_advice_on_a_manager_that_does_harm(
     assert [harm in text for text in found] == [True] * bool(harm)
 
 
+def test_a_loop_of_links_among_the_files_is_named(good: Path) -> None:
+    loop = good.with_name("config.d") / "loop.conf"
+    loop.parent.mkdir()
+    loop.symlink_to(loop)
+    code, output = run("--config", str(good))
+    assert (code, "Too many levels of symbolic links" in output) == (3, True), output
+
+
 def test_a_place_that_cannot_be_looked_at(good: Path) -> None:
     """As on a disk that gives I/O errors."""
     code, output = run("--config", str(good), "--set", f"HAD_PRE_START=/{'x' * 300}")

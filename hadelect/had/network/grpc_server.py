@@ -26,6 +26,7 @@ from hadelect.pb.control_pb2 import CommandReply
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.pb.election_pb2 import OperateRequest
 from hadelect.supervisor.linux import set_timer_slack
+from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
 
 # How much the kernel may delay the timers of gRPC's threads. gRPC starts these threads with its
@@ -84,7 +85,7 @@ class GrpcServer:
         while True:
             await asyncio.sleep(SOCKET_CHECK_SECONDS)
             with contextlib.suppress(OSError, PortError):
-                if await in_a_daemon_thread("socket", path.exists):
+                if await in_a_daemon_thread("socket", lambda: exists(path)):
                     continue
                 # The old server must stop first, because gRPC deletes the socket of a server that
                 # stops.

@@ -28,6 +28,7 @@ from hadelect.had.service.loss_events import job_lost
 from hadelect.schedulers.service import Counter, Loss, LostJob, QueryResult, Service, StartPlan
 from hadelect.state_dir.ledger import Ledger
 from hadelect.system.files import sync_file
+from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
 
 T = TypeVar("T")
@@ -71,7 +72,7 @@ async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T
 
 
 def sync_files(paths: Sequence[Path]) -> None:
-    for path in filter(Path.exists, paths):
+    for path in filter(exists, paths):
         sync_file(path)
 
 

@@ -12,13 +12,14 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Catalog
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.system.files import sync_directory, sync_file
+from hadelect.system.paths import exists
 
 
 def is_deleted(parts: StoreParts) -> bool:
     """Return whether the catalog or the directory of packs or copies is gone. Raises OSError."""
     path = parts.catalog.path
     packs_are_gone = disk.is_replaced(parts.packs.directory, path.with_name("packs"))
-    return packs_are_gone or parts.copies.is_replaced() or not path.exists()
+    return packs_are_gone or parts.copies.is_replaced() or not exists(path)
 
 
 def write_catalog_back(catalog: Catalog) -> None:
@@ -29,7 +30,7 @@ def write_catalog_back(catalog: Catalog) -> None:
     """
     path, new = catalog.path, catalog.path.with_suffix(".new")
     with contextlib.suppress(OSError, sqlite3.Error):
-        if path.exists() or catalog.db.in_transaction:
+        if exists(path) or catalog.db.in_transaction:
             return
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         for stale in (new, path.with_name(f"{path.name}-wal"), path.with_name(f"{path.name}-shm")):

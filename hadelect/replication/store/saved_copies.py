@@ -44,6 +44,7 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.store import json_files
 from hadelect.replication.store.restorations import Position, position_of
+from hadelect.system.paths import exists
 
 WHY = "why.json"
 # The format of why.json. Readers ignore unknown keys. A file without `format` has format 1.
@@ -342,7 +343,7 @@ class SavedCopies:
 
     def _free_name(self, wanted: str) -> str:
         name, again = wanted, 1
-        while (self.path / name).exists():
+        while exists(self.path / name):
             again += 1
             name = f"{wanted}-{again}"
         return name

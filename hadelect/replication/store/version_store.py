@@ -83,6 +83,7 @@ from hadelect.replication.store.switch import (
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.supervisor import state_lock
+from hadelect.system.paths import is_dir
 
 # --- Options and answers of the store ---
 
@@ -129,7 +130,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     for root in roots:
         if why := _root_error(root):
             raise StoreError(f"STATE_FILE {root}: {why}")
-        if not root.parent.is_dir():
+        if not is_dir(root.parent):
             raise EmptyStateError(f"STATE_FILE: {root.parent} is not there: mount it, or make it")
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     lock = _lock_store(directory)

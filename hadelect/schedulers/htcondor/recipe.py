@@ -30,6 +30,7 @@ from hadelect.schedulers.recipe import (
     short_name,
 )
 from hadelect.schedulers.unit_files import text_of
+from hadelect.system.paths import exists, is_dir, is_file, real_path
 
 SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
@@ -75,7 +76,7 @@ class CondorRecipe(Recipe):
         super().__init__(self._settings[program.removeprefix("condor_").upper()], spec)
         self.environ = environ
         named = environ.get("CONDOR_CONFIG", "")
-        self._conf = str(Path(named).absolute()) if Path(named).is_file() else named
+        self._conf = str(Path(named).absolute()) if is_file(Path(named)) else named
 
     def _list(self, name: str) -> list[str]:
         return list(values.entries(self._settings[name]))
@@ -104,7 +105,7 @@ class CondorRecipe(Recipe):
         )
         added = "".join(f" echo {shlex.quote(line)};" for line in more)
         home = self._place_of(name).parent
-        make = "" if home.is_dir() else f"mkdir -p {shlex.quote(str(home))}; "
+        make = "" if is_dir(home) else f"mkdir -p {shlex.quote(str(home))}; "
         return make + (f"{{ cat {ours};{added} }} > {place}" if more else f"cp {ours} {place}")
 
     def _overrides(self, line: CondorDefinition, name: str) -> bool:
@@ -218,7 +219,7 @@ NEGOTIATOR_ARGS = -f
         If the directory of the users' priorities is missing, HTCondor has never run here, because
         HTCondor makes that directory at its first start.
         """
-        if not pool.replicates or pool.state[0].parent.is_dir():
+        if not pool.replicates or is_dir(pool.state[0].parent):
             return super().required_changes(pool)
         text = (
             "HTCondor has never run on this machine. It needs the pool's CONDOR_HOST, key and"
@@ -291,7 +292,7 @@ NEGOTIATOR_ARGS = -f
         listed = values.entries(self._definition("DAEMON_LIST", "MASTER").value.upper())
         named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
-        if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
+        if stay == list(named) and exists(self._place_of(FOR_THE_MASTER)):
             return []
         more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
         return [self._install_command(FOR_THE_MASTER, *more), self._require_no_negotiator()]
@@ -404,7 +405,7 @@ SCHEDD_STOP_TIMEOUT = 120
         steps, line = super().required_changes(pool), self._definition("MASTER_HA_LIST", "MASTER")
         if not line.among("SCHEDD"):
             return steps
-        is_same_queue = Path(self._settings["SPOOL"]).resolve() in map(Path.resolve, pool.state)
+        is_same_queue = real_path(Path(self._settings["SPOOL"])) in map(real_path, pool.state)
         if is_same_queue or self._definition("SCHEDD_NAME").value == self._name:
             text = (
                 "With MASTER_HA_LIST, condor_master would run a second schedd with the same"
@@ -434,7 +435,7 @@ SCHEDD_STOP_TIMEOUT = 120
 
     def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
-        is_there = self._place_of(self.FOR_USERS).exists()
+        is_there = exists(self._place_of(self.FOR_USERS))
         return [spool, *([] if is_there else [self._install_command(self.FOR_USERS)])]
 
     def clients(self, pool: Pool) -> list[Instruction]:

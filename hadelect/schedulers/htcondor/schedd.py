@@ -34,6 +34,7 @@ from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult, Severity, StartPlan
 from hadelect.system.manual import manual
+from hadelect.system.paths import is_dir, real_path
 
 # An upper bound. A schedd has one thread, and needed 3 ms for a cluster in our trial.
 CLUSTERS_PER_SECOND = 1_000
@@ -181,7 +182,7 @@ class ScheddService(CondorService):
             log = Path(self._read_settings()["JOB_QUEUE_LOG"])
         except OSError as error:
             return [Obstacle(grave, str(error), FaultName.SCHEDULER_MISCONFIGURED)]
-        if not log.parent.is_dir():
+        if not is_dir(log.parent):
             remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
             return [
                 Obstacle(
@@ -207,7 +208,7 @@ class ScheddService(CondorService):
             # SCHEDD_NOT_ADVERTISED.
             self._times_unknown = 0
         state = self._config().state_paths
-        if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
+        if state and not any(real_path(log).is_relative_to(real_path(one)) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
             found.append(
                 Obstacle(grave, f"{text}; correct SCHEDD_ENVIRONMENT", FaultName.STATE_ELSEWHERE)

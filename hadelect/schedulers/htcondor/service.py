@@ -16,6 +16,7 @@ from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
+from hadelect.system.paths import exists
 
 COPIES = 3  # Compacting and replicating a journal needs room for this many more copies of it.
 
@@ -85,7 +86,7 @@ def journal_obstacles(journal: Path, *, leads: bool) -> list[Obstacle]:
     A daemon that cannot compact its journal goes on appending, so the size causes only a warning.
     """
     found = list(disk_obstacles(journal.parent, 0))
-    size = journal.stat().st_size if journal.exists() else 0
+    size = journal.stat().st_size if exists(journal) else 0
     if not found and shutil.disk_usage(journal.parent).free < COPIES * size:
         text = f"the disk of {journal} has no room for {COPIES} more copies of that file; make room"
         found.append(Obstacle(Severity.WARNING, text, FaultName.DISK_FILLING))

@@ -19,6 +19,7 @@ from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Obstacle, Severity
 from hadelect.system.files import write_whole
+from hadelect.system.paths import exists
 
 FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
@@ -116,4 +117,4 @@ def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obst
 
 
 def _text_of(file: Path) -> str:
-    return file.read_text(errors="replace") if file.exists() else ""
+    return file.read_text(errors="replace") if exists(file) else ""

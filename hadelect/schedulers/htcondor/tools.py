@@ -12,6 +12,7 @@ from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.machine import ToolResult, find_tool, run_tool
 from hadelect.schedulers.recipe import short_name
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
+from hadelect.system.paths import is_file
 
 TOOL_SECONDS = 10.0
 DEFAULT = "<Default>"
@@ -28,7 +29,7 @@ class CondorDefinition:
     @property
     def where(self) -> str:
         """Return where a new line must stand to replace this one."""
-        if Path(self.source).is_file():
+        if is_file(Path(self.source)):
             return f"at the end of {self.source}"
         return f"in place of the value from {self.source}" if self.source else "in config.d"
 

@@ -27,6 +27,7 @@ from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Counter, LostJob, StartPlan
 from hadelect.schedulers.slurm import repair
 from hadelect.schedulers.slurm.conf import number_in
+from hadelect.system.paths import exists, matching
 
 T = TypeVar("T")
 # The pool may not know the ids that slurmctld gave in this many seconds before a crash. These are
@@ -81,7 +82,7 @@ class SlurmIdPlanner:
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
         finish = self._command(0, 0) if unfinished or self.owner is not None else ()
-        if not path.exists():
+        if not exists(path):
             warning = (
                 f"{path} is missing, so job ids are given again; set FirstJobId={given} or higher"
             )
@@ -92,7 +93,7 @@ class SlurmIdPlanner:
             return StartPlan(given, finish, warning=warning, is_lossy=is_unplanned)
         saved = max(counter.next_id, self.ids.first)
         used = self.ids.later(saved, given)
-        has_given = (self.state / f"hash.{saved % 10}/job.{saved}").exists()
+        has_given = exists(self.state / f"hash.{saved % 10}/job.{saved}")
         if used == saved and not (is_unplanned or has_given):
             return StartPlan(saved, finish)
         deadline, jobs = time.monotonic() + NAMING_SECONDS, dict[int, Path]()
@@ -133,7 +134,7 @@ class SlurmIdPlanner:
         around, an old job may have such an id. It is left out, because its directory is older than
         the last save.
         """
-        for bucket in self.state.glob("hash.?"):
+        for bucket in matching(self.state, "hash.?"):
             for name in os.listdir(bucket):  # noqa: PTH208 - There may be 100,000 of them.
                 digits = name.removeprefix("job.")
                 is_ahead = (

@@ -23,6 +23,7 @@ from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, 
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
 from hadelect.schedulers.slurm.sessions import sessions_at
 from hadelect.system.manual import manual
+from hadelect.system.paths import exists, is_dir, real_path
 
 # `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
 # background. -c and -i could discard jobs at each move.
@@ -96,7 +97,7 @@ class SlurmRecipe(Recipe):
         is_usual = conf == self._default and installation.is_packaged(self.program)
         variables = {} if is_usual else {"SLURM_CONF": str(conf)}
         tools = filter(None, (find_tool(name, self.program) for name in ("squeue", "scontrol")))
-        homes = (str(Path(tool).parent.resolve()) for tool in tools)
+        homes = (str(real_path(Path(tool).parent)) for tool in tools)
         if home := next((one for one in homes if one not in SYSTEM_PATH.split(":")), ""):
             variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
         return options, variables
@@ -118,7 +119,7 @@ SLURMCTLD_START_GRACE  = 120
 
     def takeover(self, pool: Pool) -> list[str]:
         commands = super().takeover(pool)
-        if pool.replicates and not pool.state[0].is_dir():
+        if pool.replicates and not is_dir(pool.state[0]):
             commands.append(state_directory.make_directory(self._conf, pool.state[0]))
         return commands
 
@@ -275,7 +276,7 @@ SLURMCTLD_START_GRACE  = 120
         Under hadelect, SLURMCTLD_ARGS may name another file with -f.
         """
         is_only_ours = "f" in dict(self._options) and self.unit == SlurmRecipe.unit
-        if is_only_ours and self._unit_conf.exists():
+        if is_only_ours and exists(self._unit_conf):
             other = _read(self._unit_conf)
             if other.values["clustername"] == self._conf.values["clustername"]:
                 return other

@@ -26,11 +26,15 @@ def unfinished_saves(state: Path) -> dict[Path, Path]:
     # slurmctld writes job_state.new, links job_state to job_state.old, deletes job_state, and links
     # the new file in its place. After a crash just before that last step, Slurm 25.05 starts
     # without jobs.
-    found = {new.with_suffix(""): new for new in state.glob("*.new") if new.stat().st_size}
+    try:
+        files = set(state.iterdir())  # Path.glob and Path.exists may hide an error of the disk.
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return {}
+    found = {new.with_suffix(""): new for new in files if new.match("*.new") and new.stat().st_size}
     return {
         file: new
         for file, new in found.items()
-        if not file.exists() and file.with_name(f"{file.name}.old").exists()
+        if file not in files and file.with_name(f"{file.name}.old") in files
     }
 
 

@@ -61,6 +61,7 @@ from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
 from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
+from hadelect.system.paths import exists, is_dir
 from hadelect.system.text import printable
 
 TOOL_SECONDS = 5.0
@@ -121,7 +122,7 @@ class SlurmService(Service):
 
     def _conf_path(self) -> Path:
         places = self._program.configurations()
-        return next(filter(Path.exists, places), places[0])
+        return next(filter(exists, places), places[0])
 
     def _read_conf(self) -> SlurmConf:
         """Return slurm.conf, read again if it has changed. Raises OSError or ValueError."""
@@ -256,7 +257,7 @@ class SlurmService(Service):
                         FaultName.UNKNOWN_FORMAT,
                     )
                 )
-            if state.is_dir():
+            if is_dir(state):
                 disk = self._disk_obstacles(conf)
                 if leads and (harm := self._unsaved_jobs(conf, disk)):
                     text = f"{harm}; `{HADELECT} {CONSENT}` accepts that"
@@ -343,9 +344,9 @@ class SlurmService(Service):
         This asks `squeue`, because `slurmctld -V` would look like a second scheduler.
         """
         programs = (Path(self._program.argv[0]), Path(self._tool("squeue")))
-        if not programs[0].exists():
+        if not exists(programs[0]):
             return NOT_INSTALLED
-        changed = [path.stat().st_ctime_ns for path in programs if path.exists()]
+        changed = [path.stat().st_ctime_ns for path in programs if exists(path)]
         if changed != self._installed[0] or not self._installed[1]:
             named = re.search(r"\d\d\.\d\d", self._run("squeue", "--version").output)
             self._installed = (changed, named[0] if named else "")

@@ -11,6 +11,7 @@ from pathlib import Path
 from hadelect.schedulers.interface import is_path
 from hadelect.schedulers.machine import account_of
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, SlurmConf, neighbours_in
+from hadelect.system.paths import is_dir
 
 # slurmctld stores its state under these names. The key for JWT is in the same directory, unless
 # slurm.conf names another path.
@@ -54,7 +55,7 @@ def _foreign_entries(conf: SlurmConf) -> Iterator[Path]:
             is_named = any(
                 Path(one).is_relative_to(path) or str(path).startswith(one) for one in own
             )
-            may_be_new = account and not path.is_dir() and path.lstat().st_uid == account.pw_uid
+            may_be_new = account and not is_dir(path) and path.lstat().st_uid == account.pw_uid
             is_ours = (is_known or is_named or may_be_new) and path != conf.path
             if not is_ours or fnmatch.fnmatchcase(path.name, OF_SLURMD):
                 yield path

@@ -29,6 +29,7 @@ from hadelect.schedulers.machine import MB, read_below
 from hadelect.schedulers.service import Counter, LostJob, StartPlan
 from hadelect.schedulers.torque import repair
 from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
+from hadelect.system.paths import exists
 
 T = TypeVar("T")
 # After this many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
@@ -107,7 +108,7 @@ class TorqueIdPlanner:
         """Do the work of `Service.plan_start`. Raises OSError."""
         deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
         finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
-        if not (self.state / SERVERDB).exists():
+        if not exists(self.state / SERVERDB):
             return StartPlan(given, finish, warning=self._missing(given), is_lossy=given > 0)
         if unknown := unknown_format(self.state):
             warning = unknown if is_unplanned else ""

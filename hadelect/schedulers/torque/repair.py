@@ -6,6 +6,7 @@ imports nothing of hadelect, so that it starts fast.
 """
 
 import contextlib
+import errno
 import os
 import re
 import sys
@@ -58,8 +59,19 @@ def file_replaced_by(copy: Path) -> Path | None:
     content = copy.read_bytes()
     place = copy.with_suffix(ARRAY if ARRAY_ID.search(content) else JOB)
     script = copy.with_name(TASK.sub(r"\1", copy.name)).with_suffix(SCRIPT)
-    is_saved = place.exists() and is_whole(place.read_bytes())
-    return place if is_whole(content) and script.exists() and not is_saved else None
+    is_saved = _exists(place) and is_whole(place.read_bytes())
+    return place if is_whole(content) and _exists(script) and not is_saved else None
+
+
+def _exists(path: Path) -> bool:
+    """Raises OSError, whereas `Path.exists` may take an error of the disk for a missing file."""
+    try:
+        path.stat()
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            return False
+        raise
+    return True
 
 
 def finish_saves(state: Path) -> None:
@@ -70,7 +82,7 @@ def finish_saves(state: Path) -> None:
     for copy in [Path(entry) for entry in job_files(state) if entry.name.endswith(COPY)]:
         if place := file_replaced_by(copy):
             sys.stdout.write(f"pbs_server was interrupted while it saved {place}: taking {copy}\n")
-            if place.exists():
+            if _exists(place):
                 set_aside(place)
             copy.rename(place)
         else:

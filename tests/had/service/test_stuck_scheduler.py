@@ -12,7 +12,7 @@ from hadelect.had.service.stuck import BUSY_BYTES, SAMPLES, Sign, ThreadWatch, t
 from tests.supervisor.harness import until
 
 # One thread waits for requests. Two others do what the first request says. As in Slurm, each
-# request is awaited by another thread. Each of these must wait at the same depth of its stack. So it
+# request is awaited by another thread. Each must wait at the same depth of its stack. So it
 # calls `read` through a partial, because Python optimises a direct call when it is repeated.
 SCHEDULER = """
 import functools, os, queue, socket, sys, threading

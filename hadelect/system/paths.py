@@ -1,0 +1,62 @@
+"""Looks at paths in the same way with every Python.
+
+Since Python 3.14, `Path.exists` and its relatives take every error for a missing file. After an
+error of the disk, hadelect would then replace a file that it could not see. The functions here
+raise OSError instead. Where no error matters, use `os.path.exists` and its relatives.
+"""
+
+import errno
+import os
+import stat
+from pathlib import Path
+
+_MISSING = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
+
+
+def exists(path: Path) -> bool:
+    return _mode(path) is not None
+
+
+def is_dir(path: Path) -> bool:
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
+def is_file(path: Path) -> bool:
+    return stat.S_ISREG(_mode(path) or 0)
+
+
+def is_symlink(path: Path) -> bool:
+    return stat.S_ISLNK(_mode(path, follow_symlinks=False) or 0)
+
+
+def is_mount(path: Path) -> bool:
+    return is_dir(path) and os.path.ismount(real_path(path))
+
+
+def matching(directory: Path, pattern: str) -> list[Path]:
+    """Return the entries whose names match, or none if the directory is missing or closed to us.
+
+    Unlike `Path.glob` in newer Pythons, this raises an error of the disk.
+    """
+    try:
+        return [path for path in directory.iterdir() if path.match(pattern)]
+    except OSError as error:
+        if error.errno in _MISSING or isinstance(error, PermissionError):
+            return []
+        raise
+
+
+def real_path(path: Path) -> Path:
+    """Follow all links. Before Python 3.13, `Path.resolve` raises RuntimeError for a loop."""
+    return Path(os.path.realpath(path))
+
+
+def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:
+    try:
+        return path.stat(follow_symlinks=follow_symlinks).st_mode
+    except ValueError:  # No file has a name with a null byte.
+        return None
+    except OSError as error:
+        if error.errno in _MISSING:
+            return None
+        raise

@@ -1,0 +1,64 @@
+"""An error is never taken for a missing file, whichever Python runs."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from hadelect.state_dir import ledger
+from hadelect.system.paths import exists, is_dir, is_file, is_mount, is_symlink, matching, real_path
+from tests.processes import ROOT
+
+QUESTIONS = (exists, is_dir, is_file, is_mount, is_symlink)
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    (tmp_path / "file").touch()
+    (tmp_path / "directory").mkdir()
+    for name, target in {"link": "file", "broken": "none", "loop": "loop", "up": "/proc"}.items():
+        (tmp_path / name).symlink_to(target)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("name", "true"),
+    [
+        ("file", {exists, is_file}),
+        ("directory", {exists, is_dir}),
+        ("/proc", {exists, is_dir, is_mount}),
+        ("up", {exists, is_dir, is_mount, is_symlink}),
+        ("link", {exists, is_file, is_symlink}),
+        ("broken", {is_symlink}),
+        ("loop", {is_symlink}),
+        ("none", set()),
+        ("file/below", set()),
+        ("a\0b", set()),
+    ],
+)
+def test_each_kind_of_path(home: Path, name: str, true: set[object]) -> None:
+    assert {ask for ask in QUESTIONS if ask(home / name)} == true
+
+
+@pytest.mark.parametrize("ask", [*QUESTIONS, lambda path: matching(path, "*"), ledger.read])
+def test_an_error_is_raised(tmp_path: Path, ask) -> None:
+    with pytest.raises(OSError, match="File name too long"):
+        ask(tmp_path / ("x" * 300))
+
+
+def test_names_are_matched(home: Path) -> None:
+    assert sorted(matching(home, "l???")) == [home / "link", home / "loop"]
+    assert matching(home / "none", "*") == []
+
+
+def test_links_are_followed_as_far_as_possible(home: Path) -> None:
+    assert real_path(home / "link") == home / "file"
+    assert real_path(home / "loop") == home / "loop"
+
+
+def test_no_source_uses_a_method_that_depends_on_the_python() -> None:
+    """`entry` is an os.DirEntry, whose methods raise errors in every Python."""
+    names = "(exists|is_dir|is_file|is_mount|is_symlink|is_socket|is_fifo|resolve)"
+    method = re.compile(rf"(?<!entry)\.{names}\((strict=True)?\)|\(Path\.{names},")
+    sources = ROOT.glob("hadelect/**/*.py")
+    assert [str(source) for source in sources if method.search(source.read_text())] == []
