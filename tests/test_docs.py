@@ -4,6 +4,8 @@ import os
 import re
 from pathlib import Path
 
+import pytest
+
 from tests import metrics_page
 
 ROOT = Path(__file__).parents[1]
@@ -23,6 +25,7 @@ def has_moved(path: Path) -> bool:
     return path.suffix == ".md" and path.read_text().startswith(POINTER)
 
 
+@pytest.mark.ci
 def test_every_link_leads_somewhere() -> None:
     """To a file of the project that has not moved, and to a heading that is there."""
     dead = []

@@ -47,6 +47,7 @@ def found() -> Found:
     return rows, unmarked, proving, page
 
 
+@pytest.mark.ci
 def test_every_row_has_its_test_and_every_test_its_row(found: Found) -> None:
     """A row without a test is a promise nobody keeps; a key without a row is read by nobody."""
     keys = Counter(row.key for row in ROWS)

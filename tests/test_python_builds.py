@@ -47,6 +47,7 @@ def test_the_imitation_refuses_what_rhel_refuses(
     assert error in errors_of(code, environment)
 
 
+@pytest.mark.ci
 def test_every_module_can_be_imported_in_fips_mode() -> None:
     """That includes the libraries of `init` and `certs`, which no daemon loads."""
     paths = [path.relative_to(ROOT).with_suffix("") for path in ROOT.glob("hadelect/**/*.py")]
@@ -74,6 +75,7 @@ def running(daemon: str, conf: Path, environment: dict[str, str]) -> Iterator[No
     assert process.returncode == 0, conf.with_name("log").read_text()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "environment", [pytest.param(RHEL, marks=pytest.mark.full), FIPS], ids=["rhel", "fips"]
 )

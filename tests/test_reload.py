@@ -88,6 +88,7 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
         assert [facts(running) for running in pool] == before
 
 
+@pytest.mark.ci
 async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
     """Nothing of the file is taken, the reply says every mistake, the metric is raised."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -117,6 +118,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
         assert facts(running) == before
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "change",
     [
@@ -140,6 +142,7 @@ async def test_what_must_be_equal_is_refused_as_a_whole(
         assert running.member.driver.rules.lease_ms == 1000 * LONG
 
 
+@pytest.mark.ci
 async def test_too_many_processes_for_a_reload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +162,7 @@ async def test_too_many_processes_for_a_reload(
         )
 
 
+@pytest.mark.ci
 async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
     """The voters' list in force is durable; status says what the file proposes."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -173,6 +177,7 @@ async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
         assert len(running.member.driver.rules.voters) == 1
 
 
+@pytest.mark.ci
 async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
     """Once the file says what the pool agreed on, nobody is told to change the pool."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -183,6 +188,7 @@ async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
         assert not running.member.status().warnings
 
 
+@pytest.mark.ci
 async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
     """The supervisor is told for the next start; status warns until then."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -209,6 +215,7 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
         assert not any("needs a restart" in words for words in running.member.status().warnings)
 
 
+@pytest.mark.ci
 async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path) -> None:
     """A user that does not exist: the running scheduler keeps what it could be started with."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -221,6 +228,7 @@ async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path
         assert running.supervisor.adjusted is None
 
 
+@pytest.mark.ci
 async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     """The core's rules, the supervisor's commands and the patience of orders follow; nobody moves.
     STATUS_INTERVAL of an external scheduler waits for a restart.
@@ -300,6 +308,7 @@ async def pages(running: Running) -> str:
     return "".join([(await get(running, path))[1] for path in ("/status.json", "/", "/metrics")])
 
 
+@pytest.mark.ci
 async def test_the_history_names_who_asked(tmp_path: Path) -> None:
     """Of a reload that was taken and of one that was refused; whatever the name is made of."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -323,6 +332,7 @@ async def test_the_history_names_who_asked(tmp_path: Path) -> None:
         assert odd.endswith("(mal\\nlory)")
 
 
+@pytest.mark.ci
 async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
     """After logrotate has moved it away; and elsewhere, in another form, when so configured. With
     HAD_DEBUG it says more, until that is taken back.
@@ -380,6 +390,7 @@ async def test_a_file_that_hangs_delays_nothing(
         assert (failed(leader), facts(leader)) == (0, before)
 
 
+@pytest.mark.ci
 async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
     """Whoever asks while one runs shares the next one."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -398,6 +409,7 @@ async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
         assert len(reads) <= 3
 
 
+@pytest.mark.ci
 async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
     """A reload never moves the leader, not by a mistake of ours either."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -412,6 +424,7 @@ async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
         assert running.role is Role.LEADER
 
 
+@pytest.mark.ci
 async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
     """Over TCP nobody commands."""
     async with pool_of(tmp_path, 1, written) as (running,):
@@ -485,6 +498,7 @@ async def test_a_certificate_that_peers_would_refuse_is_refused(
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
 
 
+@pytest.mark.ci
 async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> None:
     """Another kind of port: the first member that had it would hear nobody, and lead."""
     tls = certify(tmp_path, "IP:127.0.0.1")

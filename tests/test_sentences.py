@@ -4,6 +4,8 @@ import ast
 import importlib
 import re
 
+import pytest
+
 from hadelect.schedulers.htcondor.refusals import REFUSAL
 from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
 from tests.processes import ROOT
@@ -74,6 +76,7 @@ def sentences_read(source, names):
     return {text for operand in operands for text in texts(operand, names) if WORDS.search(text)}
 
 
+@pytest.mark.ci
 def test_only_the_sentences_of_other_programs_are_read():
     found = {}
     for path in (ROOT / "hadelect").rglob("*.py"):

@@ -137,6 +137,7 @@ def test_without_git(clone: Clone) -> None:
     assert version_in(clone.home) == RELEASE
 
 
+@pytest.mark.ci
 async def test_members_of_different_builds_elect_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,5 +1,7 @@
 """`hadelect check pool` against real servers: what is wrong with a running pool, in one answer."""
 
+import pytest
+
 from hadelect.pb.control_pb2 import Hold, ReplicaStatus
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import Pool, healthy, leading, row, view
@@ -95,6 +97,7 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
     assert answer.out.count("connection refused") == 3
 
 
+@pytest.mark.ci
 def test_a_replication_daemon_that_is_silent(pool: Pool, punctual: Terminal) -> None:
     """A replication daemon that is down or frozen is named within two seconds."""
     for place, name in enumerate(pool.names[:2]):

@@ -54,6 +54,7 @@ def test_leader_of_nobody(pool: Pool, hadelect: Terminal) -> None:
     assert (hadelect("leader").code, hadelect("leader").out) == (3, "")
 
 
+@pytest.mark.ci
 def test_leader_waits(pool: Pool, hadelect: Terminal) -> None:
     """--wait waits for a leader, and no longer than necessary."""
     member = pool.member(view(pool.names[0], [row(name, 0) for name in pool.names]))
@@ -67,6 +68,7 @@ def test_leader_waits(pool: Pool, hadelect: Terminal) -> None:
 # --- handover ------------------------------------------------------------------------------------
 
 
+@pytest.mark.ci
 def test_handover_waits_until_the_controllee_runs(pool: Pool, hadelect: Terminal) -> None:
     """Exit 0 when the new leader's scheduler runs, not when a member has agreed to lead."""
     one, two, _ = pool.names
@@ -88,6 +90,7 @@ def test_handover_waits_until_the_controllee_runs(pool: Pool, hadelect: Terminal
     assert (request.wait_seconds, request.dry_run, request.force) == (30, False, False)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("command", ["handover", "restart"])
 def test_a_controllee_that_ends_again(
     pool: Pool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch, command: str
@@ -238,6 +241,7 @@ def test_retry(pool: Pool, hadelect: Terminal) -> None:
     ]
 
 
+@pytest.mark.ci
 def test_restart(pool: Pool, hadelect: Terminal) -> None:
     """Of the leader, or of the member that is named; with operator, reason and time limit."""
     member = pool.member(healthy(pool.names, pool.names[0]))

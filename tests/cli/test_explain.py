@@ -1,5 +1,7 @@
 """`explain`: which members it asks, what it prints, how it exits."""
 
+import pytest
+
 from hadelect.pb.control_pb2 import ExplainReply, Fact, ReasonLine
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import Pool, healthy
@@ -104,6 +106,7 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
     assert (answer.code, "is not in HAD_LIST" in answer.err) == (1, True)
 
 
+@pytest.mark.ci
 def test_a_member_that_hangs_costs_two_seconds(pool: Pool, punctual: Terminal) -> None:
     """A frozen member is reported after the time limit."""
     me, frozen = pool.names[1], pool.names[2]

@@ -482,6 +482,7 @@ def test_a_file_of_this_format_is_read(monitored: Monitored) -> None:
     assert memory.load(monitored.state) == remembered
 
 
+@pytest.mark.ci
 def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is ended; what it has started cannot hold the run up."""
     monkeypatch.setattr("hadelect.monitor.announcing.SEND_SECONDS", 0.5)

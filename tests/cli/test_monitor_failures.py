@@ -56,6 +56,7 @@ FAILURES = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("story", [*HARMLESS, *FAILURES])
 def test_a_story_has_these_failures(story: str) -> None:
     """Exactly these. Schedulers and gaps are compared with what the simulated machines did."""
@@ -384,6 +385,7 @@ def test_time_in_a_pause_does_not_count() -> None:
     assert "for 30 s outside a pause" in late.text
 
 
+@pytest.mark.ci
 def test_the_lines_of_a_real_pause_are_understood() -> None:
     """As the election writes them."""
     entries = [*lived("held_paused").entries, *lived("held_disabled").entries]

@@ -192,6 +192,7 @@ def test_a_local_member_that_hears_no_leader(pool: Pool, hadelect: Terminal) -> 
     assert hadelect("leader").out == f"{two}\n"
 
 
+@pytest.mark.ci
 def test_two_of_three_down(pool: Pool, punctual: Terminal) -> None:
     """One member refuses connections, one never answers: the third's answer comes within 2 s."""
     pool.deaf(0)
@@ -207,6 +208,7 @@ def test_two_of_three_down(pool: Pool, punctual: Terminal) -> None:
     assert any(two in text and "refused" in text for text in answer.json["warnings"])
 
 
+@pytest.mark.ci
 def test_a_frozen_local_member_is_passed_over(pool: Pool, punctual: Terminal) -> None:
     """If the local member hangs, the others are asked, and the command ends within 2 s."""
     pool.deaf(0)
@@ -219,6 +221,7 @@ def test_a_frozen_local_member_is_passed_over(pool: Pool, punctual: Terminal) ->
     assert answer.json["leader"] == pool.names[1]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("readable", [True, False])
 def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     pool: Pool, hadelect: Terminal, readable: bool, monkeypatch: pytest.MonkeyPatch

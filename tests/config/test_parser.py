@@ -261,6 +261,7 @@ WORDS = st.sampled_from(
 )
 
 
+@pytest.mark.ci
 @given(st.lists(WORDS, max_size=60).map("".join) | st.text(max_size=200))
 def test_nothing_crashes_the_language(text: str) -> None:
     """Any text becomes definitions and findings; expanding any of them ends or is refused."""
@@ -278,6 +279,7 @@ NAMES = st.from_regex(r"[A-Za-z_][A-Za-z0-9_]{0,8}", fullmatch=True).filter(
 PLAIN = st.text(st.characters(codec="ascii", exclude_characters="$\\\r\n\0", min_codepoint=32))
 
 
+@pytest.mark.ci
 @given(NAMES, PLAIN)
 def test_plain_values_come_back(name: str, text: str) -> None:
     r"""A value without `$` and `\` is what was written, less the blanks around it."""

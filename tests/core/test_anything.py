@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -271,6 +272,7 @@ RULES = st.sampled_from(
 FOUND = st.one_of(st.none(), st.just(Record(clean=True)), st.just(Record(term=Term(64), vote=B)))
 
 
+@pytest.mark.ci
 @settings(max_examples=300, deadline=None)
 @given(rules=RULES, found=FOUND, steps=STEPS_AND_RELOADS)
 def test_nothing_that_is_said_breaks_a_member(
@@ -281,6 +283,7 @@ def test_nothing_that_is_said_breaks_a_member(
     run(rules, found, [ready, *steps])
 
 
+@pytest.mark.ci
 @settings(max_examples=60, deadline=None)
 @given(rules=RULES, steps=STEPS_AND_RELOADS)
 def test_a_member_that_was_told_to_end_says_nothing_new(

@@ -65,6 +65,7 @@ def differences(lines: list[RecordLine], player: Replay | None = None) -> list[s
     return [played.difference for line in lines if (played := player.play(line)).difference]
 
 
+@pytest.mark.ci
 @settings(max_examples=30, deadline=None)
 @given(rules=RULES, found=FOUND, steps=STEPS)
 def test_any_sequence_of_events_comes_back_and_decides_the_same(

@@ -33,6 +33,7 @@ def test_what_a_start_needs(tmp_path):
     assert named == ["X", "HAD_PRE_START", "HAD_FENCE_COMMAND", "X_START", "X_USER"]
 
 
+@pytest.mark.ci
 async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     program = tmp_path / "scheduler"

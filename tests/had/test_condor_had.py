@@ -52,6 +52,7 @@ async def test_who_answers() -> None:
         assert not await is_condor_daemon_at("127.0.0.1", silent, 0.05)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("with_tls", [False, True])
 async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: bool) -> None:
     """Mode none: the member leads, and log and status say what runs there and what to do; not a

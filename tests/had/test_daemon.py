@@ -25,6 +25,7 @@ from tests.had.members import led, pool_of, until
 from tests.processes import children, completed, name_of
 
 
+@pytest.mark.ci
 async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
     """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
     had.start()
@@ -218,6 +219,7 @@ async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
         await asyncio.sleep(0.02)
 
 
+@pytest.mark.ci
 @needs.NAMESPACES.mark
 async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
     """The kernel drops a signal for PID 1 that has no handler yet: SIGTERM waits for ours."""
@@ -235,6 +237,7 @@ async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
     assert had.ends() == 0
 
 
+@pytest.mark.ci
 async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
     """It has read the configuration and does not listen yet: as soon as it does, it reads again."""
     late = had.home / "config.d" / "late.conf"
@@ -290,6 +293,7 @@ def read_all(reader: int) -> None:
         pass
 
 
+@pytest.mark.ci
 async def test_a_clean_stop_among_too_many_processes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -200,6 +200,7 @@ def test_a_disk_that_stays_full_holds_up_no_end(tmp_path: Path) -> None:
     assert not log._writer.is_alive()
 
 
+@pytest.mark.ci
 def test_what_waits_goes_where_a_reload_points(tmp_path: Path) -> None:
     """HAD_LOG is moved to a disk that has room: nothing is lost."""
     full, other = tmp_path / "HADLog", tmp_path / "other"

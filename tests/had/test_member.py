@@ -58,6 +58,7 @@ async def get(running: Running, path: str) -> tuple[int, str]:
     return await asyncio.to_thread(ask)
 
 
+@pytest.mark.ci
 async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
     """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
     async with pool_of(tmp_path) as pool:
@@ -67,6 +68,7 @@ async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
         await until(lambda: all(len(r.supervisor.peers) == 2 for r in pool))
 
 
+@pytest.mark.ci
 async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> None:
     """It holds up nobody; once there is room the lines are written, and the log says so."""
 
@@ -149,6 +151,7 @@ async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> 
         await shown(other, 0.0)  # What it had is of no interest while it is away.
 
 
+@pytest.mark.ci
 async def test_full_debug_says_every_step(tmp_path: Path) -> None:
     """What is heard and what is done about it; not without being asked."""
     loud = iter((True, False))
@@ -182,6 +185,7 @@ async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
         assert "may survive a failover" in warning
 
 
+@pytest.mark.ci
 async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
     """Reading is free; a command over TCP is refused with the remedy."""
     async with pool_of(tmp_path) as pool:
@@ -320,6 +324,7 @@ async def test_a_deleted_control_socket_is_made_again(
             assert socket.stat().st_mode & 0o777 == 0o660
 
 
+@pytest.mark.ci
 async def test_watchers_hear_of_a_change_and_are_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -343,6 +348,7 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
         await until(lambda: len(watched.member.watchers) == 0)
 
 
+@pytest.mark.ci
 async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as (running,):
         await led([running])
@@ -354,6 +360,7 @@ async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: 
         assert news.members[0].faults == ["no job starts"]
 
 
+@pytest.mark.ci
 async def test_standard_health(tmp_path: Path) -> None:
     """grpc.health.v1 says SERVING once the member takes part."""
     async with pool_of(tmp_path, 1) as pool:
@@ -413,6 +420,7 @@ async def said(channel: grpc.aio.Channel, data: bytes) -> object:
     return await call.read()
 
 
+@pytest.mark.ci
 async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path) -> None:
     """Bytes that are no envelope, and a message that is far too long, end that stream alone."""
     async with pool_of(tmp_path) as pool:
@@ -430,6 +438,7 @@ async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path
         assert (await led(pool)) is leader
 
 
+@pytest.mark.ci
 async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> None:
     """By both doors; a stranger's name is refused with those that there are."""
     async with pool_of(tmp_path) as pool:

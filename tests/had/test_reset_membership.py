@@ -79,6 +79,7 @@ async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     assert had.ends() == 0
 
 
+@pytest.mark.ci
 def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:
     """78, and every error on a line of its own."""
     had.settings |= {"HAD_ARBITRATION": "maybe", "HAD_PRESET": "slow"}

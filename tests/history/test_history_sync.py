@@ -2,10 +2,13 @@
 
 import os
 
+import pytest
+
 from hadelect.history.history_file import History
 from tests.processes import until
 
 
+@pytest.mark.ci
 def test_the_last_line_is_synced_although_no_other_one_follows(tmp_path, monkeypatch):
     synced = []
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(os.pread(fd, 100, 0)))

@@ -69,6 +69,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command, "ANSWER_SECONDS", DEADLINE)
 
 
+@pytest.mark.ci
 async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
     """Without TLS: the files, the page and the port tell only the id."""
 
@@ -94,6 +95,7 @@ async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
     assert not (leader.config.state_dir / "flight").stat().st_mode & stat.S_IRWXO
 
 
+@pytest.mark.ci
 async def test_with_tls_only_a_members_certificate_does(tmp_path: Path) -> None:
     """The command of release 0.4.0 shows one. A machine that only monitors has another one."""
     members, monitors = (certify(tmp_path, name) for name in ("IP:127.0.0.1", "DNS:monitor"))

@@ -41,6 +41,7 @@ async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> 
         assert reply.ok, reply.text
 
 
+@pytest.mark.ci
 async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
     """Not even the status: with TLS on, TCP is for holders of a certificate."""
     tls = certify(tmp_path, "IP:127.0.0.1")
@@ -56,6 +57,7 @@ async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
                     await ControlStub(channel).Status(StatusRequest(), timeout=3)
 
 
+@pytest.mark.ci
 async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None:
     """A member whose certificate names another host is told apart, and why is said.
 
@@ -81,6 +83,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
     await senior.vanish()
 
 
+@pytest.mark.ci
 async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
     """Log and status say that it is TLS, also to who had heard that nothing runs there."""
     members = addresses(2)
@@ -243,6 +246,7 @@ def test_other_keys_that_work(tmp_path: Path, key: str) -> None:
     assert not tls.warnings
 
 
+@pytest.mark.ci
 async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> None:
     """It starts and reloads with a warning: its scheduler is worth more than its certificate."""
     tls = certify(tmp_path, "IP:127.0.0.1", key="ed25519")
@@ -300,6 +304,7 @@ def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool)
         assert len(said) == is_open
 
 
+@pytest.mark.ci
 async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path: Path) -> None:
     """Also if nobody waits for its answer, as with a signal."""
     tls = certify(tmp_path, "IP:127.0.0.1")
@@ -333,6 +338,7 @@ def test_two_weeks_before_its_end_it_is_said(left: float, words: str) -> None:
     assert not text or "renew it, then hadelect reload" in text
 
 
+@pytest.mark.ci
 def test_the_first_end_of_a_chain_counts_and_the_last_of_the_authorities(tmp_path: Path) -> None:
     """An old authority may stay in the file after its end."""
     tls = certify(tmp_path, "IP:127.0.0.1", 40)  # Its authority: 99 days.

@@ -164,6 +164,7 @@ def test_every_message_survives_the_journey(kind: type[core.Message], data: st.D
     assert (opened.sender, opened.pool, opened.config_digest) == (NAMES[0], "pool", "c0ffee")
 
 
+@pytest.mark.ci
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=300))
 def test_noise_is_refused_with_a_reason(noise: bytes) -> None:

@@ -409,6 +409,7 @@ def make_readable(top: Path) -> None:
             entry.chmod(mode | needed)
 
 
+@pytest.mark.ci
 @needs.OTHER_USERS.mark
 @pytest.mark.parametrize("seed", few_first(range(30), 1))
 def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, seed: int) -> None:

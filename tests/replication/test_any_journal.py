@@ -205,6 +205,7 @@ def differences(one: Path, other: Path) -> set[int]:
     return {at for at in offsets if ours[at] != theirs[at]}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "examples", [5, pytest.param(100, marks=[pytest.mark.full, pytest.mark.release])]
 )

@@ -66,6 +66,7 @@ def rot(member: Member, path: Path) -> None:
         member.store._parts.catalog.db.execute(query, (new, old))
 
 
+@pytest.mark.ci
 def test_nothing_is_reported_while_versions_are_installed(pair: Pair) -> None:
     leader, standby = pair
     for member in pair:
@@ -94,6 +95,7 @@ def test_the_leader_reads_files_whose_times_are_the_same(pair: Pair) -> None:
     assert same(leader, standby)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None:
     leader, standby = pair
@@ -106,6 +108,7 @@ def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None
     assert standby.store.look().dirty
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", [NAME, "deep/er/file"])
 @pytest.mark.parametrize("is_live", [True, False])
 def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: bool) -> None:
@@ -141,6 +144,7 @@ def test_a_finding_outlives_an_installation(pair: Pair, change: str) -> None:
     assert same(leader, standby)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", [*CHANGES, "rot"])
 def test_a_received_version_with_damage_is_fetched_again(pair: Pair, change: str) -> None:
     leader, standby = pair

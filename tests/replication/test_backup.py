@@ -79,6 +79,7 @@ async def refused(daemon: Running, file: Path, code: int = 1) -> str:
     return answer.stderr
 
 
+@pytest.mark.ci
 async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) -> None:
     """With other paths, and with all that a version has. What it replaces is saved."""
     old, new = tmp_path / "old", tmp_path / "new"
@@ -118,6 +119,7 @@ def test_nothing_but_a_path_or_a_tar_is_taken_for_a_file() -> None:
     assert list(filter(is_backup, copies + files)) == files
 
 
+@pytest.mark.ci
 async def test_a_bad_file_changes_nothing(one: Running, file: Path) -> None:
     whole, other = backup_of(ITEMS), io.BytesIO()
     with tarfile.open(fileobj=other, mode="w") as tar:

@@ -244,6 +244,7 @@ def test_a_write_through_a_hard_link_is_noticed(
     target.store.close()
 
 
+@pytest.mark.ci
 def test_a_large_copy_is_not_looked_at_all_over(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -75,6 +75,7 @@ def test_it_catches_up_in_pieces(fetched: Member) -> None:
     assert not fetched.store.catch_up()
 
 
+@pytest.mark.ci
 def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: Path) -> None:
     """The next version costs what differs; begun half way, it arrives as well."""
     source = Member(place / "source")
@@ -108,6 +109,7 @@ def test_a_controllee_was_quicker(fetched: Member) -> None:
     assert not fetched.store.look(exact=True).dirty
 
 
+@pytest.mark.ci
 def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, place: Path) -> None:
     """Somebody wrote over a copy before its shadow had caught up: another member mends it."""
     source, lineage = Member(place / "source"), held(fetched)

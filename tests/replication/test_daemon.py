@@ -152,6 +152,7 @@ async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
         await until(lambda: content(backup) == content(leader) != {})
 
 
+@pytest.mark.ci
 async def test_had_hears_something_every_second(tmp_path: Path) -> None:
     """Also when nothing happens: three seconds of silence would mean that the daemon is dead."""
     async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
@@ -198,6 +199,7 @@ async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
         assert "is the replication daemon of" in str(had._reader.exception())
 
 
+@pytest.mark.ci
 async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: Path) -> None:
     """After an installation, without being asked, the shadow becomes what the live files are."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
@@ -208,6 +210,7 @@ async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: P
         await until(lambda: (shadow / "job").read_bytes() == content(leader)["job"])
 
 
+@pytest.mark.ci
 async def test_rot_is_reported(tmp_path: Path) -> None:
     """What a failing disk altered is mended, counted and named in the log."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
@@ -217,6 +220,7 @@ async def test_rot_is_reported(tmp_path: Path) -> None:
         await until(lambda: rot in backup.daemon._metrics_text())
 
 
+@pytest.mark.ci
 async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
     """HADs are stopped for a restore; its reason is in the history of the next one all the same,
     though the daemon was restarted meanwhile. It is said once.
@@ -321,6 +325,7 @@ def test_an_invalid_member_list_is_refused(one: pb.Daemon, other: pb.Daemon) -> 
         take_daemons(pb.Daemons(daemons=[one, other]))
 
 
+@pytest.mark.ci
 async def test_a_flood_at_the_port_does_not_close_the_socket(tmp_path: Path) -> None:
     """Calls beyond the limit are cancelled; an operator's call waits in a queue of its own."""
     async with pool(tmp_path, count=1) as (one,):

@@ -92,6 +92,7 @@ def test_files_that_are_emptied_in_place_are_saved_whole(target: Member, at_once
     assert saved_files(target, "1.1") == before
 
 
+@pytest.mark.ci
 def test_new_empty_files_and_one_that_is_emptied_again_and_again_alarm_nobody(
     target: Member,
 ) -> None:

@@ -186,6 +186,7 @@ async def test_every_write_to_mapped_memory_is_copied(
     assert (leader.shadow / "d" / "db").read_bytes() == b"4"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("then", ["pass", "os.close(fd)"])
 async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
     await leader.trigger.start()
@@ -196,6 +197,7 @@ async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
         assert (leader.shadow / "d" / "db").read_bytes() == b"1"
 
 
+@pytest.mark.ci
 async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> None:
     """As a lock file is. Its last write is from before the last few checks."""
     await leader.trigger.start()
@@ -207,6 +209,7 @@ async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> Non
     assert not await leader.has_changed()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_new", [False, True])
 async def test_a_write_through_a_hard_link_elsewhere_is_copied(
     leader: Leader, is_new: bool
@@ -249,6 +252,7 @@ async def test_without_watches_it_polls_and_warns(
     assert leader.told == [warned, Warned("too_few_watches", ())]
 
 
+@pytest.mark.ci
 async def test_a_switch_is_no_write_and_keeps_the_watches(
     leader: Leader, source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -119,6 +119,7 @@ def with_a_large_state(place):
     return leader
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "case", ["runs", "is stopped", "has lost its directory", "has emptied files"]
 )

@@ -99,6 +99,7 @@ def test_a_former_leaders_files_are_no_copy(
         assert same(leader, former)
 
 
+@pytest.mark.ci
 def test_a_former_leader_catches_up_in_pieces(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:

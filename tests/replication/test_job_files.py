@@ -103,6 +103,7 @@ def has_script(state, number):
     return script.exists() and script.read_bytes() == script_of(number)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "case", list(itertools.product(["both", "events", "scans"], range(4))), ids=str
 )
@@ -165,6 +166,7 @@ def after_the_reading(monkeypatch, work):
         yield
 
 
+@pytest.mark.ci
 def test_a_large_file_is_copied_although_it_is_replaced_each_time(
     leader, slurm, target, monkeypatch
 ):
@@ -214,6 +216,7 @@ def submit_many(slurm):
     return [slurm.submit() for _ in range(shadow.FEW // 2)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("mode", [0o700, 0o2750, 0o500], ids=oct)
 def test_many_new_jobs_are_copied_with_their_modes(leader, slurm, target, mode):
     follow(leader, target)
@@ -234,6 +237,7 @@ def test_a_peer_gets_the_jobs_that_the_leader_no_longer_remembers(
     assert same(leader, target)
 
 
+@pytest.mark.ci
 def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
     leader, target, monkeypatch
 ):

@@ -84,6 +84,7 @@ def test_there_are_journals_only_with_the_line_that_names_their_module(tmp_path:
         assert rules_of(named).compares_in_background == (module.name != "torque")
 
 
+@pytest.mark.ci
 def test_a_line_reads_only_the_end_on_both_members(pair: Pair, monkeypatch) -> None:
     """That also holds beside the previous journal, once that counts as unchanged."""
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
@@ -116,6 +117,7 @@ def test_a_standby_that_missed_versions_hears_of_each_changed_chunk(pair: Pair) 
     assert same(pair.leader, pair.standby)
 
 
+@pytest.mark.ci
 def test_a_standby_soon_drops_the_versions_that_a_line_has_extended(
     pair: Pair, monkeypatch
 ) -> None:
@@ -138,6 +140,7 @@ def test_a_file_that_is_not_declared_is_read_whole(place: Path) -> None:
         assert pair.line() > SIZE
 
 
+@pytest.mark.ci
 def test_a_root_may_be_a_journal(place: Path) -> None:
     with closing(Pair(place, ("job_queue",))) as pair:
         pair.writer.close()
@@ -175,6 +178,7 @@ def test_another_program_changes_the_middle(pair: Pair, name: str) -> None:
     assert pair.warns
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("at", [0, BLOCK - 1, SIZE - 1 - BLOCK, SIZE - 1])
 def test_the_writer_changes_the_beginning_or_the_end(pair: Pair, at: int) -> None:
     pair.writer.overwrite(at)
@@ -198,6 +202,7 @@ def test_the_writer_changes_the_middle_and_appends_nothing(pair: Pair) -> None:
     assert pair.is_exact
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("grown", [0, SIZE - MIDDLE, SIZE])
 def test_it_is_truncated_and_grows_again(pair: Pair, grown: int) -> None:
     os.ftruncate(pair.writer.fd, MIDDLE)
@@ -274,6 +279,7 @@ def test_the_periodic_comparison_finds_it_and_warns(pair: Pair) -> None:
     assert not pair.warns
 
 
+@pytest.mark.ci
 def test_a_snapshot_that_has_failed_does_not_take_the_warning_away(pair: Pair) -> None:
     hide_a_change(pair)
     pair.writer.append()

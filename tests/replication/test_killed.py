@@ -346,6 +346,7 @@ class Unsynced:
             assert not self.found
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("many", [False, True], ids=["few files", "many files"])
 @pytest.mark.parametrize("what", WORK + SAVING)
 def test_what_is_said_to_be_there_survives_a_power_cut(

@@ -143,6 +143,7 @@ def work(member: Member, dice: random.Random) -> None:
     (member.spool / "turn").write_bytes(dice.randbytes(9))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(20), 1))
 def test_power_cuts_as_leader_and_as_standby(
     pair: tuple[Machine, Member], monkeypatch: pytest.MonkeyPatch, seed: int
@@ -183,6 +184,7 @@ def append_lines(leader: Member, standby: Member, term: int, dice: random.Random
             assert same(leader, standby)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(10), 1))
 def test_a_journal_through_power_cuts(pair: tuple[Machine, Member], seed: int) -> None:
     """A leader's journal may lose an end that is in a version already, and then grows again."""

@@ -107,6 +107,7 @@ def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
     return leader, small
 
 
+@pytest.mark.ci
 @needs.NAMESPACES.mark
 def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
     def story() -> None:
@@ -163,6 +164,7 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
     in_a_namespace(story)
 
 
+@pytest.mark.ci
 @needs.NAMESPACES.mark
 def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
     """One that fits only without the old versions is installed."""

@@ -147,6 +147,7 @@ async def listed(one: Running) -> Any:
     return json.loads((await typed(one, "list", "--format", "json")).stdout)
 
 
+@pytest.mark.ci
 async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) -> None:
     async with running(alone(tmp_path), policy) as one:
         refused = await typed(one, "adopt", "--reason", "a test")

@@ -78,6 +78,7 @@ def test_nothing_is_installed_under_a_controllee(source: Member, target: Member)
     assert same(source, target)
 
 
+@pytest.mark.ci
 def test_old_versions_come_back(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -244,6 +245,7 @@ def test_nothing_is_written_through_a_link(source: Member, target: Member) -> No
     assert not target.spool.exists()
 
 
+@pytest.mark.ci
 def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     """Truncated, oversized, of another digest, never asked for: refused, and the right one still
     arrives; what has arrived is not asked for again after a restart.
@@ -457,6 +459,7 @@ def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Membe
     assert same(source, target)
 
 
+@pytest.mark.ci
 def test_what_is_held_comes_back_beside_what_was_received(source: Member, target: Member) -> None:
     """Its source is gone, and a part of the live files, too: nothing of the newer one is live."""
     source.snap()
@@ -746,6 +749,7 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
     assert same(source, target)
 
 
+@pytest.mark.ci
 def test_all_files_are_lost_in_the_middle_of_a_switch(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:

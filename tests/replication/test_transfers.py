@@ -97,6 +97,7 @@ async def fetched(leader: Running, backup: Running) -> None:
             continue
 
 
+@pytest.mark.ci
 async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A peer whose disk hangs sends nothing: the transfer ends, and says so."""
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 0.2)
@@ -110,6 +111,7 @@ async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.Mon
         assert "it sent nothing for 0.2 s" in backup.state.failures[0].because
 
 
+@pytest.mark.ci
 async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
     """What a member holds is served while its store is busy, however long that takes."""
     busy, goes_on = threading.Event(), threading.Event()
@@ -178,6 +180,7 @@ async def test_the_rate_is_limited(tmp_path: Path) -> None:
         assert backup.daemon.downloads._deps.rate._limit() == 0
 
 
+@pytest.mark.ci
 async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
     """REPLICATION_KEEP is applied to a daemon that runs, from the next version on."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
@@ -196,6 +199,7 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
         await until(lambda: len(leader.store.versions()) <= 2)
 
 
+@pytest.mark.ci
 async def test_daemons_with_certificates(tmp_path: Path) -> None:
     """The streams and the transfers go through mutual TLS."""
     tls = certify(tmp_path, "IP:127.0.0.1")
@@ -247,6 +251,7 @@ async def test_a_replayed_greeting_is_refused(tmp_path: Path) -> None:
         assert link.peer_stream is first
 
 
+@pytest.mark.ci
 async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
     """A small piece delays later ones instead. A cancelled piece delays nothing."""
     limit = [1]

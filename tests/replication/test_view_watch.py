@@ -135,6 +135,7 @@ async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
             assert not warned(one, "detached_file")
 
 
+@pytest.mark.ci
 @needs.PTRACE.mark
 async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
     """It does if that user owns the state, and so may run the scheduler."""

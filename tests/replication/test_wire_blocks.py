@@ -28,6 +28,7 @@ def test_protobuf_agrees(pieces: list[bytes], packed: bool) -> None:
         assert sent == whole
 
 
+@pytest.mark.ci
 @given(st.lists(st.sampled_from([b"\n", b"\x01", b"\x02x", b"\x80", b"\xff", b"\x12", b"\0"])))
 def test_junk_is_what_protobuf_says(said: list[bytes]) -> None:
     """Of any bytes the pieces are those that protobuf finds, or they are refused."""

@@ -65,6 +65,7 @@ def head(tmp_path):
     return Head(tmp_path)
 
 
+@pytest.mark.ci
 def test_the_leader_wants_a_negotiator_that_runs(head):
     with subprocess.Popen(["sleep", "600"]) as negotiator:
         try:
@@ -107,6 +108,7 @@ def test_a_negotiator_of_the_master_is_an_obstacle_until_the_advice_is_followed(
     assert head.severities() == []
 
 
+@pytest.mark.ci
 def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head):
     install(head.home, "condor_status", "exit 1")
     with socket.create_server(("127.0.0.1", 0)) as collector:
@@ -135,6 +137,7 @@ def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, use
     assert found == [expected]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("line", [REFUSED, DENIED])
 def test_refused_machines_count_until_they_are_heard(head, line):
     head.knows()

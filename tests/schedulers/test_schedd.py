@@ -208,6 +208,7 @@ def serving(head):
     return head
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("tool", ["condor_q", "condor_ping"])
 def test_a_silent_schedd_has_failed(serving, tool):
     """The real tools give up by themselves, unless their limits are multiplied."""

@@ -353,6 +353,7 @@ def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
     assert not head.differs_from(leader)
 
 
+@pytest.mark.ci
 @needs.OTHER_USERS.mark
 def test_the_state_must_be_open_to_its_user():
     nobody = pwd.getpwnam("nobody")
@@ -373,6 +374,7 @@ def test_the_state_must_be_open_to_its_user():
             assert machine.closed_directory("nobody", places) == places[1]
 
 
+@pytest.mark.ci
 @needs.OTHER_USERS.mark
 def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
     """It would fail every waiting job."""

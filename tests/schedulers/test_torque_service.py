@@ -106,12 +106,14 @@ def head(tmp_path, monkeypatch):
         yield head
 
 
+@pytest.mark.ci
 def test_a_healthy_head_node_has_no_obstacle(head):
     assert head.obstacles() == head.obstacles(leads=False) == []
     assert head.service.ask(leads=False).outcome is Outcome.DONE
     assert not head.differs_from()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_server_that_refuses_the_connection_has_failed(head, leads):
     head.kill("pbs_server")
@@ -120,6 +122,7 @@ def test_a_server_that_refuses_the_connection_has_failed(head, leads):
     assert "Connection refused" in answer.because
 
 
+@pytest.mark.ci
 def test_the_first_question_waits_until_the_server_listens(head, monkeypatch):
     head.kill("pbs_server")
     head.service.plan_start(100, is_unplanned=False)
@@ -132,6 +135,7 @@ def test_the_first_question_waits_until_the_server_listens(head, monkeypatch):
     assert head.service.ask(leads=True).outcome is Outcome.DONE
 
 
+@pytest.mark.ci
 def test_a_terminating_server_serves_nobody_although_qstat_succeeds(head):
     head.daemons["pbs_server"].terminate()
     assert (head.run("qsub").returncode, head.run("qstat", "-B").returncode) == (214, 0)
@@ -145,12 +149,14 @@ def test_a_server_that_was_told_to_wait_for_its_jobs_is_not_stopped(head):
     assert (answer.outcome, answer.is_ending) == (Outcome.UNKNOWN, False)
 
 
+@pytest.mark.ci
 def test_a_server_whose_jobs_are_locked_has_failed(head):
     head.config = replace(head.config, check=CheckSpec(timeout=2))
     (head.home / "deadlock").touch()
     assert head.service.ask(leads=True).outcome is Outcome.FAILED
 
 
+@pytest.mark.ci
 def test_a_server_without_a_free_thread_is_left_to_the_administrator(head):
     busy = "cannot connect to server localhost (errno=15134) Pbs Server is currently too busy."
     (head.home / "bin/qstat").write_text(f"#!/bin/sh\necho 'qstat: {busy}' >&2; exit 1\n")
@@ -173,6 +179,7 @@ def test_a_leader_whose_jobs_are_started_elsewhere_needs_no_trqauthd(head):
     assert [one.severity for one in head.obstacles(leads=False)] == [Severity.UNABLE]
 
 
+@pytest.mark.ci
 def test_a_standby_looks_for_the_server_as_its_users_do(head):
     """Its trqauthd has read an old server_name."""
     head.kill("trqauthd")
@@ -215,6 +222,7 @@ def test_maui_may_have_its_own_user_in_its_unit(tmp_path, monkeypatch, cgroup, f
     assert fitness.running_daemons() == found
 
 
+@pytest.mark.ci
 def test_jobs_may_be_started_from_another_host(head):
     """Unless a unit is enabled here, or the leader has such a daemon."""
     head.kill("pbs_sched")
@@ -224,6 +232,7 @@ def test_jobs_may_be_started_from_another_host(head):
     assert "moab does not run" in head.obstacles()[0].text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("listed", "is_silent"),
     [
@@ -243,6 +252,7 @@ def test_some_node_must_report(head, monkeypatch, listed, is_silent):
     assert not head.obstacles(leads=False)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("refusing", "is_unable"), [("n1 n3", True), ("n1", False), ("", False)])
 def test_the_nodes_must_accept_a_standby(head, monkeypatch, refusing, is_unable):
     monkeypatch.setattr(nodes, "AGAIN_SECONDS", -1)
@@ -253,6 +263,7 @@ def test_the_nodes_must_accept_a_standby(head, monkeypatch, refusing, is_unable)
     assert [one.severity for one in head.obstacles(leads=False)] == [Severity.UNABLE] * is_unable
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("managers", "is_refused"), [("", True), ("root@LOCALHOST", False), ("root@*", False)]
 )
@@ -266,6 +277,7 @@ def test_root_at_the_service_address_must_be_a_manager(head, monkeypatch, manage
     assert [remedy in one.text for one in head.obstacles()] == [True] * is_refused
 
 
+@pytest.mark.ci
 def test_server_name_must_lead_to_this_member(head, monkeypatch):
     monkeypatch.setattr(fitness, "own_addresses", frozenset)
     (head.home / "server_name").write_text("192.0.2.1,192.0.2.2:15001\n")
@@ -273,6 +285,7 @@ def test_server_name_must_lead_to_this_member(head, monkeypatch):
     assert [one.severity for one in head.obstacles()] == [Severity.NOT_READY]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("facts", "text"),
     [
@@ -298,6 +311,7 @@ def test_a_newer_series_converts_the_state(own, converts):
     assert not torque.conversion((("release", own),), ())
 
 
+@pytest.mark.ci
 def test_an_unknown_format_is_named_before_any_crash(head):
     (head.state / "serverdb").write_bytes(b"\0\0\0\5binary")
     for leads in (True, False):
@@ -340,6 +354,7 @@ def test_the_commands_have_only_the_rights_of_the_scheduler():
         assert (head.home / "asked").read_text() == "nobody\n"
 
 
+@pytest.mark.ci
 @needs.NAMESPACES.mark
 def test_a_client_in_a_pid_namespace_is_refused(head):
     """That is why no wrapper can stop pbs_server."""
@@ -350,6 +365,7 @@ def test_a_client_in_a_pid_namespace_is_refused(head):
     assert head.daemons["pbs_server"].wait() == 0
 
 
+@pytest.mark.ci
 def test_a_saved_copy_names_the_jobs_with_void_ids(head, tmp_path):
     assert [head.run("qsub").returncode for _ in range(2)] == [0, 0]
     shutil.copytree(head.state, tmp_path / "copy/0.server_priv")
@@ -359,6 +375,7 @@ def test_a_saved_copy_names_the_jobs_with_void_ids(head, tmp_path):
     assert Path(job.script).read_text() == "true\n"
 
 
+@pytest.mark.ci
 def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
     spec = head.config.controllee
     wrapped = replace(spec, argv=(str(deploy() / "pbs/pbs-server"), *spec.argv))
@@ -368,6 +385,7 @@ def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
     assert not list(advice_on(head.config))
 
 
+@pytest.mark.ci
 def test_only_the_administrator_begins_a_cycle(head):
     """Our command would undo a `scheduling = false` that is typed at the same moment."""
     waiting = {"scheduling": True, "state_count": "Transit:0 Queued:2", "scheduler_iteration": 600}
@@ -381,6 +399,7 @@ def test_only_the_administrator_begins_a_cycle(head):
         assert not head.obstacles()
 
 
+@pytest.mark.ci
 def test_a_request_may_wait_as_long_as_pbs_server_waits_for_others(head):
     head.has_settings(tcp_timeout=300)
     assert head.service.patience() == 600

@@ -91,6 +91,7 @@ def test_a_huge_file_is_refused_without_being_read(file: Path):
         read_carried_file(file)
 
 
+@pytest.mark.ci
 def test_none_is_written_that_is_too_large_to_be_read():
     with pytest.raises(SetupError, match="too large"):
         replace(PARCEL, conf="#" * 13 * 2**20).packed()

@@ -38,6 +38,7 @@ def days_left(machine: Machine, code: int = 0) -> dict[str, int]:
     return {row["names"][0]: row["days_left"] for row in rows if row["kind"] == "issued"}
 
 
+@pytest.mark.ci
 def test_renew_renews_members_witnesses_and_clients(first: Machine):
     first.certs("issue", "monitor.example.org", "--client")
     (first.etc / "tls/key.pem").chmod(0o640)
@@ -48,6 +49,7 @@ def test_renew_renews_members_witnesses_and_clients(first: Machine):
     assert not read_and_try(load(first.conf).tls, "127.0.0.1").warnings
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("options", "sizes"), [((), (3, 1)), (("--witness",), (2, 2))])
 def test_a_newcomers_file_names_it(first: Machine, options, sizes):
     first.certs("issue", "fd77::4", *options)
@@ -72,10 +74,12 @@ def test_a_list_is_replaced_where_the_new_line_wins(tmp_path: Path, text: str, e
     assert with_value(text, tmp_path / "hadelect.conf", "HAD_LIST", "new") == edited
 
 
+@pytest.mark.ci
 def test_a_client_gets_no_members_name(first: Machine):
     assert "is a member" in first.certs("issue", "10.77.0.2", "--client", code=1).stderr
 
 
+@pytest.mark.ci
 def test_install_refuses_what_would_cut_this_member_off(first: Machine, tmp_path: Path):
     other = Machine(tmp_path / "other")
     other.init(*PROGRAM, *MEMBERS)
@@ -111,6 +115,7 @@ def join(machine: Machine, *names: str) -> Path:
     return both
 
 
+@pytest.mark.ci
 def test_certificate_and_key_may_be_in_one_file(first: Machine):
     both = join(first, "cert.pem", "key.pem")
     before = both.read_bytes()
@@ -120,6 +125,7 @@ def test_certificate_and_key_may_be_in_one_file(first: Machine):
     assert not read_and_try(load(first.conf).tls, "127.0.0.1").warnings
 
 
+@pytest.mark.ci
 def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: Machine):
     join(first, "cert.pem", "key.pem", "ca.pem")
     before = first.files()
@@ -127,6 +133,7 @@ def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: Machine)
     assert first.files() == before
 
 
+@pytest.mark.ci
 def test_the_authoritys_key_beside_its_certificate_stays_here(first: Machine):
     """It is neither lost nor carried to other machines."""
     both = join(first, "ca.pem", "ca-key.pem")
@@ -155,6 +162,7 @@ def test_a_trial_leaves_the_files_that_its_configuration_names(first: Machine, t
     assert (trial.root / first.etc.relative_to("/") / "tls/key.pem").exists()
 
 
+@pytest.mark.ci
 def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path):
     before, trial = first.files(), Machine(tmp_path / "trial")
     trial.etc.parent.mkdir(parents=True)
@@ -166,6 +174,7 @@ def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path)
 # -- renew forgets nobody ------------------------------------------------------------------------
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("host", ["10.77.0.4", "fd77:0::4"])
 def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
     """The administrator is told, because such a machine may as well have left the pool."""
@@ -178,6 +187,7 @@ def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
     assert not any(is_of_client(certificates_in(one.identity.cert)[0]) for one in parcels)
 
 
+@pytest.mark.ci
 def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
     first.certs("issue", "10.77.0.4", "--witness")
     before = read_carried_file(first.etc / "carry/10.77.0.4.json")
@@ -187,6 +197,7 @@ def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
     assert replace(after, identity=before.identity) == before
 
 
+@pytest.mark.ci
 def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machine):
     text = first.conf.read_text()
     first.conf.write_text(text.replace("10.77.0.2:41450", "10.88.0.2:41450"))
@@ -197,6 +208,7 @@ def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machi
     assert names_of(cert) == ["10.77.0.2", "10.88.0.2"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["issued/10.77.0.2.pem", "ca.pem", "ca-key.pem"])
 @pytest.mark.parametrize("size", [100, 2**32])
 def test_a_damaged_or_huge_file_is_named(first: Machine, name: str, size: int):
@@ -241,6 +253,7 @@ def test_a_member_gets_no_clients_certificate(first: Machine):
     assert "for a client" in install(first, of_client, code=1)
 
 
+@pytest.mark.ci
 def test_a_certificate_must_name_the_replication_daemon(first: Machine):
     first.conf.write_text(first.conf.read_text().replace("127.0.0.1:41450", "127.0.0.2:41450"))
     assert "127.0.0.2" in install(first, authority_of(first).issue(["127.0.0.1"]), code=1)
@@ -259,6 +272,7 @@ def test_install_mends_a_lost_certificate(first: Machine, damage):
     install(first, authority_of(first).issue(["127.0.0.1"]))
 
 
+@pytest.mark.ci
 def test_a_change_of_the_authority_goes_only_forwards(first: Machine):
     stale, old = authority_of(first).issue(["127.0.0.1"]), authority_of(first).trusted
     with days_from_now(0.5):
@@ -268,6 +282,7 @@ def test_a_change_of_the_authority_goes_only_forwards(first: Machine):
     install(first, new.issue(["127.0.0.1"]))
 
 
+@pytest.mark.ci
 def test_install_needs_no_right_to_write_beside_the_configuration(first: Machine, monkeypatch):
     access, changed = os.access, first.etc.stat().st_mtime_ns
     monkeypatch.setattr(os, "access", lambda path, mode: path != first.etc and access(path, mode))

@@ -41,6 +41,7 @@ def state_directory_of_the_file(machine: Machine, monkeypatch: pytest.MonkeyPatc
     monkeypatch.delenv("_CONDOR_HAD_STATE_DIR")
 
 
+@pytest.mark.ci
 async def test_a_member_that_does_not_answer_is_unknown(member: Head):
     found = await rows(member)
     assert found[member.me.name]["state"] == "current"
@@ -49,6 +50,7 @@ async def test_a_member_that_does_not_answer_is_unknown(member: Head):
     assert "unknown" in await certs(member, "list")
 
 
+@pytest.mark.ci
 async def test_the_member_is_asked_and_not_its_files(member: Head):
     """Its certificate ends soon, although the files have a good one."""
     await certs(member, "renew", "--days", 5)
@@ -70,6 +72,7 @@ async def test_a_certificate_of_another_authority(head: Head, tmp_path: Path):  
     assert (await rows(head))[head.me.name]["state"] == "foreign"
 
 
+@pytest.mark.ci
 async def test_a_refused_reload_leaves_both_certificates_working(member: Head):
     """The files for the other machines are named all the same."""
 

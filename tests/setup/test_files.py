@@ -105,6 +105,7 @@ def test_each_step_is_on_the_disk_before_the_next_one_begins(places):
     assert list(dict.fromkeys(steps)) == ["link", "turn", "settle", "clear"]
 
 
+@pytest.mark.ci
 def test_after_an_error_at_any_step_the_answer_is_true(places):
     """A refusal leaves the very same files, and nothing else."""
     outcomes = set()
@@ -124,6 +125,7 @@ def test_after_an_error_at_any_step_the_answer_is_true(places):
     assert outcomes - {"done"} == {"warned", "refused"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("fault", "lasts"),
     [
@@ -251,6 +253,7 @@ def has_working_files(machine: Machine) -> bool:
     return files.is_whole_for("127.0.0.1")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("command", ["renew", "install", "init --from", "init"])
 def test_a_member_could_start_at_every_moment_of_a_command(machine: Machine, tmp_path, command):
     machine.init(*POOL)

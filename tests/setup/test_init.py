@@ -74,6 +74,7 @@ def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: Machine):
     assert set(dry["files"]) == set(map(str, machine.files()))
 
 
+@pytest.mark.ci
 def test_a_second_run_changes_nothing(machine: Machine):
     """Also when a file has been carried away."""
     assert machine.report(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
@@ -83,6 +84,7 @@ def test_a_second_run_changes_nothing(machine: Machine):
     assert machine.files() == before
 
 
+@pytest.mark.ci
 def test_only_force_replaces(machine: Machine):
     """The authority stays, and the others get the new configuration."""
     machine.init(*PROGRAM, *MEMBERS)
@@ -205,6 +207,7 @@ def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, t
     assert any("10.77.0.2.json" in command for command in commands(machine.report(*options)))
 
 
+@pytest.mark.ci
 def test_only_the_machine_with_the_authoritys_key_is_told_to_back_it_up(machine, parcel, tmp_path):
     assert f"Back up {machine.etc}/tls/ca-key.pem" in machine.init(*PROGRAM, *MEMBERS).stdout
     assert "Back up" not in Machine(tmp_path / "other").init("--from", parcel).stdout

@@ -104,6 +104,7 @@ async def test_what_members_must_share_needs_a_full_stop(head: Head, options, be
     needs_full_stop(await head.init("--force", *options), because)
 
 
+@pytest.mark.ci
 async def test_another_scheduler_needs_a_full_stop(head: Head) -> None:
     await head.init()
     await head.start(controllee=ControlleeSpec("TOY", ("/bin/true",)))

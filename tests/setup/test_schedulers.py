@@ -86,6 +86,7 @@ def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler,
     assert {path: path.read_bytes() for path in theirs} == theirs
 
 
+@pytest.mark.ci
 def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path):
     with (home / "more.conf").open("w") as file:
         file.write(f"SlurmctldHost=127.0.0.1\nSlurmctldHost=10.77.0.2\nStateSaveLocation={home}\n")
@@ -99,6 +100,7 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path)
     assert "hadelect-replication" not in drop_in.read_text()
 
 
+@pytest.mark.ci
 def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     machine.init("--scheduler", "slurm", *ADDRESS)
     config = load(machine.conf)
@@ -107,6 +109,7 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
 def test_slurm_conf_must_name_the_address(machine: Machine, home: Path, address, is_advised):
     machine.init("--scheduler", "slurm", "--address", f"{address}/24")
@@ -143,6 +146,7 @@ def test_torque_knows_a_service_address_by_its_name(machine: Machine, home, monk
     assert any("It is NAME" in step["text"] for step in report["steps"]) == (not name)
 
 
+@pytest.mark.ci
 def test_torques_home_is_one_word_in_commands(machine: Machine, home: Path, monkeypatch):
     odd = home / "R&D;it's"
     odd.symlink_to(home)
@@ -190,6 +194,7 @@ def test_slurm_needs_an_address(machine: Machine):
     assert "--address is needed" in machine.init("--scheduler", "slurm", code=2).stderr
 
 
+@pytest.mark.ci
 def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(
@@ -206,6 +211,7 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
     assert "LOCAL_CONFIG_DIR" in str(recipe.required_changes(pool))
 
 
+@pytest.mark.ci
 def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(f"COLLECTOR_HOST = 127.0.0.1:9619\nLOCAL_CONFIG_DIR = /a, {home}/my.d\n")
@@ -220,6 +226,7 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
     assert given == (("CONDOR_CONFIG", f"{home}/condor_config"),)
 
 
+@pytest.mark.ci
 def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(f"SPOOL = {home}/never/made\n")
@@ -228,6 +235,7 @@ def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, h
     assert "copy /etc/condor from" in str(recipe.required_changes(pool))
 
 
+@pytest.mark.ci
 def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
     options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *ADDRESS, "--state")
     assert "SPOOL of HTCondor's other" in machine.init(*options, home, code=1).stderr
@@ -237,6 +245,7 @@ def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
     assert given["_CONDOR_JOB_QUEUE_LOG"] == f"{home}/server_priv/job_queue.log"
 
 
+@pytest.mark.ci
 def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machine, home: Path):
     options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", "--state")
     machine.init(*options, home / "server_priv", *ADDRESS)
@@ -280,6 +289,7 @@ def test_a_directory_of_other_programs_is_not_replicated(machine: Machine, home:
     assert not machine.root.exists()
 
 
+@pytest.mark.ci
 def test_a_pool_that_replicates_slurmds_files_is_warned(machine: Machine, home: Path):
     """Its daemons still start."""
     machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)

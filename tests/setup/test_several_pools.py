@@ -37,6 +37,7 @@ def ports(view: PoolView) -> set[int]:
     return {view.http_address[1], *(entry.port for entry in entries)}
 
 
+@pytest.mark.ci
 def test_a_second_pool_leaves_the_first_as_it_is(machine: Machine, tmp_path: Path):
     machine.init(*POOL, "--state", tmp_path / "a")
     before = machine.files()
@@ -69,6 +70,7 @@ def test_a_second_run_keeps_the_ports_that_the_pool_uses(machine: Machine):
         assert not machine.report(*B, *POOL)["changed"]
 
 
+@pytest.mark.ci
 def test_it_avoids_the_ports_of_pools_and_of_programs(machine: Machine, tmp_path: Path):
     """On an empty machine, a name always gets the same ports."""
     empty = Machine(tmp_path / "empty")
@@ -85,6 +87,7 @@ def test_it_avoids_the_ports_of_pools_and_of_programs(machine: Machine, tmp_path
     assert pool(busy, "b").members != usual.members
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("options", "said"),
     [
@@ -118,6 +121,7 @@ def test_the_pool_without_a_name_is_refused_too(machine: Machine):
     assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
 
 
+@pytest.mark.ci
 def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine, monkeypatch):
     # A machine whose network card has no address yet might still turn out to be a member.
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1", "10.77.0.1"}))
@@ -132,6 +136,7 @@ def test_of_a_pool_that_cannot_be_read_nothing_is_presumed(machine: Machine):
     assert "it is not known what the pool without" in machine.init(*B, *POOL, code=1).stderr
 
 
+@pytest.mark.ci
 def test_two_pools_in_one_shared_directory_have_two_locks(machine: Machine, tmp_path: Path):
     shared = (*PROGRAM, *MEMBERS, "--state-is", "shared", "--state")
     machine.init(*shared, tmp_path / "a.log")
@@ -151,6 +156,7 @@ def parcel(machine: Machine) -> Path:
     return machine.etc / "pools/b/carry/127.0.0.1.json"
 
 
+@pytest.mark.ci
 def test_the_carried_file_knows_the_name(machine: Machine, parcel: Path, tmp_path: Path):
     other = Machine(tmp_path / "other")
     assert "--pool-name b activate" in other.init("--from", parcel).stdout
@@ -167,6 +173,7 @@ def test_it_is_not_installed_under_another_name(parcel: Path, tmp_path: Path, na
     assert not other.root.exists()
 
 
+@pytest.mark.ci
 def test_a_later_machine_refuses_what_its_own_pools_have(machine: Machine, parcel, tmp_path):
     other, members = Machine(tmp_path / "other"), pool(machine, "b").members
     other.init(*PROGRAM, "--members", ",".join(entry.name for entry in members))
@@ -174,6 +181,7 @@ def test_a_later_machine_refuses_what_its_own_pools_have(machine: Machine, parce
     assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
 
 
+@pytest.mark.ci
 def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: Machine, parcel: Path):
     """It would install the file as its only pool."""
     assert json.loads(parcel.read_text())["format"] > 1

@@ -171,6 +171,7 @@ def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(slurm: Slurm,
     assert "Include lines at most" in slurm.init(code=1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("piece", ["a", " ", "a ", "\\\\", "\\\n", 'a="', "a=b ", "\\ "])
 def test_a_long_line_is_read_at_once(slurm: Slurm, piece: str):
     """If the time were quadratic, this test would reach its limit."""
@@ -181,6 +182,7 @@ def test_a_long_line_is_read_at_once(slurm: Slurm, piece: str):
 # --- The installation ---
 
 
+@pytest.mark.ci
 def test_its_own_prefix_wins_over_a_stale_file(slurm: Slurm):
     slurm.init()
     given = dict(load(slurm.machine.conf).controllee.environment)
@@ -188,6 +190,7 @@ def test_its_own_prefix_wins_over_a_stale_file(slurm: Slurm):
     assert given["PATH"].startswith(f"{slurm.prefix}/bin:")
 
 
+@pytest.mark.ci
 def test_the_library_knows_where_slurm_conf_is(slurm: Slurm):
     elsewhere = slurm.prefix / "it's $(here); 100%/slurm.conf"
     for directory in (elsewhere.parent, slurm.prefix / "lib64/slurm"):
@@ -199,6 +202,7 @@ def test_the_library_knows_where_slurm_conf_is(slurm: Slurm):
     assert dict(load(slurm.machine.conf).controllee.environment)["SLURM_CONF"] == str(elsewhere)
 
 
+@pytest.mark.ci
 def test_the_options_and_variables_of_the_unit(slurm: Slurm, tmp_path: Path):
     other = slurm.conf.rename(tmp_path / "other.conf")
     (tmp_path / "default").write_text(
@@ -213,6 +217,7 @@ def test_the_options_and_variables_of_the_unit(slurm: Slurm, tmp_path: Path):
     assert "hunter2" not in printed + slurm.machine.conf.read_text()
 
 
+@pytest.mark.ci
 def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path, monkeypatch):
     (tmp_path / "default").write_text(f"SLURMCTLD_OPTIONS=-f {tmp_path}/stale.conf\n")
     monkeypatch.setenv("SLURM_CONF", str(slurm.conf))
@@ -224,6 +229,7 @@ def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path,
 # --- The way to the pool ---
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "case",
     [
@@ -252,6 +258,7 @@ def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...
     assert pasted(slurm.ask("clients")) == lines
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "text",
     [
@@ -270,6 +277,7 @@ def test_what_works_is_not_refused(slurm: Slurm, text: str):
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("line", "instead"),
     [
@@ -295,6 +303,7 @@ def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, inst
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("line", "words"),
     [
@@ -320,6 +329,7 @@ def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("line", "words"),
     [("SlurmUser=nosuchuser", "Make the user"), ("AuthType=auth/slurm", "slurm.key")],
@@ -331,6 +341,7 @@ def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
     assert words in step.text
 
 
+@pytest.mark.ci
 def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
     hosts, times = slurm.conf.with_name("hosts.conf"), slurm.conf.with_name("times.conf")
     hosts.write_text("SlurmctldHost=cm1\n")
@@ -365,6 +376,7 @@ def test_an_ipv6_address_must_be_enabled(slurm: Slurm):
     assert pasted(steps) == ["CommunicationParameters=block_null_hash,EnableIPv6"]
 
 
+@pytest.mark.ci
 def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: Slurm):
     slurm.init()
     for text, words in (("SlurmctldHost=cm2", MOVING), ("oops", "line 6"), ("Include x", "line 6")):
@@ -373,6 +385,7 @@ def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: Slurm):
         assert words in warning
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("state_is", ["local", "shared"])
 def test_a_controller_that_is_no_member_is_stopped(slurm: Slurm, state_is: str):
     slurm.write("SlurmctldHost=old(10.77.0.9)\nSlurmctldHost=spare\nSlurmctldHost=cm2")
@@ -385,6 +398,7 @@ def test_a_controller_that_is_no_member_is_stopped(slurm: Slurm, state_is: str):
 # --- The state directory ---
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("other", ["slurmd/", "cred_state", "SlurmdLogFile"])
 def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypatch, other: str):
     monkeypatch.setattr(state_directory, "NEW_PLACE", str(tmp_path / "new"))
@@ -414,6 +428,7 @@ def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypa
 # --- The way back ---
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("text", "state_is", "is_hindered"),
     [
@@ -443,11 +458,13 @@ def test_the_way_back(slurm: Slurm, text: str, state_is: str, is_hindered: bool)
     assert re.fullmatch(r"SlurmctldHost=cm1(\(cm1-ib\))?", lines[0])
 
 
+@pytest.mark.ci
 def test_the_way_back_names_the_address_of_this_member(slurm: Slurm):
     slurm.init("cm1-ib,cm2-ib")
     assert pasted(slurm.ask("required_changes_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
 
 
+@pytest.mark.ci
 def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
     """Without a service address, hadelect's slurmctld has a file that names only this machine."""
     slurm.init()
@@ -461,6 +478,7 @@ def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
     assert f"({slurm.conf}, line 3)" in step.text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("line", ["SlurmctldHost=cm2(10.0.0.100)", "SlurmctldHost=old"])
 def test_the_steps_also_fit_a_head_node_that_joins_a_running_pool(slurm: Slurm, line: str):
     slurm.init()

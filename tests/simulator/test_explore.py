@@ -29,6 +29,7 @@ def test_no_order_of_a_few_events_breaks_a_law(pool: str) -> None:
     assert found.states > 1000
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("pool", few_first(POOLS, 1))
 def test_a_broken_core_is_found_with_the_way_to_it(pool: str) -> None:
     """The voter that forgot its promise elects a second leader: in four events."""

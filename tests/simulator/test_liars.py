@@ -58,6 +58,7 @@ def test_a_member_whose_words_no_decoder_takes_moves_nobody(
     assert term_of(settled(arbitration, term)) == 64
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(10, 31), 1))
 def test_no_day_with_a_liar_breaks_a_promise(seed: int) -> None:
     """Whatever else happens; one that raves speaks of leaders that never were, too.

@@ -41,6 +41,7 @@ def bad_day(seed: int) -> str:
     return ""
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(SEEDS), 8))
 def test_never_two_while_a_pool_is_configured_anew(seed: int) -> None:
     """In one partition there is one scheduler at most, whatever its members are told."""

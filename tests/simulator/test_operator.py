@@ -21,6 +21,7 @@ from tests.simulator.twin import Twin
 from tests.simulator.world import Core, World, pool_of
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(100), 6))
 def test_a_day_with_an_operator(seed):
     bad_day(seed, kind="operator")

@@ -105,6 +105,7 @@ def test_an_ack_of_an_earlier_leadership_does_not_count() -> None:
     assert len(world.referees.running) == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("mode", list(Arbitration))
 @pytest.mark.parametrize("new", sorted(set(TIMINGS)))
 @pytest.mark.parametrize("old", few_first([LONG, SHORT, (500, 3000, 500)], 1))

@@ -55,6 +55,7 @@ def pool_with(
     return pool
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(8), 2))
 def test_a_day_with_replication(seed: int) -> None:
     """Nothing is overwritten, lost unsaid, or left different, whatever happens on this day."""
@@ -369,6 +370,7 @@ def test_a_witness_knows_who_led_while_we_were_away() -> None:
     assert world.machines[CM1].tree is not None
 
 
+@pytest.mark.ci
 def test_an_exec_that_fails_locks_nothing() -> None:
     """Seed 97: its init is gone; what its member should install is installed."""
     pool = pool_with()
@@ -381,6 +383,7 @@ def test_an_exec_that_fails_locks_nothing() -> None:
     assert not pool.stores[CM1].locked
 
 
+@pytest.mark.ci
 def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
     """What is written from its beginning on is counted, though the next one is long not due."""
     pool = pool_with(faults=ReplicaFaults(write_ms=(100, 100), snapshot_ms=(2_500, 2_500)))

@@ -21,6 +21,7 @@ PART = 10  # Days for one test, so that the processes of pytest-xdist share them
 ROOT = Path(__file__).parent.parent.parent
 
 
+@pytest.mark.ci
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("first", few_first(range(0, SEEDS, PART), 1))
 def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFactory) -> None:

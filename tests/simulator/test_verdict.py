@@ -18,6 +18,7 @@ from tests.simulator.world import World, pool_of
 PART = 5
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("first", few_first(range(60, 260, PART), 1))
 def test_the_verdict_is_true(first: int) -> None:
     totals: Counter[str] = Counter()

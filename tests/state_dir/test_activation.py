@@ -1,5 +1,7 @@
 """Running members read their stage at the start, and store it when they are told to."""
 
+import pytest
+
 from hadelect.cli.client import local_channel
 from hadelect.pb.control_pb2 import SetActivationRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -20,6 +22,7 @@ def waiting(config):
     return config
 
 
+@pytest.mark.ci
 async def test_only_the_member_that_cuts_over_leads(tmp_path):
     async with pool_of(tmp_path, change=waiting) as pool:
         first, _, last = pool
@@ -31,6 +34,7 @@ async def test_only_the_member_that_cuts_over_leads(tmp_path):
         assert not first.member.driver.state.fitness.inactive
 
 
+@pytest.mark.ci
 async def test_only_one_member_becomes_the_home(tmp_path):
     async with pool_of(tmp_path) as pool:
         leader = await led(pool)

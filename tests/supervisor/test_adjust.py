@@ -35,6 +35,7 @@ def test_a_shorter_stop_timeout(had: Had, when: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_another_stop_signal(had: Had) -> None:
     """Who ignores SIGTERM hears the signal that was configured since."""
     had.running("ignores-sigterm")
@@ -45,6 +46,7 @@ def test_another_stop_signal(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("when", ["warm", "running"])
 def test_another_program(had: Had, when: str) -> None:
     """The next start runs it, with its environment and its user. What runs already is not touched,
@@ -67,6 +69,7 @@ def test_another_program(had: Had, when: str) -> None:
     assert had.expect("output", stream="stdout")["line"] == "nobody new"
 
 
+@pytest.mark.ci
 def test_an_adjustment_that_makes_no_sense_changes_nothing(had: Had) -> None:
     """It is refused with the reason; the scheduler runs on and stops as before."""
     had.running(controllee={"stop_timeout": 600.0})
@@ -97,6 +100,7 @@ def commands(had: Had, limit: float | None, script: str = "exit 0") -> None:
     had.order("adjust", controllee=controllee, actions=actions, **names)
 
 
+@pytest.mark.ci
 def test_a_running_hook_ends_by_its_old_limit(had: Had) -> None:
     """The reload is for the next one: another command, another limit."""
     had.ready(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
@@ -107,6 +111,7 @@ def test_a_running_hook_ends_by_its_old_limit(had: Had) -> None:
     assert had.expect("ActionFinished", id=2)["outcome"] == "done"
 
 
+@pytest.mark.ci
 def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
     """Nothing is to be done: done."""
     had.ready(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
@@ -116,6 +121,7 @@ def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
     assert (told["outcome"], told["because"]) == ("done", "no command is configured")
 
 
+@pytest.mark.ci
 def test_a_reload_asks_no_directory_of_users(had: Had) -> None:
     """The probe's user is that of the start, as <X>_USER says: a directory service that does not
     answer must not hold up the daemon.

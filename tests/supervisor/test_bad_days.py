@@ -69,6 +69,7 @@ class Day:
         assert not had.living()
 
 
+@pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark  # A subreaper loses the scheduler if the init dies unseen.
 @pytest.mark.parametrize("seed", few_first(range(8), 1))
 def test_bad_day(tmp_path: Path, seed: int) -> None:

@@ -11,6 +11,7 @@ from hadelect.supervisor.supervisor import drop_cancelled_starts, read_batch
 from tests.supervisor.harness import FAR_MS, Had, until
 
 
+@pytest.mark.ci
 def test_start_queued_before_the_end_is_not_obeyed(had: Had) -> None:
     """A start that the daemon sent just before it was killed is never carried out."""
     had.ready()
@@ -40,6 +41,7 @@ def test_released_by_notice(had: Had) -> None:
     had.expect_up(66)
 
 
+@pytest.mark.ci
 def test_start_after_its_deadline(had: Had) -> None:
     """A start whose deadline has passed starts nothing."""
     had.ready()
@@ -68,6 +70,7 @@ def test_nothing_that_waited_before_the_end_is_obeyed() -> None:
     ours.close()
 
 
+@pytest.mark.ci
 def test_another_term(had: Had) -> None:
     """While a term runs no other is started, extended, stopped or retitled."""
     had.running(term=5)
@@ -86,6 +89,7 @@ def test_another_term(had: Had) -> None:
     assert had.living() == before
 
 
+@pytest.mark.ci
 def test_retitle(had: Had) -> None:
     """The same tree goes on under a higher term, with the same secret; the old one is over."""
     had.running(term=5)
@@ -98,6 +102,7 @@ def test_retitle(had: Had) -> None:
     had.expect_up(9)
 
 
+@pytest.mark.ci
 def test_extend_moves_the_deadline(had: Had) -> None:
     """An extended tree outlives its first deadline; acknowledged, nobody kills it."""
     had.ready()
@@ -111,6 +116,7 @@ def test_extend_moves_the_deadline(had: Had) -> None:
     assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
+@pytest.mark.ci
 def test_local_restart(had: Had) -> None:
     """A tree that ended by itself is told with its exit code, and its term may start again."""
     had.ready("exits")
@@ -126,6 +132,7 @@ def test_local_restart(had: Had) -> None:
     assert stopped["secret"]
 
 
+@pytest.mark.ci
 def test_stop_asked_twice(had: Had) -> None:
     """The second answer is the same secret, not the next one."""
     had.running()
@@ -139,6 +146,7 @@ def test_stop_asked_twice(had: Had) -> None:
     )
 
 
+@pytest.mark.ci
 def test_stop_of_what_never_started(had: Had) -> None:
     """A won term that is given up before its start is released like any other."""
     had.ready()
@@ -167,6 +175,7 @@ JUNK = (
 )
 
 
+@pytest.mark.ci
 def test_junk(had: Had) -> None:
     """Junk is refused with a reason and touches nothing."""
     had.running()
@@ -181,6 +190,7 @@ def test_junk(had: Had) -> None:
     assert had.living() == before
 
 
+@pytest.mark.ci
 def test_late_answer_about_an_earlier_term(had: Had) -> None:
     """A second answer about a released term does not hide the tree that runs by now."""
     had.running(term=1)

@@ -33,6 +33,7 @@ def lines(had: Had) -> list[str]:
     return found
 
 
+@pytest.mark.ci
 def test_environment_and_descriptors(tmp_path: Path) -> None:
     """It gets its term, member and name and what is configured; nothing of systemd's and no
     descriptor of ours; default signals and a session of its own. The daemon keeps NOTIFY_SOCKET.
@@ -97,6 +98,7 @@ def test_a_negotiator_is_no_child_of_condor_master(
     assert {k: v for k, v in given.items() if k.upper().startswith(CONDORS)} == expected
 
 
+@pytest.mark.ci
 @needs.OTHER_USERS.mark
 def test_user(had: Had) -> None:
     """NEGOTIATOR_USER runs it as that user, with its groups and home, and its own stdout."""
@@ -112,6 +114,7 @@ def test_user(had: Had) -> None:
     assert "x" in told
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "path, words",
     [
@@ -134,6 +137,7 @@ def test_exec_fails(had: Had, tmp_path: Path, path: str, words: str) -> None:
     assert words in failed["because"]
 
 
+@pytest.mark.ci
 def test_unknown_user(had: Had) -> None:
     """A user that does not exist is the operator's mistake, named with the line to correct."""
     had.expect("born")
@@ -143,6 +147,7 @@ def test_unknown_user(had: Had) -> None:
     assert b"NEGOTIATOR_USER = no-such-user: no such user" in had.process.stderr.read()
 
 
+@pytest.mark.ci
 def test_host_pid(had: Had) -> None:
     """The pid that is shown is the host's."""
     running = had.running()
@@ -169,6 +174,7 @@ def test_daemonised(had: Had, kind: str, living: int) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_a_daemon_that_replaces_itself(had: Had) -> None:
     """As slurmctld does at a reconfigure: the tree goes on under the successor's pid, and the
     successor's crash is its end.
@@ -197,6 +203,7 @@ def test_a_daemon_that_replaces_itself(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_one_of_two_equal_daemons_crashes(had: Had) -> None:
     """Nobody knows which of them is the scheduler: the tree goes on."""
     had.ready("daemonises-and-obeys")
@@ -208,6 +215,7 @@ def test_one_of_two_equal_daemons_crashes(had: Had) -> None:
     assert had.living() == [other]
 
 
+@pytest.mark.ci
 def test_exit_0_alone(had: Had) -> None:
     """A first process that exits 0 and leaves nobody has ended."""
     had.ready(controllee={"argv": ["/bin/true"]})
@@ -217,12 +225,14 @@ def test_exit_0_alone(had: Had) -> None:
     assert ended["is_clean"]
 
 
+@pytest.mark.ci
 def test_a_crash_is_no_clean_exit(had: Had) -> None:
     had.ready(controllee={"argv": ["/bin/false"]})
     had.order("start", term=1, for_ms=30_000)
     assert not had.expect("ControlleeChanged", state="stopped")["is_clean"]
 
 
+@pytest.mark.ci
 def test_crash_with_others_left(had: Had) -> None:
     """A first process that crashes takes the others with it."""
     had.ready("crashes-and-leaves")
@@ -232,6 +242,7 @@ def test_crash_with_others_left(had: Had) -> None:
     assert "exit code 7" in ended["because"]
 
 
+@pytest.mark.ci
 def test_exit_0_after_the_grace(had: Had) -> None:
     """After the start grace an exit 0 is the end, too, whoever is left."""
     had.ready("daemonises", controllee={"start_grace": 0.0})
@@ -253,6 +264,7 @@ def test_graceful_stop(had: Had, kind: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_graceful_stop_of_a_frozen_one(had: Had) -> None:
     """A scheduler frozen by SIGSTOP is woken up to hear its SIGTERM."""
     had.running("stops-itself", controllee=LONG_STOP)
@@ -261,6 +273,7 @@ def test_graceful_stop_of_a_frozen_one(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_stop_timeout(had: Had) -> None:
     """Who ignores SIGTERM gets SIGKILL after NEGOTIATOR_STOP_TIMEOUT, not before."""
     had.running("ignores-sigterm", controllee={"stop_timeout": 1.0})
@@ -272,6 +285,7 @@ def test_stop_timeout(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_deadline_during_a_graceful_stop(had: Had) -> None:
     """A stop that takes longer than the authority ends with it."""
     had.running("ignores-sigterm", controllee=LONG_STOP)
@@ -281,6 +295,7 @@ def test_deadline_during_a_graceful_stop(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_kill_overtakes_a_graceful_stop(had: Had) -> None:
     """A kill asked while a graceful stop is under way is obeyed at once."""
     had.running("ignores-sigterm", controllee=LONG_STOP)
@@ -308,6 +323,7 @@ def test_how_a_stop_has_ended(had: Had, kind: str, killed: str) -> None:
     assert bool(killed) == bool(stopped["killed"])
 
 
+@pytest.mark.ci
 def test_only_the_children_of_a_script_get_its_stop_signal(had: Had) -> None:
     """HAD must not hear that the scheduler runs again, or it takes the end for a crash."""
     had.running("wraps", controllee=LONG_STOP)
@@ -319,6 +335,7 @@ def test_only_the_children_of_a_script_get_its_stop_signal(had: Had) -> None:
     assert (lines or [had.expect("output")["line"]]) == [f"helper {signal.SIGUSR1.value}"]
 
 
+@pytest.mark.ci
 def test_output(had: Had) -> None:
     """Lines come named by stream; long ones in pieces; bytes that are no text do not hurt."""
     had.ready("speaks")
@@ -332,6 +349,7 @@ def test_output(had: Had) -> None:
     assert "".join(said[:-1]) == "\ufffd" + "x" * 10_000
 
 
+@pytest.mark.ci
 def test_last_words(had: Had) -> None:
     """Why it ended goes with the last lines of its stderr: three at most, none too long, and none
     that could move a cursor. Not if it was ended by order.

@@ -10,6 +10,8 @@ import pytest
 
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.mark.full
 @pytest.mark.parametrize("code", [0, 1, 78])

@@ -30,6 +30,7 @@ def test_released(pool: str, sender: str, term: int) -> None:
     assert (told.term, told.leader, told.secret) == (term, sender, SECRET)
 
 
+@pytest.mark.ci
 @given(pool=NAMES, sender=NAMES, term=NUMBERS, sent_at=NUMBERS)
 def test_probe(pool: str, sender: str, term: int, sent_at: int) -> None:
     """A probe and its answer carry what the core put into them."""

@@ -15,6 +15,7 @@ from hadelect.supervisor.packets import JunkError, Packet
 from tests.supervisor.harness import Had, until
 
 
+@pytest.mark.ci
 def test_notice_before_the_end(tmp_path: Path) -> None:
     """The tree of a daemon whose main thread is gone is killed and told at once, while its socket
     is still open and its process still there.
@@ -27,6 +28,7 @@ def test_notice_before_the_end(tmp_path: Path) -> None:
         assert not had.living()
 
 
+@pytest.mark.ci
 def test_frozen_is_not_dying(had: Had) -> None:
     """A daemon that is stopped lives: its tree goes on until the deadline."""
     had.running()

@@ -23,6 +23,7 @@ def count(two: Pair, word: str) -> int:
     return sum(line.startswith(f"{word} ") for line in two.outside.asked())
 
 
+@pytest.mark.ci
 def test_start_and_graceful_stop(two: Pair) -> None:
     """START with the term, then STOP; nothing is killed, the secret is revealed once it is stopped,
     and the next term starts.

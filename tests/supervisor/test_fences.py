@@ -42,6 +42,7 @@ def raised(had: Had, kind: str, tree: str) -> None:
     until(lambda: len(had.living()) == TREES[tree])
 
 
+@pytest.mark.ci
 @fall_backs
 @every_tree
 def test_daemon_killed(had: Had, kind: str, tree: str) -> None:
@@ -52,6 +53,7 @@ def test_daemon_killed(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 @fall_backs
 @one_tree_first
 def test_supervisor_killed(had: Had, kind: str, tree: str) -> None:
@@ -74,6 +76,7 @@ def test_init_killed(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 @fall_backs
 @one_tree_first
 def test_deadline(had: Had, kind: str, tree: str) -> None:
@@ -85,6 +88,7 @@ def test_deadline(had: Had, kind: str, tree: str) -> None:
     assert "deadline" in ended["because"]
 
 
+@pytest.mark.ci
 @fall_backs
 @one_tree_first
 def test_frozen_init(had: Had, kind: str, tree: str) -> None:
@@ -139,6 +143,7 @@ def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 @fall_backs
 @one_tree_first
 def test_stop(had: Had, kind: str, tree: str) -> None:
@@ -149,6 +154,7 @@ def test_stop(had: Had, kind: str, tree: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 @needs.CGROUP.mark
 def test_cgroup_left_behind(tmp_path: Path) -> None:
     """A later life finds the cgroup of an earlier one and empties it."""
@@ -189,6 +195,7 @@ def test_majority_needs_a_fence(had: Had) -> None:
     assert had.process.wait(PATIENCE_S) == 78
 
 
+@pytest.mark.ci
 def test_none_takes_a_subreaper(had: Had) -> None:
     """In mode none the fall-back is taken, and told."""
     assert had.ready(fence="subreaper", arbitration="none")["fence"] == "subreaper"
@@ -264,6 +271,7 @@ def test_hidden_processes_hide_nothing_of_ours() -> None:
     assert (done.stdout, done.stderr) == ("True -9\nFalse True 9\nTrue False\n", "")
 
 
+@pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark
 def test_both_are_killed(had: Had) -> None:
     """SIGKILL goes to the init and to the scheduler's first process, by a pidfd of each."""
@@ -301,6 +309,7 @@ def python_of_nobody() -> str:
     return ""
 
 
+@pytest.mark.ci
 @needs.USER_NAMESPACES.mark
 @pytest.mark.parametrize("victim", ["daemon", "supervisor"])
 def test_not_root(tmp_path: Path, victim: str) -> None:

@@ -40,6 +40,7 @@ def pids_in(path: Path, count: int) -> list[int]:
     return until(read)
 
 
+@pytest.mark.ci
 def test_outcome(had: Had) -> None:
     """How a command ends is told; unknown is not failed."""
     had.expect("born")
@@ -56,6 +57,7 @@ def test_outcome(had: Had) -> None:
         assert (told["outcome"], told["because"]) == (outcome, because)
 
 
+@pytest.mark.ci
 def test_no_such_program(had: Had) -> None:
     """What cannot be run is unknown, with the reason."""
     had.expect("born")
@@ -68,6 +70,7 @@ def test_no_such_program(had: Had) -> None:
     )
 
 
+@pytest.mark.ci
 def test_environment(had: Had) -> None:
     """A hook is told why it runs, and nothing by which it could speak in our name."""
     had.expect("born")
@@ -101,6 +104,7 @@ def test_time_limit(had: Had, tmp_path: Path) -> None:
     assert not [pid for pid in pids_in(pids, 3) if is_alive(pid)]
 
 
+@pytest.mark.ci
 def test_what_is_left_in_the_background_is_left(had: Had, tmp_path: Path) -> None:
     """A command whose first process ended is over, whatever it started goes on."""
     pids = tmp_path / "pids"
@@ -111,6 +115,7 @@ def test_what_is_left_in_the_background_is_left(had: Had, tmp_path: Path) -> Non
     os.kill(left, signal.SIGKILL)
 
 
+@pytest.mark.ci
 def test_what_is_left_in_the_background_may_speak(had: Had, tmp_path: Path) -> None:
     """Nobody hears it, and it goes on."""
     spoke = tmp_path / "spoke"
@@ -119,6 +124,7 @@ def test_what_is_left_in_the_background_may_speak(had: Had, tmp_path: Path) -> N
     until(spoke.exists)
 
 
+@pytest.mark.ci
 def test_flood(had: Had) -> None:
     """Any amount of output is read; the last words of it are told."""
     had.expect("born")
@@ -127,6 +133,7 @@ def test_flood(had: Had) -> None:
     assert had.expect("ActionFinished")["outcome"] == "done"
 
 
+@pytest.mark.ci
 def test_output_that_is_no_text(had: Had) -> None:
     """Whatever a command prints, the daemon lives on and shows it."""
     had.expect("born")
@@ -135,6 +142,7 @@ def test_output_that_is_no_text(had: Had) -> None:
     assert had.expect("ActionFinished")["outcome"] == "done"
 
 
+@pytest.mark.ci
 def test_last_words(had: Had) -> None:
     """What a hook says comes to the log, under its name."""
     had.expect("born")
@@ -144,6 +152,7 @@ def test_last_words(had: Had) -> None:
     had.expect("ActionFinished", outcome="failed")
 
 
+@pytest.mark.ci
 def test_cancel(had: Had, tmp_path: Path) -> None:
     """What nobody wants any more is killed, and its end is told."""
     pids = tmp_path / "pids"
@@ -155,6 +164,7 @@ def test_cancel(had: Had, tmp_path: Path) -> None:
     assert not is_alive(pid)
 
 
+@pytest.mark.ci
 def test_daemon_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     """The hook of a dead leader is dead before its death notice goes out, and before the next
     daemon may run one.
@@ -169,6 +179,7 @@ def test_daemon_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_supervisor_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     """Nothing of a hook outlives the supervisor."""
     pids = tmp_path / "pids"
@@ -179,6 +190,7 @@ def test_supervisor_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     until(lambda: not is_alive(pid))
 
 
+@pytest.mark.ci
 def test_attendant_killed(had: Had, tmp_path: Path) -> None:
     """Somebody kills our own process beside the hook: unknown, at once."""
     pids = tmp_path / "pids"
@@ -189,6 +201,7 @@ def test_attendant_killed(had: Had, tmp_path: Path) -> None:
     assert had.expect("ActionFinished")["because"] == "the process that watched over it was killed"
 
 
+@pytest.mark.ci
 def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
     """An attendant that does not keep the limit is killed by the supervisor, with all below it."""
     pids = tmp_path / "pids"
@@ -200,6 +213,7 @@ def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
     assert not is_alive(pid)
 
 
+@pytest.mark.ci
 def test_at_most_eight_at_once(had: Had) -> None:
     """A ninth command is not run, and that is told."""
     had.expect("born")
@@ -210,6 +224,7 @@ def test_at_most_eight_at_once(had: Had) -> None:
     assert (told["outcome"], told["because"]) == ("unknown", "8 commands run already")
 
 
+@pytest.mark.ci
 def test_deadline_during_a_hook(had: Had) -> None:
     """A hook that hangs holds up neither the deadline nor its report."""
     had.ready(actions=shell(f"exec {QUOTED_PYTHON} -c 'while True: pass'"))
@@ -223,6 +238,7 @@ def test_deadline_during_a_hook(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_end_keeps_the_leadership(had: Had) -> None:
     """A tree that is ended because it hangs reveals no secret: its term may start again."""
     had.running(term=1)
@@ -235,6 +251,7 @@ def test_end_keeps_the_leadership(had: Had) -> None:
     assert had.expect("output", stream="supervisor")["line"].startswith("end refused: ")
 
 
+@pytest.mark.ci
 def test_end_of_a_frozen_tree(had: Had) -> None:
     """SIGKILL follows when a hung tree ignores its stop signal."""
     had.running("ignores-sigterm", term=1, controllee={"stop_timeout": 0.3})
@@ -244,6 +261,7 @@ def test_end_of_a_frozen_tree(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_who_had_to_be_killed_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     """The next attendant has the number of its descriptor: it is left alone."""
     monkeypatch.setattr(commands, "_SLACK_MS", 20)

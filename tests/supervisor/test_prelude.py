@@ -7,6 +7,8 @@ import pytest
 
 from tests.supervisor.harness import FAR_MS, Had, is_alive, processes, until
 
+pytestmark = pytest.mark.ci
+
 
 def test_the_scheduler_starts_when_its_prelude_has_ended(had: Had, tmp_path: Path) -> None:
     os.mkfifo(gate := tmp_path / "gate")

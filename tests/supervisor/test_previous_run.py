@@ -49,6 +49,7 @@ def record(state_dir: Path, **fields: object) -> None:
     )
 
 
+@pytest.mark.ci
 def test_recorded_before_it_may_start(had: Had) -> None:
     """The init is on record as soon as it is ready to start something."""
     ready = had.ready()
@@ -58,6 +59,7 @@ def test_recorded_before_it_may_start(had: Had) -> None:
     assert written["boot_id"] == boot_id()
 
 
+@pytest.mark.ci
 def test_killed(tmp_path: Path, bystander: int) -> None:
     """What the record names is killed before this life is ready."""
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
@@ -66,6 +68,7 @@ def test_killed(tmp_path: Path, bystander: int) -> None:
         assert not is_alive(bystander)
 
 
+@pytest.mark.ci
 def test_torn(tmp_path: Path, bystander: int) -> None:
     """The newest record is torn: its init may have started nothing; the one before it counts."""
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
@@ -77,6 +80,7 @@ def test_torn(tmp_path: Path, bystander: int) -> None:
         assert not is_alive(bystander)
 
 
+@pytest.mark.ci
 def test_of_the_first_release(tmp_path: Path, bystander: int) -> None:
     """One line of JSON, as the record was before it had slots, is understood."""
     whole = {"boot_id": boot_id(), "pid": bystander, "start_time": start_time(bystander)}
@@ -87,6 +91,7 @@ def test_of_the_first_release(tmp_path: Path, bystander: int) -> None:
         assert not is_alive(bystander)
 
 
+@pytest.mark.ci
 def test_removed(had: Had) -> None:
     """A record that was removed is made again for the next init."""
     had.running(term=1)
@@ -96,6 +101,7 @@ def test_removed(had: Had) -> None:
     until((had.state_dir / FILE).exists)
 
 
+@pytest.mark.ci
 def test_cannot_be_made(had: Had) -> None:
     """An init that cannot be recorded starts nothing, and the daemon hears why; once it can be,
     the daemon hears that, too.
@@ -113,6 +119,7 @@ def test_cannot_be_made(had: Had) -> None:
     had.expect_up(1)
 
 
+@pytest.mark.ci
 def test_frozen_one_killed(tmp_path: Path, bystander: int) -> None:
     """Though it is frozen."""
     os.kill(bystander, signal.SIGSTOP)
@@ -132,6 +139,7 @@ def test_pid_in_use_again(tmp_path: Path, bystander: int, wrong: dict[str, objec
     assert recorded_leftover(str(tmp_path), SimpleReaper()) is None
 
 
+@pytest.mark.ci
 def test_pid_is_a_threads_now(tmp_path: Path, thread: int) -> None:
     """The recorded number belongs to a thread of another process: what had it has ended."""
     record(tmp_path, pid=thread, start_time=start_time(thread))
@@ -152,6 +160,7 @@ def test_a_child_whose_number_is_a_threads(monkeypatch: pytest.MonkeyPatch, thre
     assert thread not in linux.children_of(os.getpid())[os.getpid()]
 
 
+@pytest.mark.ci
 def test_real_one(tmp_path: Path) -> None:
     """A second life on the same state directory begins when nothing of the first is left."""
     with Had(tmp_path) as first:
@@ -212,6 +221,7 @@ def test_state_dir_that_cannot_be(tmp_path: Path) -> None:
         assert had.process.wait(PATIENCE_S) == 78
 
 
+@pytest.mark.ci
 def test_witness(had: Had) -> None:
     """A witness runs nothing: it is ready without an init."""
     ready = had.ready(witness=True)

@@ -44,6 +44,7 @@ def end_controllee(had: Had) -> None:
     had.expect("ControlleeChanged", state="stopped")
 
 
+@pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark  # The other fences need a descriptor to verify the end.
 def test_no_tree_can_be_raised_for_a_moment(had: Had) -> None:
     """The leader hears why, the supervisor lives on; afterwards the same fence as before is there,
@@ -74,6 +75,7 @@ def test_a_daemon_that_does_not_know_its_tree(had: Had) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_no_descriptor_at_the_start(had: Had) -> None:
     """Nothing is wrong with the configuration: the member waits until there is one."""
     had.expect("born")
@@ -151,6 +153,7 @@ def test_a_program_that_is_never_executed(had: Had) -> None:
     assert not is_alive(warm)
 
 
+@pytest.mark.ci
 @needs.PRIORITY.mark
 def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
     """By all that runs, the scheduler too (systemd's Nice=)."""

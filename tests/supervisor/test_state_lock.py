@@ -16,6 +16,8 @@ from tests import needs
 from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, Had, is_alive, until
 from tests.supervisor.outside import Pair
 
+pytestmark = pytest.mark.ci
+
 
 def lock_of(had: Had) -> Path:
     return had.state_dir / "state.lock"

@@ -10,6 +10,8 @@ import pytest
 from hadelect.supervisor import commands, fence, init
 from tests.supervisor.harness import PATIENCE_S, Had
 
+pytestmark = pytest.mark.ci
+
 LONG_MS = 600_000
 MOST_TOLD = 2  # Once, and once more if a refusal comes back after the next start was ordered.
 

@@ -2,6 +2,7 @@
 
 import hashlib
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.ci
 @given(STEPS)
 def test_no_term_starts_after_its_secret_is_known(steps: list[tuple[str, int]]) -> None:
     """Whatever happens in whatever order: once a secret is revealed, no term up to the one it

@@ -42,6 +42,7 @@ def spec(argv: list[str], state_dir: Path) -> Spec:
     return Spec(body)
 
 
+@pytest.mark.ci
 def test_it_becomes_the_controllee(had: Had) -> None:
     """Before the start nothing of the scheduler lives; at the start what waits becomes it."""
     had.ready()
@@ -53,6 +54,7 @@ def test_it_becomes_the_controllee(had: Had) -> None:
     assert had.living() == [warm]
 
 
+@pytest.mark.ci
 def test_killed_while_it_waits(had: Had) -> None:
     """Who kills it before the start has killed nothing: the start forks another one."""
     had.ready()
@@ -63,6 +65,7 @@ def test_killed_while_it_waits(had: Had) -> None:
     assert had.expect_up(1)["pid"] != warm
 
 
+@pytest.mark.ci
 def test_a_stop_before_the_exec_reaches_the_scheduler(had: Had) -> None:
     """The waiting process is held up, so the stop signal comes while it still ignores signals."""
     had.ready(controllee={"stop_timeout": 600.0})
@@ -74,6 +77,7 @@ def test_a_stop_before_the_exec_reaches_the_scheduler(had: Had) -> None:
     had.expect("ControlleeChanged", state="stopped", asked=True)
 
 
+@pytest.mark.ci
 def test_signals_while_it_waits(had: Had) -> None:
     """A service manager's signals to the whole group do not end it; the scheduler hears them."""
     had.ready()
@@ -97,6 +101,7 @@ def test_it_dies_with_the_others(had: Had, kind: str, who: str) -> None:
     until(lambda: not is_alive(init) and not is_alive(warm))
 
 
+@pytest.mark.ci
 @fences
 def test_stopped_before_it_was_started(had: Had, kind: str) -> None:
     """A term released before its start never runs, though its process was ready to."""
@@ -108,6 +113,7 @@ def test_stopped_before_it_was_started(had: Had, kind: str) -> None:
     assert not had.living()
 
 
+@pytest.mark.ci
 def test_deadline_passed_while_frozen(had: Had, tmp_path: Path) -> None:
     """All froze with the start on its way: the init that wakes up past the deadline starts nothing
     and says so.
@@ -163,6 +169,7 @@ def test_no_word_at_all(tmp_path: Path) -> None:
     assert not ran.exists()
 
 
+@pytest.mark.ci
 def test_nothing_of_ours_is_held(had: Had) -> None:
     """What waits holds its three streams and two pipes, none of our lock, sockets and channels."""
     had.ready()
@@ -176,6 +183,7 @@ def test_nothing_of_ours_is_held(had: Had) -> None:
     until(lambda: held() == ["/dev/null", *4 * ["pipe"]])
 
 
+@pytest.mark.ci
 def test_the_next_one_is_put_off_until_it_is_needed(had: Had) -> None:
     """After a leadership the machine has better things to do than to raise an init; a start that
     comes sooner gets one all the same, and its daemon holds a fence around it before it runs.

@@ -1,5 +1,6 @@
 """Whatever happens, in whatever order: nothing is lost, and once all is quiet all are the same."""
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -274,6 +275,7 @@ def play(moves: list[tuple[str, Name]]) -> None:
     assert all(one.replica.ready for one in pool.daemons.values())
 
 
+@pytest.mark.ci
 @settings(max_examples=60, deadline=None)
 @given(st.lists(MOVES, max_size=40))
 @example([("scribble", A), ("lead", A), ("flush", B), ("wipe", A), ("scribble", A)])

@@ -194,6 +194,7 @@ def test_two_copies_do_not_make_each_other_younger() -> None:
     assert lag(pool, B) == lag(pool, C) == 20_000
 
 
+@pytest.mark.ci
 def test_a_restart_makes_nothing_younger() -> None:
     """What was noted, and the time since then: somebody may have led meanwhile."""
     pool = leading()
@@ -243,6 +244,7 @@ def test_the_last_leader_knows_that_nothing_is_missing() -> None:
     assert pool.daemons[B].replica.ready
 
 
+@pytest.mark.ci
 def test_a_winner_that_has_not_started_anything_makes_nothing_older() -> None:
     """A pool without a leader for ten minutes; its first winner has to wait for its state."""
     pool = leading()

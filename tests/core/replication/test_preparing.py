@@ -377,6 +377,7 @@ def test_who_has_no_copy_waits_for_whoever_may_have_one() -> None:
     assert pool.live(C) == [1]
 
 
+@pytest.mark.ci
 def test_consent_goes_when_nothing_is_missing_any_more() -> None:
     """And not before: a start that another copy helped on is the one that was meant."""
     pool = leading()

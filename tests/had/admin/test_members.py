@@ -70,6 +70,7 @@ async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
         assert "with two members" not in warnings(leader)
 
 
+@pytest.mark.ci
 async def test_a_reload_tells_the_lease_of_the_pool(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,6 +89,7 @@ async def test_a_reload_tells_the_lease_of_the_pool(
         assert lease.remedy == "the pool has this lease already"
 
 
+@pytest.mark.ci
 async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> None:
     """The list is in force, so nobody is told to apply it."""
     async with pool_of(tmp_path, 1, written) as pool:

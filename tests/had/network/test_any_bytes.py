@@ -72,6 +72,7 @@ def lied(pool: str) -> bytes:
     return json.dumps(json.loads(NOTICES[1]) | {"pool": pool}).encode()
 
 
+@pytest.mark.ci
 @SOON
 @given(any_bytes(*NOTICES) | st.text(max_size=9).map(lied))
 def test_a_datagram_keeps_the_laws_or_is_refused(data: bytes) -> None:

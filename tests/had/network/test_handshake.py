@@ -88,6 +88,7 @@ async def operate(running: Running, request: OperateRequest, unix: bool = False)
         return reply
 
 
+@pytest.mark.ci
 async def test_only_members_forward_commands(tmp_path: Path) -> None:
     """Strangers, another pool, the Unix socket: denied. Nothing is forwarded twice."""
     async with pool_of(tmp_path) as pool:

@@ -335,6 +335,7 @@ async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch
             await until(lambda before=before: junior.hellos() > before)  # type: ignore[misc]
 
 
+@pytest.mark.ci
 async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
     """At the second look in silence, not at the first."""
     async with two() as (senior, junior):

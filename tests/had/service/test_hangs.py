@@ -112,6 +112,7 @@ async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order
             assert not starts
 
 
+@pytest.mark.ci
 async def test_a_stopped_scheduler_is_restarted_without_patience(tmp_path, monkeypatch):
     module = Silent()
     with running() as process:

@@ -31,6 +31,7 @@ async def ends_well(head):
     assert await asyncio.to_thread(head.daemons["pbs_server"].wait, 30) == 0
 
 
+@pytest.mark.ci
 async def test_a_planned_stop_ends_it_although_a_job_runs_and_loses_nothing(leader, head):
     await leader.hook(ActionKind.PRE_STOP)
     await ends_well(head)
@@ -38,6 +39,7 @@ async def test_a_planned_stop_ends_it_although_a_job_runs_and_loses_nothing(lead
     assert leader.ledger.newest.next_id == 101
 
 
+@pytest.mark.ci
 async def test_the_attempts_go_on_after_the_hook_until_it_listens(leader, head, monkeypatch):
     monkeypatch.setattr(actions, "SHUT_DOWN_SECONDS", 0)
     head.kill("pbs_server")
@@ -50,6 +52,7 @@ async def test_the_attempts_go_on_after_the_hook_until_it_listens(leader, head, 
     assert not await leader.has_skipped()
 
 
+@pytest.mark.ci
 async def test_no_attempt_is_left_for_the_next_scheduler(leader, head, monkeypatch):
     monkeypatch.setattr(actions, "SHUT_DOWN_SECONDS", 0)
     head.kill("pbs_server")
@@ -59,6 +62,7 @@ async def test_no_attempt_is_left_for_the_next_scheduler(leader, head, monkeypat
     assert attempts.done()
 
 
+@pytest.mark.ci
 async def test_the_probe_ends_a_scheduler_that_waits_for_its_end(leader, head):
     head.daemons["pbs_server"].terminate()
     leader.actions.run(Run(99, ActionKind.CHECK, Term(64), Cause.BOOT))

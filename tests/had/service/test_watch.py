@@ -110,6 +110,7 @@ def lose(running, seconds_ago):
     return ledger.newest.lost_at
 
 
+@pytest.mark.ci
 async def test_a_clean_up_follows_only_a_loss(module, leader):
     module.answers += [QueryResult(Outcome.FAILED, "timed out"), *[QueryResult(Outcome.DONE)] * 5]
     await until(lambda: not module.answers)
@@ -118,6 +119,7 @@ async def test_a_clean_up_follows_only_a_loss(module, leader):
     await until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
 
 
+@pytest.mark.ci
 async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, leader):
     module.left_over = "undrain n1"
     lose(leader, 3600)
@@ -126,6 +128,7 @@ async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, lead
     await until(lambda: not report(leader).warnings)
 
 
+@pytest.mark.ci
 async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
     module.commands = ("scancel 7",)
     first = lose(leader, 3600)
@@ -155,6 +158,7 @@ async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_pa
         assert await first.member._service.harm_at(second.name, examine) == ""
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("cause", ["a typo", "slurmdbd hangs", "no such program"])
 async def test_a_restart_that_would_end_the_service_needs_force(module, leader, monkeypatch, cause):
     def lacks(*, leads, in_doubt):
@@ -177,6 +181,7 @@ async def test_a_restart_that_would_end_the_service_needs_force(module, leader, 
         assert leader.member.driver.state.controllee.pid != pid
 
 
+@pytest.mark.ci
 async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(module, leader):
     module.ask = lambda **_: QueryResult(Outcome.FAILED, "timed out")
     full = Obstacle(Severity.UNABLE, "full", FaultName.DISK_FILLING)
@@ -186,6 +191,7 @@ async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(mo
     assert await watch.harm_of_restart() == ""
 
 
+@pytest.mark.ci
 async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, leader):
     is_over = threading.Event()
     module.harm_of_move = is_over.wait
@@ -195,6 +201,7 @@ async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, l
     assert (reply.ok, reply.late) == (False, False)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("error", [None, KeyError("a bug")])
 async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
     module.error = error
@@ -202,12 +209,14 @@ async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
         assert (await ControlStub(channel).Restart(RestartRequest())).ok
 
 
+@pytest.mark.ci
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
     module.next_id = 50
     await until(lambda: "job ids below 100" in str(report(leader).faults))
     assert report(leader).ids.next_id == 100
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("error", [KeyError("the cause"), OSError(errno.ETIMEDOUT, "the cause")])
 async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader, error):
     module.error = error
@@ -220,6 +229,7 @@ async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, lead
     assert leader.supervisor.running
 
 
+@pytest.mark.ci
 async def test_an_error_without_a_message_is_not_taken_for_success(module, leader, monkeypatch):
     def fails(*_):
         raise AssertionError
@@ -229,6 +239,7 @@ async def test_an_error_without_a_message_is_not_taken_for_success(module, leade
     assert "AssertionError" in lacks
 
 
+@pytest.mark.ci
 async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader):
     module.agrees = False
     await until(lambda: report(leader).ids.is_misread and module.is_misread)
@@ -236,6 +247,7 @@ async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader)
     await until(lambda: not (report(leader).ids.is_misread or module.is_misread))
 
 
+@pytest.mark.ci
 async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
     module, leader, tmp_path
 ):
@@ -250,6 +262,7 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
     assert not await watch._before_conversion()
 
 
+@pytest.mark.ci
 async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
     """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
     async with pool_of(tmp_path, 2) as pool:

@@ -106,6 +106,7 @@ async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> N
         await until(lambda: sorted(map(str, collector.active())) == ["False", "True"])
 
 
+@pytest.mark.ci
 async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collector) -> None:
     """The program hangs: the pool leads, hands over and ends as ever."""
     (collector.home / "hangs").touch()
