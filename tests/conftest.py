@@ -6,7 +6,7 @@ import signal
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 
 from hadelect.core.texts import pool_name
 
@@ -40,6 +40,8 @@ def pytest_collection() -> Iterator[None]:
 
     Each search through them would take as long as fifty small tests.
     """
+    # Hypothesis sets itself up in its first test. With Python 3.14, that warns after a freeze.
+    given(strategies.none())(lambda _: None)()
     gc.disable()
     try:
         return (yield)

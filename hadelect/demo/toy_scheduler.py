@@ -1,4 +1,4 @@
-"""A toy scheduler, which appends a line to a shared journal every PERIOD_NS:
+"""A toy scheduler, which appends a line to a shared journal every PAUSE_SECONDS:
 
     CLOCK_MONOTONIC_ns term pid member
 

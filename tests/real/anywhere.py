@@ -23,6 +23,9 @@ from tests.processes import ROOT
 pytestmark = pytest.mark.timeout(3600, method="signal")  # A signal lets the container be removed.
 
 DEBIAN_PYTHONS = {"bookworm": "3.11", "trixie": "3.13"}
+README = "make demo; make test"
+# The slower tests start more processes, so they depend more on the rights and on the Python.
+WITH_SLOWER = f"""{README}; make test PYTEST="-m 'ci and not (full or release)'" """
 NEW_HISTORY = "git init -q; git add -A; git -c user.name=A -c user.email=a@example.org commit -qm A"
 
 
@@ -34,15 +37,20 @@ class Surroundings:
     directory: str = "/srv/hadelect"
     has_git: bool = False  # A history of one commit. The default is a source archive.
     options: tuple[str, ...] = ()  # Of `podman run`.
+    commands: str = README
 
 
 RUNS = {
-    "debian-3.13-root-archive-blank": Surroundings("trixie", directory="/srv/my work"),
+    "debian-3.13-root-archive-blank": Surroundings(
+        "trixie", directory="/srv/my work", commands=WITH_SLOWER
+    ),
     # Podman hides parts of /proc. Where it does not, a user can have a PID namespace.
     "debian-3.11-user-git": Surroundings(
         "bookworm", user=NOBODY, has_git=True, options=("--security-opt=unmask=ALL",)
     ),
-    "conda-3.14-user-archive-blank": Surroundings("trixie", "3.14", NOBODY, "/srv/my work"),
+    "conda-3.14-user-archive-blank": Surroundings(
+        "trixie", "3.14", NOBODY, "/srv/my work", commands=WITH_SLOWER
+    ),
     "conda-3.12-root-git": Surroundings("bookworm", "3.12", has_git=True),
 }
 
@@ -121,7 +129,7 @@ def test_make_demo_and_make_test_pass(given, home, container):
     root = f"{minimal_debian(given.debian)}:O"  # The container writes only to an overlay.
 
     done = subprocess.run(
-        ["podman", "run", *options, "--rootfs", root, "sh", "-ec", "make demo; make test"],
+        ["podman", "run", *options, "--rootfs", root, "sh", "-ec", given.commands],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
