@@ -185,7 +185,8 @@ def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build
     assert standby.replication is not None
     standby.replication.kill()
     standby.replication.wait(END)
-    standby.start_replication()
+    # The leader waits only 6 s more. So the other stories must not take this daemon's processor.
+    standby.start_replication("chrt", "--rr", "1")
     wait_for_end(leader)
     leader.power_off()
     assert site.lab.settled() is standby
