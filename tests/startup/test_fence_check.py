@@ -13,6 +13,8 @@ from tests.ports import free_ports
 from tests.processes import command_line, completed, configure
 from tests.supervisor.harness import Had
 
+pytestmark = pytest.mark.ci
+
 # Root without CAP_SYS_ADMIN, and without a cgroup.
 FEW_RIGHTS = [
     *("unshare", "--mount", "sh", "-ec", 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"', ""),
