@@ -259,7 +259,8 @@ def _check_paths(settings: Settings, config: Config) -> None:
             f"replication.sock in it must be at most {LONGEST_SOCKET_PATH} bytes long",
             "set a shorter HAD_STATE_DIR",
         )
-    _check_writable(settings, "HAD_STATE_DIR", config.state_dir)
+    if "HAD_STATE_DIR" not in settings.refused:
+        _check_writable(settings, "HAD_STATE_DIR", config.state_dir)
     _check_log(settings, "HAD_LOG", config.log.path)
     if config.replication is not None:
         _check_log(settings, "REPLICATION_LOG", config.replication.log.path)
