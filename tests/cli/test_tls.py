@@ -96,6 +96,7 @@ def test_check_config(  # noqa: PLR0913, PLR0917 - A table.
         "HAD_LIST": members,
         "HAD_ARGS": "-p 5001",
         "NEGOTIATOR": "/bin/sleep",
+        "HAD_STATE_DIR": tmp_path,
         "HAD_TLS_CERT": tls.cert,
         "HAD_TLS_KEY": tls.key,
         "HAD_TLS_CA": tls.ca,

@@ -22,6 +22,7 @@ def test_slurm(tmp_path: Path) -> None:
     """The example with scripts, on a head node where everything is installed."""
     installed = [
         "HAD_MEMBER=cm1:51450",
+        f"HAD_STATE_DIR={tmp_path}/had",
         f"LIBEXEC={shutil.copytree(DEPLOY / 'slurm', tmp_path / 'libexec')}",
         "SLURMCTLD=/bin/sleep",
         "SLURMCTLD_CHECK=/bin/true",
@@ -42,6 +43,7 @@ def test_pbs(tmp_path: Path, file: str) -> None:
     (tmp_path / "pbs_server").touch(0o755)
     installed = [
         "HAD_MEMBER=head1:51450",
+        f"HAD_STATE_DIR={tmp_path}/had",
         f"PBS_HOME={tmp_path}",
         f"PBS_SERVER={tmp_path}/pbs_server",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
@@ -114,6 +116,7 @@ def test_htcondor(tmp_path: Path) -> None:
     (tmp_path / "condor_negotiator").symlink_to("/bin/sleep")
     installed = [
         "HAD_MEMBER=cm1.example.org:51450",
+        f"HAD_STATE_DIR={tmp_path}/had",
         f"SBIN={tmp_path}",
         f"SPOOL={tmp_path}",
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),

@@ -18,6 +18,12 @@ KILL = "NEGOTIATOR_KILL=/bin/true"
 MAJORITY = "HAD_ARBITRATION=majority"
 
 
+@pytest.fixture(autouse=True)
+def cgroup_v2_is_mounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "mountinfo").write_text("30 1 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n")
+    monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", tmp_path / "mountinfo")
+
+
 @pytest.mark.parametrize(
     ("sets", "said"),
     [

@@ -14,11 +14,16 @@ SAMPLE = Path(__file__).parent / "condor_config.local.ha_central_manager"
 CM1, CM2 = Address("cm1.wisc.edu:51450", "cm1.wisc.edu", 51450), "cm2.wisc.edu:51450"
 
 
+def written_to(directory: Path) -> list[str]:
+    """Return settings that replace the sample's directories, to which only root may write."""
+    return [f"HAD_STATE_DIR={directory}", f"LOG={directory}"]
+
+
 def test_sample_of_htcondors_manual(tmp_path: Path) -> None:
     """The HA section of HTCondor's documentation loads unchanged but for the negotiator's path."""
     path = tmp_path / "hadelect.conf"
     path.write_text(SAMPLE.read_text() + "NEGOTIATOR = /bin/sleep\n")
-    config = load(path, ["HAD_LOG=/tmp/HADLog"], {}, member="cm1.wisc.edu:51450")
+    config = load(path, written_to(tmp_path), {}, member="cm1.wisc.edu:51450")
     assert config.me == CM1
     assert [entry.name for entry in config.members] == [CM1.name, CM2]
     assert config.use_primary
@@ -39,7 +44,7 @@ def test_sample_of_htcondors_manual(tmp_path: Path) -> None:
 def test_sample_names_the_negotiator(tmp_path: Path) -> None:
     """Without HTCondor on this host the sample has one error: where the negotiator is."""
     with pytest.raises(ConfigError) as error:
-        load(SAMPLE, ["HAD_LOG=/tmp/HADLog", "SBIN=/none"], {}, member=CM1.name)
+        load(SAMPLE, [*written_to(tmp_path), "SBIN=/none"], {}, member=CM1.name)
     (problem,) = error.value.problems
     assert problem == (
         f"{SAMPLE}: NEGOTIATOR = /none/condor_negotiator (by default): this program does not exist;"
@@ -69,10 +74,10 @@ def test_an_existing_pool(tmp_path: Path) -> None:
     section = "".join(
         line for line in SAMPLE.read_text().splitlines(keepends=True) if "HOSTALLOW" not in line
     )
-    (tmp_path / "config.d" / "30-ha.config").write_text(f"{section}\nHAD_LOG = /tmp/HADLog\n")
+    (tmp_path / "config.d" / "30-ha.config").write_text(section)
     path = tmp_path / "hadelect.conf"
     path.write_text("include : condor_config\nNEGOTIATOR_ARGS = -f\nHAD_ALLOW_INSECURE = true\n")
-    config = load(path, ["NEGOTIATOR=/bin/sleep"], {}, member=CM1.name)
+    config = load(path, [*written_to(tmp_path), "NEGOTIATOR=/bin/sleep"], {}, member=CM1.name)
     assert [entry.name for entry in config.members] == [CM1.name, CM2]
     assert config.controllee.argv == ("/bin/sleep", "-f")
     assert config.allow_insecure
@@ -115,7 +120,7 @@ def test_defaults(good: Path) -> None:
 def test_order_of_reading(tmp_path: Path) -> None:
     """File, config.d beside it by name, environment, --set: the last word counts."""
     (tmp_path / "config.d").mkdir()
-    base = "HAD_LIST = 127.0.0.1:1\nNEGOTIATOR = /bin/sleep\n"
+    base = f"HAD_STATE_DIR = {tmp_path}\nHAD_LIST = 127.0.0.1:1\nNEGOTIATOR = /bin/sleep\n"
     (tmp_path / "a.conf").write_text(base + "HAD_POOL = file\n")
     names = {"path": tmp_path / "a.conf"}
     assert load(names["path"], [], {}).pool == "file"

@@ -29,6 +29,7 @@ from tests.replication.daemons import config, running
 from tests.replication.machines import Member
 
 HERE = Path(__file__).parent
+OWNER_DIFFERS = os.geteuid() != 0  # The files in the samples belonged to root.
 REMEDY = "was written by a newer hadelect .*: install the release that wrote it"
 
 
@@ -60,7 +61,7 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
     store = member.store
     try:
         assert str(store.held and store.held.version) == "1.3"
-        assert not store.look().dirty
+        assert store.look().dirty == OWNER_DIFFERS
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
         (aside,) = store.saved_copies()
         assert aside.because == "another member wrote without knowing of this one"
@@ -237,7 +238,7 @@ def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
     with closing(member.store) as store:
         edited = Break(Term(1), 2, BreakCause.EDITED)
         assert [one.lineage.last_break for one in store.versions()] == [edited, edited, None]
-        assert not store.look().dirty
+        assert store.look().dirty == OWNER_DIFFERS
         store.restore("1.1", member.lineage_of(2))
         assert member.queue.read_text() == "job 1\n"
 
@@ -247,7 +248,7 @@ def test_a_sample_of_a_catalog_with_the_id_of_its_state_opens_whole(tmp_path: Pa
     with closing(member.store) as store:
         origins = [one.lineage.origin for one in store.versions()]
         assert origins == [Origin("0123456789abcdef", Term(1)), None]
-        assert not store.look().dirty
+        assert store.look().dirty == OWNER_DIFFERS
 
 
 OPEN_CATALOG = """

@@ -46,7 +46,11 @@ RUNS = {
     ),
     # Podman hides parts of /proc. Where it does not, a user can have a PID namespace.
     "debian-3.11-user-git": Surroundings(
-        "bookworm", user=NOBODY, has_git=True, options=("--security-opt=unmask=ALL",)
+        "bookworm",
+        user=NOBODY,
+        has_git=True,
+        options=("--security-opt=unmask=ALL",),
+        commands=WITH_SLOWER,
     ),
     "conda-3.14-user-archive-blank": Surroundings(
         "trixie", "3.14", NOBODY, "/srv/my work", commands=WITH_SLOWER

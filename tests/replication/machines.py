@@ -13,6 +13,7 @@ from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
 from hadelect.schedulers.habits import Habits
+from tests import needs
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)
@@ -157,5 +158,6 @@ def fill(member: Member) -> None:
     Path(os.fsdecode(os.fsencode(member.spool) + b"/\xff\xfe")).write_bytes(b"bytes")
     (member.spool / "link").symlink_to("/etc/passwd")
     (member.spool / "deep").chmod(0o711)
-    os.chown(member.queue, 12, 34)
+    if needs.OTHER_USERS.is_met:
+        os.chown(member.queue, 12, 34)
     member.queue.chmod(0o640)

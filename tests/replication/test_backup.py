@@ -26,6 +26,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
+from tests import needs
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.test_backup_file import ITEMS, backup_of
 from tests.replication.test_fetch_copy import fill
@@ -86,7 +87,7 @@ async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) ->
     async with running(with_two_roots(old), policy) as first:
         fill(first.root)
         (old / "journal").write_bytes(b"one line")
-        if os.geteuid() == 0:
+        if needs.OTHER_USERS.is_met:
             os.chown(first.root / "hash.1/job.1", 3_000_000, 4242)
         await done(first, "adopt")
         answer = await typed(first, "backup", str(file))

@@ -314,8 +314,10 @@ def test_emptied_files_get_their_content_back(source: Member) -> None:
     (source.spool / "changed").write_bytes(b"new")
     (source.spool / "never copied").touch()
     wanted = files_of(source)
+    nested.chmod(0o600)
     for path in (nested, source.queue):
         os.truncate(path, 0)
+    nested.chmod(0o400)
     lineage = source.store.snapshot(source.lineage_of(2), gap=BreakCause.POWER_CUT)
     assert (cause(lineage), files_of(source)) == (BreakCause.POWER_CUT, wanted)
     assert concerns(source) == {"1.1": "alarm"}

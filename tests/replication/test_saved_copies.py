@@ -14,6 +14,7 @@ from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
 from hadelect.replication.store import store_parts
 from hadelect.replication.store.saved_copies import files_in, kept_version
+from tests import needs
 from tests.replication.machines import (
     ALARM,
     KEPT,
@@ -43,7 +44,8 @@ def add_odd_files(member: Member) -> None:
     deep.mkdir(parents=True)
     (deep / ("n" * 255)).write_bytes(b"deep")
     (member.spool / "dangling").symlink_to("nowhere")
-    os.lchown(member.spool / "dangling", 56, 78)
+    if needs.OTHER_USERS.is_met:
+        os.lchown(member.spool / "dangling", 56, 78)
     (member.spool / "program").write_bytes(b"program")
     (member.spool / "program").chmod(0o4555)
     os.utime(member.spool / "program", ns=(0, -5))

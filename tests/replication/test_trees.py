@@ -15,6 +15,7 @@ from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files.disk import EmptyStateError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
+from tests import needs
 from tests.replication.machines import Member, fill, replicate, same, tree
 
 pytestmark = pytest.mark.full
@@ -107,7 +108,7 @@ class Trees(RuleBasedStateMachine):
 
     @rule(mode=st.sampled_from([0o600, 0o644, 0o4755]), uid=st.sampled_from([0, 12]))
     def give_away(self, mode: int, uid: int) -> None:
-        if os.geteuid() == 0:
+        if needs.OTHER_USERS.is_met:
             os.chown(self.leader.queue, uid, uid)
         self.leader.queue.chmod(mode)
 

@@ -91,5 +91,5 @@ def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
 
 @pytest.fixture
 def machine(tmp_path: Path, tmp_path_factory, monkeypatch: pytest.MonkeyPatch) -> Machine:
-    monkeypatch.setenv("_CONDOR_HAD_STATE_DIR", str(tmp_path_factory.mktemp("had")))
+    monkeypatch.setenv("_HADELECT_HAD_STATE_DIR", str(tmp_path_factory.mktemp("had")))
     return Machine(tmp_path / "root")

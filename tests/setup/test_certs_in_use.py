@@ -38,7 +38,7 @@ async def rows(member: Head, code: int = 0) -> dict[str, dict]:
 
 @pytest.fixture(autouse=True)
 def state_directory_of_the_file(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("_CONDOR_HAD_STATE_DIR")
+    monkeypatch.delenv("_HADELECT_HAD_STATE_DIR")
 
 
 @pytest.mark.ci

@@ -18,6 +18,7 @@ from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import SECRET, SWITCH, File, content_of, finish_writing, write_all
+from tests import needs
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
 from tests.setup.disk import Disk, Killed
 
@@ -226,7 +227,7 @@ def test_a_reader_of_the_directory_cannot_lock_a_command_out(places):
 
 def test_a_replaced_key_keeps_its_owner_and_group_but_not_other_readers(places):
     place = next(places)
-    owner = (4711, 4712) if os.geteuid() == 0 else (os.geteuid(), os.getegid())
+    owner = (4711, 4712) if needs.OTHER_USERS.is_met else (os.geteuid(), os.getegid())
     os.chown(place.paths[1], *owner)
     place.paths[1].chmod(0o644)
     place.write()

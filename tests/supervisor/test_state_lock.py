@@ -108,6 +108,7 @@ def test_a_frozen_init_keeps_it(had: Had) -> None:
     assert not had.living()
 
 
+@needs.NAMESPACE_FENCE.mark  # StuckFence does not look for the orphans of a killed init.
 def test_an_end_that_is_not_verified_keeps_it(tmp_path: Path) -> None:
     """The init is dead; that nothing of its tree is left is not certain yet."""
     verified = tmp_path / "verified"
