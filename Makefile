@@ -17,6 +17,8 @@ WITHOUT ?=
 export HADELECT_WITHOUT = $(filter-out 0,$(WITHOUT))
 ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
+# An installation points at this directory, so a moved or copied checkout must install again.
+STAMP := $(VENV)/checkout-$(firstword $(shell pwd -P | cksum))
 
 # Most tests wait for processes for half of their time, so two cores can serve four workers.
 PARALLEL := $(BIN)/python -m pytest --numprocesses=4 --dist=worksteal
@@ -39,7 +41,7 @@ PEERS := keepalived  # What the benches compare with.
 .PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
 .PHONY: prepare-machines soak soak-real sim sim-compiled explore bench performance clean
 
-install: $(VENV)/installed  ## Install hadelect as .venv/bin/hadelect.
+install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
 
 help:  ## List the targets.
@@ -50,7 +52,7 @@ help:  ## List the targets.
 demo: install  ## Show failovers between three daemons on this machine.
 	$(BIN)/hadelect demo
 
-test: $(VENV)/testable  ## Run the quick tests. They need no root.
+test: $(STAMP).testable  ## Run the quick tests. They need no root.
 	$(PARALLEL) $(PYTEST)
 
 # For Debian 12 or 13, or Ubuntu 24.04 or 26.04. ANY_RELEASE=1 tries another release.
@@ -62,21 +64,21 @@ deb:  ## Build the package for this release of Debian or Ubuntu, in dist/.
 rpm:  ## Build the package for RHEL, Alma and Rocky 9, in dist/.
 	scripts/package/rpm dist $(RPM_PYTHON)
 
-dev: $(VENV)/developed  ## Install all tools for development into .venv.
+dev: $(STAMP).developed  ## Install all tools for development into .venv.
 
-$(VENV)/installed: pyproject.toml scripts/make-venv
+$(STAMP).installed: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) .
 	touch $@
 
 # Collecting compiles the tests once. Otherwise, each worker would compile them.
-$(VENV)/testable: pyproject.toml scripts/make-venv
+$(STAMP).testable: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) '.[test]' --no-compile
 	-$(BIN)/python -m pytest --collect-only >/dev/null
-	touch $(VENV)/installed $@
+	touch $(STAMP).installed $@
 
-$(VENV)/developed: pyproject.toml scripts/make-venv
+$(STAMP).developed: pyproject.toml scripts/make-venv
 	scripts/make-venv $(VENV) '.[dev]' --no-compile
-	touch $(VENV)/installed $(VENV)/testable $@
+	touch $(STAMP).installed $(STAMP).testable $@
 
 format: dev  ## Format the code, and fix what ruff can fix.
 	$(BIN)/ruff format .
@@ -115,7 +117,7 @@ test-all: check  ## Run the slow tests and every end-to-end story, too. Needs ro
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' --ignore=tests/core --ignore=tests/e2e $(PYTEST)
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' tests/e2e $(PYTEST)
 
-test-anywhere: $(VENV)/testable  ## Run demo and test in containers, with other users and Pythons. Needs root.
+test-anywhere: $(STAMP).testable  ## Run demo and test in containers, with other users and Pythons. Needs root.
 	scripts/debian-packages $(CONTAINERS)
 	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/anywhere.py -v -rPfE --show-capture=stdout $(PYTEST)
 
