@@ -2,7 +2,6 @@
 
 import gc
 import os
-import signal
 from collections.abc import Iterator
 
 import pytest
@@ -10,7 +9,7 @@ from hypothesis import HealthCheck, given, settings, strategies
 
 from hadelect.core.texts import pool_name
 
-pytest_plugins = ["tests.selection", "tests.skips"]
+pytest_plugins = ["tests.selection", "tests.skips", "tests.surroundings"]
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -24,11 +23,6 @@ def pytest_configure(config: pytest.Config) -> None:
         print_blob=True,
     )
     settings.load_profile("hadelect")
-    # Otherwise, every process that a test starts would compile all that it imports.
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    # A shell ignores SIGINT for a job in the background. Some tests press Ctrl-C for a child.
-    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
     # A forked child must not collect an earlier test's gRPC objects: the last one waits for ever
     # for a thread that only the parent has.
     os.register_at_fork(after_in_child=gc.freeze)

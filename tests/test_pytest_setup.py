@@ -37,7 +37,7 @@ def test_leak(): open(__file__)
 def run(tmp_path):
     (tmp_path / "tests/part").mkdir(parents=True)
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    for name in ("conftest.py", "needs.py", "selection.py", "skips.py"):
+    for name in ("conftest.py", "needs.py", "selection.py", "skips.py", "surroundings.py"):
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
 
     def run_pytest(tests, *arguments, **environment):

@@ -12,6 +12,7 @@ from packaging.version import Version
 from hadelect.build import ARCHIVED
 from hadelect.config.model import Config
 from hadelect.had import member
+from tests import needs
 from tests.had.members import led, pool_of, until
 
 ROOT = Path(__file__).parent.parent
@@ -23,8 +24,7 @@ class Clone:
     """A repository with our own files for the version, and nothing else."""
 
     def __init__(self, home: Path) -> None:
-        if shutil.which("git") is None:
-            pytest.skip("makes its clones with git")
+        needs.program("git").require()
         self.home = home
         (home / "hadelect").mkdir(parents=True)
         (home / "scripts").mkdir()

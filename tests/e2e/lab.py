@@ -105,7 +105,7 @@ class Lab:
             "HAD_HTTP_ADDRESS": f":{HTTP_PORT}",
             "HAD_ALLOW_INSECURE": "true",
             "NEGOTIATOR": sys.executable,
-            "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {self.journal.path} {self.pool.manner}",
+            "NEGOTIATOR_ARGS": f"-I -S -E '{SCHEDULER}' {self.journal.path} {self.pool.manner}",
             **dict(self.pool.more),
             **self._long,
         }

@@ -19,13 +19,20 @@ import pytest
 
 from tests.needs import NOBODY
 from tests.processes import ROOT
+from tests.surroundings import LONGEST_PREFIX
 
 pytestmark = pytest.mark.timeout(3600, method="signal")  # A signal lets the container be removed.
 
 DEBIAN_PYTHONS = {"bookworm": "3.11", "trixie": "3.13"}
+LONGEST_USER = "u" * (LONGEST_PREFIX - len("/tmp"))  # This user gets the longest paths.
 README = "make demo; make test"
 # The slower tests start more processes, so they depend more on the rights and on the Python.
 WITH_SLOWER = f"""{README}; make test PYTEST="-m 'ci and not (full or release)'" """
+ODD_SHELL = (
+    "umask 077; export FORCE_COLOR=1 PY_COLORS=0 COLUMNS=50 http_proxy=http://127.0.0.1:9"
+    " USER=firstname.lastname@example.org TMPDIR=/tmp/scratch/firstname.lastname/job-12345678;"
+    " mkdir -p $TMPDIR"
+)
 NEW_HISTORY = "git init -q; git add -A; git -c user.name=A -c user.email=a@example.org commit -qm A"
 
 
@@ -49,13 +56,15 @@ RUNS = {
         "bookworm",
         user=NOBODY,
         has_git=True,
-        options=("--security-opt=unmask=ALL",),
+        options=("--security-opt=unmask=ALL", f"--env=USER={LONGEST_USER}"),
         commands=WITH_SLOWER,
     ),
     "conda-3.14-user-archive-blank": Surroundings(
         "trixie", "3.14", NOBODY, "/srv/my work", commands=WITH_SLOWER
     ),
-    "conda-3.12-root-git": Surroundings("bookworm", "3.12", has_git=True),
+    "conda-3.12-root-git-odd-shell": Surroundings(
+        "bookworm", "3.12", has_git=True, commands=f"{ODD_SHELL}; {README}"
+    ),
 }
 
 

@@ -17,6 +17,7 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.network import root_order
 from hadelect.replication.network.shared_files import SHARED_FILE
 from hadelect.replication.network.wire import Account, Greeting
+from tests import needs
 from tests.mounting import bound
 from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running, until
 from tests.replication.machines import Member, fill, replicate, send
@@ -153,7 +154,10 @@ def test_an_unsafe_setup_stops_all_that_replaces_the_live_files(tmp_path: Path) 
 
 async def test_an_account_with_another_number(tmp_path: Path) -> None:
     """Both numbers are named, until the peer has mended it. Unknown names are no fault."""
-    name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
+    try:
+        name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
+    except KeyError:
+        needs.excuse("a user who has a name")
     async with pool(tmp_path) as (one, other), Had(other.daemon) as had:
         setup, peer = one.daemon.setup, other.daemon.driver.rules.me
         real = Account(name, uid, is_group=False)
