@@ -23,6 +23,7 @@ from hadelect.config.own_entry import is_loopback
 from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words
 from hadelect.schedulers.table import advice_on
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
@@ -262,6 +263,11 @@ def advice(config: Config) -> tuple[str, ...]:
         )
     if len(config.members) == 1:
         found.append("a single head node survives no failure; add head nodes to HAD_LIST")
+    if config.allow_unfenced and config.arbitration != "none" and not config.witness:
+        found.append(
+            "HAD_ALLOW_UNFENCED is set: if the scheduler gets no PID namespace and no cgroup, two"
+            f" schedulers may run after some failures; see `{HADELECT} help unfenced`"
+        )
     found += advice_on(config)
     if config.controllee.external is not None:
         found.append(commands.sure_way(config.controllee.name, config.controllee.external))

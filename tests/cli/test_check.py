@@ -136,6 +136,14 @@ def test_a_service_address_needs_arping(good: Path, monkeypatch: pytest.MonkeyPa
     assert run("--config", str(good), *hook)[0] == 0
 
 
+def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(good: Path) -> None:
+    majority = ("--config", str(good), "--set", "HAD_ARBITRATION=majority")
+    code, output = run(*majority)
+    assert code == 0
+    assert "advice: HAD_ALLOW_UNFENCED is set" in output
+    assert "advice: HAD_ALLOW_UNFENCED" not in run(*majority, "--set", "HAD_ALLOW_UNFENCED=no")[1]
+
+
 def test_a_wrong_port_is_no_other_machine(good: Path) -> None:
     """An error if an entry is this machine's, but its port is not the one in HAD_ARGS."""
     assert run("--config", str(good), "--set", "HAD_ARGS=-p 6000")[0] == 2
