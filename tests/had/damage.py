@@ -3,9 +3,7 @@
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-SOON = settings(
-    max_examples=150, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck)
-)
+SOON = settings(max_examples=150, suppress_health_check=list(HealthCheck))
 # What readers trip over: depth, other alphabets, halves of characters, ends, huge numbers.
 TEETH = st.sampled_from(
     [
