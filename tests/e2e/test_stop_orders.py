@@ -4,6 +4,7 @@ The scheduler has acknowledged each line in its receipts. It also saves one last
 asked to stop, as slurmctld saves its jobs.
 """
 
+import json
 import os
 import signal
 import time
@@ -12,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from hadelect.core.replication.events import UNKNOWN_MS
 from tests.e2e import lan
 from tests.e2e.host import END, Host, Part
 from tests.e2e.lab import Lab, Pool, until
@@ -32,6 +34,7 @@ class Site:
         self.start(*lab.hosts)
         lab.calm()
         self.is_ok()
+        until(lambda: all(map(has_stored_its_lag, self.heads)), END, lambda: "no lag is stored")
 
     def start(self, *hosts: Host) -> None:
         for host in hosts:
@@ -74,6 +77,12 @@ class Site:
         standby.replication.send_signal(signal.SIGSTOP)
         leader.signal(signal.SIGTERM, Part.SUPERVISOR)
         until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+
+
+def has_stored_its_lag(host: Host) -> bool:
+    """Until then, which is a second after its first copy, a restart makes the lag unknown."""
+    note = host.home / "state/replication.note"
+    return note.exists() and json.loads(note.read_text())["age_ms"] < UNKNOWN_MS
 
 
 def replicates(host: Host) -> bool:
