@@ -8,6 +8,7 @@
 """
 
 import importlib.util
+import os
 import shutil
 import socket
 import subprocess
@@ -148,6 +149,11 @@ NETWORKS = Need(
 IMMUTABLE_FILES = Need(
     "root with CAP_LINUX_IMMUTABLE, and chattr, to make a file immutable",
     lambda: succeeds("touch file; chattr +i file; chattr -i file"),
+)
+# A container's /dev/shm has only 64 MiB, which several workers would fill.
+MEMORY_DISK = Need(
+    "1 GiB of room in /dev/shm",
+    lambda: os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 1 << 30,
 )
 
 if __name__ == "__main__":

@@ -1,21 +1,20 @@
-import os
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.replication.machines import Member, fill
 
 
 @pytest.fixture
 def place(tmp_path: Path) -> Iterator[Path]:
     """In memory if possible: these tests kill processes, not machines, so they need no disk."""
-    memory = Path("/dev/shm")
-    if not os.access(memory, os.W_OK):
+    if not needs.MEMORY_DISK.is_met:
         yield tmp_path
         return
-    with tempfile.TemporaryDirectory(dir=memory) as place:
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as place:
         yield Path(place)
 
 

@@ -27,6 +27,7 @@ from hadelect.replication.files.disk import Worker
 from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
+from hadelect.system.threads import in_a_thread
 from tests.had.members import addresses, config_of, until
 from tests.replication import small_policy
 
@@ -120,7 +121,7 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
         at_exit.callback(store.close)
         daemon = Daemon(prepare(config), around, (worker, store))
         for each in (worker, daemon._upload_worker):
-            at_exit.push_async_callback(asyncio.to_thread, each._thread.shutdown)
+            at_exit.push_async_callback(in_a_thread, each._thread.shutdown)
         await daemon.start()
         one = Running(daemon, store, root)
         one.task = asyncio.create_task(daemon.run())

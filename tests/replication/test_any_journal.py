@@ -25,12 +25,13 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
+from tests import needs
 from tests.replication.journal_writer import NAME, Writer, edit
 from tests.replication.machines import Member, replicate, same
 
 LENGTHS = st.sampled_from([1, 100, BLOCK - 1, BLOCK, 2 * BLOCK + 1, 6 * BLOCK])
 PLACES = st.sampled_from([0.0, 0.3, 0.5, 0.7, 0.9, 1.0])  # As a share of the file's length.
-MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+MEMORY = "/dev/shm" if needs.MEMORY_DISK.is_met else None
 
 
 class Journals(RuleBasedStateMachine):

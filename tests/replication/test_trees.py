@@ -22,7 +22,7 @@ pytestmark = pytest.mark.full
 
 NAMES = st.sampled_from([b"a", b"b", b"new\nline", b"\xff", b" ", b"a/b", b"a/c", b"a/b/c"])
 SIZES = st.sampled_from([0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 3 * BLOCK + 7])
-MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+MEMORY = "/dev/shm" if needs.MEMORY_DISK.is_met else None
 
 
 class Trees(RuleBasedStateMachine):
