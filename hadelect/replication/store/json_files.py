@@ -87,6 +87,8 @@ class JsonFile:
             self._failure = failure
 
     def close(self) -> None:
+        """Drop a write that has not begun, as a crash would."""
+        self._waiting = []
         self._worker.close()
 
 
