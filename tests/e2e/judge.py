@@ -15,7 +15,7 @@ FRESH_NS = 150_000_000  # A scheduler that wrote within this long is there (it w
 
 
 class TwoSchedulers(AssertionError):
-    """The first promise is broken. That is never an accident of a busy machine: no second try."""
+    """The first promise is broken. That is never an accident of a busy machine."""
 
 
 class Journal:
