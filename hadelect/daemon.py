@@ -7,17 +7,22 @@ Runs one Member, and handles the signals and the exit of the process.
    themselves.
 2. A bug of hadelect makes this process exit at once. That is safe, because the supervisor then
    kills the scheduler.
-3. Once the member runs, the event loop touches no file and no resolver.
+3. Once the member runs, the event loop touches no file and no resolver, and no thread waits for
+   them while it has the interpreter lock.
 4. The exit waits for no hung disk, resolver, client or reader of stderr. The process calls os._exit
    as soon as the last messages are sent, or their time limit has passed.
 """
 
 import gc
 
+from hadelect.supervisor.memory import lock_memory, lower_oom_score
+
 if __name__ == "__main__":
     # Imported modules stay in memory anyway. Searching them for garbage would take a tenth of the
     # start-up time.
     gc.disable()
+    lower_oom_score()
+    lock_memory()
 
 import asyncio
 import contextlib
@@ -151,6 +156,7 @@ class Process:
         except (PortError, ValueError) as error:
             self._refused(str(error))
         refused_start.forget(self._prepared.config.state_dir)
+        lock_memory()  # Now with the code of all libraries.
         self._listen_to_signals()
         self._say_start(member)
         member.boot(supervisor)

@@ -9,9 +9,11 @@
 
 import importlib.util
 import os
+import shlex
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import uuid
 from collections.abc import Callable
@@ -113,6 +115,16 @@ PTRACE = Need("root with CAP_SYS_PTRACE, to look into other processes", _can_ins
 PRIORITY = Need(
     "root with CAP_SYS_NICE, to raise a priority",
     lambda: succeeds('[ "$(nice -n -40 nice)" = -20 ]'),
+)
+MEMORY_LOCKS = Need(
+    "root with CAP_IPC_LOCK, to lock memory",
+    lambda: succeeds(
+        f"ulimit -l 0; {shlex.quote(sys.executable)} -ISc"
+        " 'import ctypes, sys; sys.exit(ctypes.CDLL(None).mlock(None, None))'"
+    ),
+)
+OOM_SCORES = Need(
+    "the right to an oom_score_adj of 0", lambda: succeeds("echo 0 > /proc/self/oom_score_adj")
 )
 NAMESPACES = Need(
     "root with CAP_SYS_ADMIN, for namespaces and mounts",

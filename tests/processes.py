@@ -84,6 +84,12 @@ def configure(path: Path, settings: Mapping[str, object]) -> None:
     path.write_text("".join(f"{name} = {value}\n" for name, value in settings.items()))
 
 
+def script(path: Path, text: str) -> Path:
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return path
+
+
 # --- Signals ---
 
 

@@ -27,6 +27,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words
 from hadelect.schedulers.table import advice_on
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
+from hadelect.startup.memory_check import swap_advice
 from hadelect.state_dir.membership import rules_of
 from hadelect.supervisor.linux import lacks
 from hadelect.system.manual import manual
@@ -167,7 +168,8 @@ def checked(subject: Subject, checks: Sequence[ConfigCheck] = CHECKS) -> ConfigR
     if any(refusal is Refusal.HAD_START for _, refusal in errors):
         return with_errors(ConfigReport("", "", warnings=tuple(map(in_full, warnings))), errors)
     report = report_of(changed(subject.config, warnings=warnings))
-    report = replace(report, advice=(*report.advice, *shared_names(subject)))
+    swap = swap_advice(subject.config) if subject.is_here else ()
+    report = replace(report, advice=(*report.advice, *swap, *shared_names(subject)))
     return with_errors(report, errors) if errors else report
 
 

@@ -24,6 +24,7 @@ from collections.abc import Callable, Sequence
 from hadelect.startup.arguments import HAD_PID, Arguments
 from hadelect.supervisor.linux import describe_exit
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
+from hadelect.system.commands import start_process
 from hadelect.system.exits import CONFIGURATION
 from hadelect.system.threads import in_a_daemon_thread
 
@@ -102,7 +103,7 @@ class StandIn:
         hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}
         environment = {name: value for name, value in os.environ.items() if name not in hidden}
         environment[HAD_PID] = str(os.getpid())
-        process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, env=environment)
+        process = start_process(self._command, stdin=subprocess.DEVNULL, env=environment)
         with contextlib.suppress(RuntimeError):  # The loop is closed if HAD is exiting.
             self._loop.call_soon_threadsafe(self._started, process)
         return process.wait()

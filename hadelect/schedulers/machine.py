@@ -15,7 +15,8 @@ from typing import Any
 from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
-from hadelect.system.commands import run_command
+from hadelect.system.accounts import rights_of
+from hadelect.system.commands import run_command, start_process
 from hadelect.system.paths import exists, real_path
 from hadelect.system.text import printable
 
@@ -71,7 +72,7 @@ def run_tool(
     if user and os.geteuid() == 0:
         if (account := account_of(user)) is None:
             return ToolResult(NOT_STARTED, complaint=f"there is no user {user}")
-        rights, environ = _rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
+        rights, environ = rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
     try:
         done = run_command(argv, seconds, given.encode(errors="replace"), env=environ, **rights)
     except subprocess.TimeoutExpired:
@@ -214,9 +215,4 @@ def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
         return False
     questions = [word for right in rights for word in ("-a", f"-{right}", str(path))]
     argv = (find_tool("test") or "test", *questions[1:])
-    return subprocess.run(argv, check=False, **_rights_of(account)).returncode == 1
-
-
-def _rights_of(account: pwd.struct_passwd) -> dict[str, Any]:
-    groups = os.getgrouplist(account.pw_name, account.pw_gid)
-    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
+    return start_process(argv, **rights_of(account)).wait() == 1

@@ -6,7 +6,7 @@ from functools import cache
 
 from hadelect.config.model import Config
 from hadelect.supervisor.fence import SAFE_KINDS
-from hadelect.supervisor.previous_run import fence_in_use
+from hadelect.supervisor.previous_run import living_init
 from hadelect.system.commands import run_command
 
 TRIAL_SECONDS = 10.0
@@ -22,7 +22,8 @@ def why_no_fence(config: Config) -> str:
     if config.witness or config.controllee.external or (config.may_be_unfenced and not is_named):
         return ""
     wanted = (config.fence_tree,) if is_named else SAFE_KINDS
-    if fence_in_use(str(config.state_dir)) in wanted:
+    _, in_use = living_init(str(config.state_dir))
+    if in_use in wanted:
         return ""
     return try_fences(config.fence_tree) or ""
 
@@ -31,7 +32,7 @@ def why_no_fence(config: Config) -> str:
 def try_fences(fence_tree: str) -> str | None:
     """Return why this process can get no safe fence, "" if it can, or None if the trial failed.
 
-    The trial is a program of its own, because a process that has loaded gRPC must not fork.
+    The trial is a program of its own, because a fork of a process with gRPC may only exec.
     """
     argv = [sys.executable, "-P", "-m", "hadelect.supervisor.trial", fence_tree]
     try:

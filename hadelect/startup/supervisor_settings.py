@@ -1,12 +1,12 @@
 """Turns the configuration into the supervisor's settings."""
 
-import os
 import pwd
 
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.schedulers.table import default_environment
 from hadelect.supervisor.packets import Body
 from hadelect.supervisor.spec import ConfigurationError, Spec
+from hadelect.system.accounts import groups_of
 
 
 def program_body(config: Config) -> Body:
@@ -104,5 +104,5 @@ def user_of(controllee: ControlleeSpec) -> Body:
         "home": found.pw_dir,
         "uid": found.pw_uid,
         "gid": found.pw_gid,
-        "groups": os.getgrouplist(found.pw_name, found.pw_gid),
+        "groups": groups_of(found),
     }

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import resource
 import signal
-from contextlib import contextmanager
-from functools import partial
 
 from hadelect.supervisor.fence import kill_each
 from hadelect.supervisor.linux import (
@@ -18,10 +17,11 @@ from hadelect.supervisor.linux import (
     memory_file,
     pidfd_open,
 )
+from hadelect.supervisor.memory import restore_oom_score
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable
     from typing import ClassVar, NoReturn, Protocol
 
     from hadelect.supervisor.user import User
@@ -63,6 +63,7 @@ def detach(out: int, err: int, *kept: int) -> None:
     for number, fd in enumerate(high):
         os.dup2(fd, number)
     close_other_fds(*kept)
+    restore_oom_score()
 
 
 def close_other_fds(*fds: int) -> None:
@@ -131,12 +132,9 @@ def report_exec_error(pipe: int, error: OSError) -> None:
 # 2. The command's output goes to a small memory file that cannot grow. A process that the command
 #    leaves in the background may go on writing to that file. With a pipe, such a process would
 #    block or lose its reader.
-# 3. A process that has loaded gRPC must not fork, so it uses `start_by_spawn`. A process that must
-#    never wait for a slow exec uses `start_by_fork`.
 
 _OUTPUT_BYTES = 64 * 1024
 _MAX_LINE = 200  # At most this many characters of the last line are reported.
-_PYTHON_IGNORES = (signal.SIGPIPE, signal.SIGXFSZ)
 
 
 class Command:
@@ -263,55 +261,48 @@ class SimpleReaper:
         self.status(pid)
 
 
-# --- Three ways to start a command. Each returns its pid ---
+# --- Two ways to start a command. Each returns its pid ---
 
 
-def start_by_spawn(argv: list[str], environment: Environment, output: int) -> int:
-    """Start a program without a fork of this process, and wait for the exec. Raises OSError."""
-    null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
-    outs = [(os.POSIX_SPAWN_DUP2, output, number) for number in (1, 2)]
-    spawn = partial(
-        os.posix_spawnp,
-        argv[0],
-        argv,
-        environment,
-        file_actions=[null, *outs],
-        setsigmask=(),
-        setsigdef=_PYTHON_IGNORES,
-    )
-    with original_fd_limit():
-        try:
-            return spawn(setsid=True)
-        except NotImplementedError:
-            # conda's Python cannot start a session. A process group is enough for `Command.kill`,
-            # but a program that asks at our terminal then waits until its time limit.
-            return spawn(setpgroup=0)
+def start_by_fork(argv: list[str], environment: Environment, out: int, err: int = -1) -> int:
+    """Start a program without waiting for the exec, which may hang on a disk. Raises OSError.
 
-
-def start_by_fork(argv: list[str], environment: Environment, output: int) -> int:
-    """Start a program without waiting for the exec, which may hang on a file server."""
-    pid = os.fork()
+    Without `err`, the program's stderr goes to `out`, too.
+    """
+    pid = _fork()
     if pid == 0:
-        _exec(argv, environment, output)
+        _exec(argv, environment, out, out if err < 0 else err)
     return pid
 
 
 def start_tied(argv: list[str], environment: Environment, output: int) -> int:
     """Like `start_by_fork`, but the kernel kills the child when this process ends."""
-    pid = os.fork()
+    pid = _fork()
     if pid == 0:
         die_with_parent()
-        _exec(argv, environment, output)
+        _exec(argv, environment, output, output)
     return pid
 
 
-def _exec(argv: list[str], environment: Environment, output: int) -> NoReturn:
+def _fork() -> int:
+    """Fork a child that collects no garbage, because a child of the daemon must not enter gRPC."""
+    parent, collects = os.getpid(), gc.isenabled()
+    gc.disable()
+    try:
+        return os.fork()
+    finally:
+        if collects and os.getpid() == parent:
+            gc.enable()
+
+
+def _exec(argv: list[str], environment: Environment, out: int, err: int) -> NoReturn:
     try:
         reset_signals(ignored_signals())
-        detach(output, output)
+        detach(out, err)
+        _restore_fd_limit()
         os.execvpe(argv[0], argv, environment)  # noqa: S606
     except OSError as error:
-        os.write(2, f"cannot run {argv[0]}: {error.strerror}".encode())
+        os.write(2, f"cannot run {argv[0]}: {error.strerror}\n".encode())
     finally:
         os._exit(NOT_RUN)
 
@@ -402,15 +393,7 @@ def raise_fd_limit() -> None:
         _given.append(soft)
 
 
-@contextmanager
-def original_fd_limit() -> Iterator[None]:
-    """Let the programs that a `with` block starts inherit the original limit of open files."""
-    if not _given:
-        yield
-        return
-    raised, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (_given[0], hard))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
+def _restore_fd_limit() -> None:
+    if _given:
+        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(_given[0], hard), hard))

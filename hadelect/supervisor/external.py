@@ -37,7 +37,6 @@ from hadelect.supervisor.child_process import (
     NOT_RUN,
     ChildReaper,
     SimpleReaper,
-    start_by_spawn,
     start_tied,
 )
 from hadelect.supervisor.fence import CgroupFence, KillLoop, kill_below
@@ -68,14 +67,11 @@ class ExternalFence:
     `kill` and `is_gone` never block, so the caller repeats them until `is_gone` returns True.
     """
 
-    def __init__(
-        self, external: External, inner: Fence | None, reaper: Reaper, start: Starter | None = None
-    ) -> None:
+    def __init__(self, external: External, inner: Fence | None, reaper: Reaper) -> None:
         """`inner` is the fence of hadelect's init, or None if there is no init to kill."""
         self._external = external
         self._inner = inner
         self._reaper = reaper
-        self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
         self._kill_command: Command | None = None  # KILL or STOP while it runs.
         # True if the last KILL or STOP began so late that no START of ours can undo it.
@@ -150,7 +146,7 @@ class ExternalFence:
         self._status_due = boottime_ms() + limit_ms
         self._kill_is_final = self.was_running or self._is_init_gone()
         argv = external.kill or external.stop
-        self._kill_command = external.run(argv, limit_ms, self.term, self._reaper, self._start)
+        self._kill_command = external.run(argv, limit_ms, self.term, self._reaper, None)
 
     def _cgroup_has_processes(self) -> bool:
         return self._cgroup_fence is not None and self._external.has_processes()
@@ -199,7 +195,7 @@ class ExternalFence:
         # KILL and STATUS share one limit.
         if self._was_killed and external.kill and not self._kill_failed:
             limit_ms = min(limit_ms, max(_MIN_STATUS_MS, self._status_due - boottime_ms()))
-        return external.run(external.status, limit_ms, self.term, self._reaper, self._start)
+        return external.run(external.status, limit_ms, self.term, self._reaper, None)
 
 
 def was_found(fence: Fence) -> bool:
@@ -217,13 +213,10 @@ def why_not_gone(fence: Fence) -> str:
 
 
 def add_external_fence(external: External | None, fence: Fence) -> Fence:
-    """If another manager runs the scheduler, extend `fence` so that it kills that scheduler, too.
-
-    The result starts its commands without a fork, so the daemon can use it.
-    """
+    """If another manager runs the scheduler, extend `fence` so that it kills that one, too."""
     if external is None:
         return fence
-    return ExternalFence(external, fence, SimpleReaper(), start_by_spawn)
+    return ExternalFence(external, fence, SimpleReaper())
 
 
 def note_running(fence: Fence | None, term: int) -> None:

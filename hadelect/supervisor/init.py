@@ -40,6 +40,7 @@ from hadelect.supervisor.linux import (
     name_process,
     raise_priority,
 )
+from hadelect.supervisor.memory import lock_memory
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -97,6 +98,7 @@ class Init:
         """
         try:
             name_process("hadelect-init")
+            lock_memory()
             raise_priority()
             os.setsid()  # A terminal's ^C and ^Z reach only the supervisor.
             # Close the inherited lock of HAD_STATE_DIR and the daemon's socket, because the init
@@ -176,11 +178,10 @@ class Init:
         state_lock.LockWaiter(self._loop, lock, self._run_prelude, self._end).check()
 
     def _run_prelude(self) -> None:
-        outputs = [(os.POSIX_SPAWN_DUP2, fd, to) for to, fd in enumerate(self._pipes, 1)]
         argv = self._prelude
         try:
             if argv:
-                self._prelude_pid = os.posix_spawn(argv[0], argv, {}, file_actions=outputs)
+                self._prelude_pid = child_process.start_by_fork(argv, {}, *self._pipes)
         except OSError as error:
             os.write(self._pipes[1], f"cannot run {argv[0]}: {error.strerror}\n".encode())
         if self._prelude_pid:

@@ -37,6 +37,8 @@ _PR_SET_CHILD_SUBREAPER = 36
 _TFD_TIMER_ABSTIME = 1
 _TFD_FLAGS = os.O_CLOEXEC | os.O_NONBLOCK
 _MFD_CLOEXEC_SEALING = 1 | 2
+# MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT
+_MCL_ALL_WHEN_USED = 0xE000 if os.uname().machine.startswith(("ppc", "sparc")) else 7
 _F_ADD_SEALS, _F_GET_SEALS = 1033, 1034
 _SEAL_SHRINK, _SEAL_GROW = 2, 4
 # These numbers are the same on all architectures except Alpha and MIPS. glibc has wrappers for
@@ -207,6 +209,14 @@ def raise_priority() -> None:
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     except OSError:
         return  # We are not root, or are in a container. A busy machine may then delay a kill.
+
+
+def lock_pages(address: int, length: int) -> None:
+    _call("mlock", ctypes.c_void_p(address), ctypes.c_size_t(length))
+
+
+def lock_pages_when_used() -> None:
+    _call("mlockall", _MCL_ALL_WHEN_USED)
 
 
 def adopt_orphans() -> None:

@@ -158,14 +158,16 @@ def read(path: str) -> packets.Body:
     return body
 
 
-def fence_in_use(state_dir: str) -> str:
-    """Return the kind of the recorded init's fence, or "" unless that init is known to be alive."""
+def living_init(state_dir: str) -> tuple[int, str]:
+    """Return the recorded init's pid and fence, or (0, "") unless it is known to be alive."""
     try:
         body = read(f"{state_dir}/{FILE}")
-        is_alive = start_time(number(body, "pid")) == number(body, "start_time") != 0
-        return text(body, "fence") if is_alive and text(body, "boot_id") == boot_id() else ""
+        pid = number(body, "pid")
+        is_alive = start_time(pid) == number(body, "start_time") != 0
+        is_ours = is_alive and text(body, "boot_id") == boot_id()
+        return (pid, text(body, "fence")) if is_ours else (0, "")
     except (OSError, ValueError, double_slot_file.NewerSlotError):
-        return ""
+        return 0, ""
 
 
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:

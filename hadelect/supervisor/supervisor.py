@@ -44,6 +44,7 @@ from hadelect.supervisor.linux import (
     pidfd_open,
     raise_priority,
 )
+from hadelect.supervisor.memory import lock_memory, lower_oom_score, restore_oom_score
 from hadelect.supervisor.packets import Body, JunkError, Packet
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -95,6 +96,7 @@ class Supervisor:
 
     def run(self) -> int:
         """Start the daemon, supervise it until HAD is to exit, and return the exit code."""
+        lock_memory()
         raise_priority()
         adopt_orphans()
         self._children.exclude_existing()
@@ -335,6 +337,7 @@ class Daemon:
         self.sock, theirs = packets.pair()
         os.set_inheritable(theirs.fileno(), True)
         environment = {**os.environ, FD_VARIABLE: str(theirs.fileno())}
+        restore_oom_score()  # The daemon must know the given score, for the tools that it starts.
         try:
             self.pid = os.posix_spawn(
                 command[0],
@@ -345,6 +348,7 @@ class Daemon:
                 setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
             )
         finally:
+            lower_oom_score()
             theirs.close()
         self.pidfd = pidfd_open(self.pid)
         self.started_at = boottime_ms()

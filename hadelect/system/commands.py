@@ -1,4 +1,4 @@
-"""Runs a command with a time limit."""
+"""Starts commands without stopping other threads, and runs them with a time limit."""
 
 import contextlib
 import io
@@ -7,14 +7,28 @@ import select
 import selectors
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Sequence
 from typing import Any
+
+from hadelect.supervisor.memory import restore_oom_score
 
 # How long the pipes are read after the command's exit. A child of the command may keep them open.
 LINGER_SECONDS = 0.5
 _POLL_SECONDS = 0.1
 _LARGEST_PIPE = 1 << 20  # One read of this size empties a pipe.
+# These Pythons keep the interpreter lock from a vfork to the end of the exec (CPython's gh-104372).
+_VFORK_STOPS_THREADS = sys.version_info < (3, 11, 5)
+
+
+def start_process(argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
+    """Call Popen so that only the calling thread waits for a slow exec. Raises OSError."""
+    if _VFORK_STOPS_THREADS:
+        options.setdefault("group", os.getegid())  # With a group, Popen uses a plain fork.
+    process = subprocess.Popen(argv, **options)
+    restore_oom_score(process.pid)
+    return process
 
 
 def run_command(
@@ -28,7 +42,7 @@ def run_command(
     """
     stdin = subprocess.PIPE if given else subprocess.DEVNULL
     options = {"stdin": stdin, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | options
-    with subprocess.Popen(argv, start_new_session=True, **options) as process:
+    with start_process(argv, start_new_session=True, **options) as process:
         end = time.monotonic() + seconds
         try:
             output, errors = _exchange(process, given, end)

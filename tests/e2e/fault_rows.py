@@ -61,7 +61,7 @@ PROCESSES = (
 )
 
 FREEZES = (
-    Fault("daemon_frozen", "The leader's daemon is frozen for three leases, as by SIGSTOP, swapping or a debugger.",
+    Fault("daemon_frozen", "The leader's daemon is frozen for three leases, as by SIGSTOP or a debugger.",
           "Nobody extends the deadline, so the init kills the process tree before the lease ends. Another member leads. When the daemon runs again, it follows the new leader.",
           HowLong.LEASE, "Nothing.", "case21_leader_daemon_frozen"),
     Fault("supervisor_frozen", "The leader's supervisor is frozen for three leases.",

@@ -120,7 +120,7 @@ def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (512, hard))
         child_process.raise_fd_limit()
         argv = ["/bin/sh", "-c", "ulimit -Sn"]
-        os.waitpid(child_process.start_by_spawn(argv, dict(os.environ), 1), 0)
+        os.waitpid(child_process.start_by_fork(argv, dict(os.environ), 1), 0)
         print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], flush=True)
     """
     given, ours = map(int, completed([sys.executable, "-c", code]).stdout.split())

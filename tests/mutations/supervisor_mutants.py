@@ -313,16 +313,36 @@ CHILDREN = (
         "a million calls of close() delay the start",
         test("supervisor/test_child_process.py::test_only_open_descriptors_are_closed"),
     ),
+)
+
+LOCKED = test(
+    "had/test_memory.py::test_all_code_and_data_of_had_is_locked_and_nothing_of_the_scheduler"
+)
+MEMORY = (
     Mutant(
-        "a command stays in the daemon's process group",
+        "the init relies on the supervisor's lock of memory",
+        "supervisor/init.py",
+        "            lock_memory()\n",
+        "",
+        "a fork inherits no lock, so the kill waits for a stalled disk",
+        LOCKED,
+    ),
+    Mutant(
+        "code is locked only after its first use",
+        "supervisor/memory.py",
+        "lock_pages(start, end - start)",
+        "pass",
+        "the first kill must read its code from a stalled disk",
+        LOCKED,
+    ),
+    Mutant(
+        "the scheduler inherits HAD's OOM score",
         "supervisor/child_process.py",
-        "spawn(setpgroup=0)",
-        "spawn()",
-        "its children survive the time limit",
-        test(
-            "supervisor/test_child_process.py::test_a_command_has_its_own_group_if_python_lacks_setsid"
-        ),
+        "    restore_oom_score()\n",
+        "",
+        "a scheduler that takes all memory gets the machine's other services killed",
+        test("had/test_memory.py::test_only_had_gets_a_lower_oom_score"),
     ),
 )
 
-SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN)
+SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN, *MEMORY)

@@ -88,7 +88,7 @@ def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
     with Had(tmp_path / "var") as had:
         had.ready(fence="namespace")
         assert refused_with_few_rights(*files) == ["other"]
-    assert previous_run.fence_in_use(str(tmp_path / "var")) == ""
+    assert previous_run.living_init(str(tmp_path / "var")) == (0, "")
 
 
 @needs.NAMESPACES.mark

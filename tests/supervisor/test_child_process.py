@@ -1,13 +1,10 @@
 """Children start quickly and inherit nothing, also with an old kernel or with conda's Python."""
 
 import json
-import os
-import signal
 import sys
 
 import pytest
 
-from hadelect.supervisor.child_process import start_by_spawn
 from tests.processes import completed
 
 # It prints the descriptors that stay open, and how many numbers os.closerange had to try.
@@ -46,22 +43,3 @@ def test_only_open_descriptors_are_closed(troubles: str, kept: list[int]) -> Non
 def test_a_descriptor_above_the_limit_is_closed_without_proc() -> None:
     left, _ = close_all_but([5], "old-kernel none-free no-proc")
     assert left == [0, 1, 2, 5]
-
-
-def test_a_command_has_its_own_group_if_python_lacks_setsid(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    spawn = os.posix_spawnp
-
-    def spawn_of_conda(*arguments, setsid=False, **options):
-        if setsid:
-            raise NotImplementedError("posix_spawnp: setsid unavailable on this platform")
-        return spawn(*arguments, **options)
-
-    monkeypatch.setattr(os, "posix_spawnp", spawn_of_conda)
-    pid = start_by_spawn(["sleep", "1000"], dict(os.environ), 2)
-    try:
-        assert os.getpgid(pid) == pid
-    finally:
-        os.kill(pid, signal.SIGKILL)
-        os.waitpid(pid, 0)

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 import signal
 from itertools import combinations
 from pathlib import Path
@@ -9,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
+from tests.processes import frozen, script
+from tests.stalled_files import stalled
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 from tests.supervisor.outside import Pair
 
@@ -109,3 +112,17 @@ def test_an_earlier_life_with_another_unit(two: Pair, tmp_path: Path) -> None:
     with Had(tmp_path / "state") as had:
         had.ready()  # A program of ours.
         assert not two.outside.services()
+
+
+def test_the_daemon_runs_while_the_exec_of_its_kill_command_waits(with_kill, tmp_path):
+    had, outside = with_kill.had, with_kill.outside
+    external = outside.spec(kill=True)
+    kill = script(tmp_path / "kill", shlex.join(external["kill"]))
+    had.ready(controllee={"argv": [], "external": external | {"kill": [str(kill)]}})
+    with_kill.running()
+    with frozen(had.process.pid, had.init):
+        with stalled(kill) as exec_waits:
+            had.order("extend", term=1, for_ms=1)
+            had.expect("ControlleeChanged", state="stop_failed")
+            until(exec_waits)
+        until(lambda: not outside.services())

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.processes import script
+from tests.stalled_files import stalled
 from tests.supervisor.harness import FAR_MS, Had, is_alive, processes, until
 
 pytestmark = pytest.mark.ci
@@ -40,3 +42,13 @@ def test_a_prelude_ends_with_the_leadership(had: Had, tmp_path: Path) -> None:
     had.expect_proof()
     assert not is_alive(pid)
     assert not had.living()
+
+
+def test_the_init_answers_while_the_exec_of_a_prelude_waits(had: Had, tmp_path: Path) -> None:
+    had.ready()
+    with stalled(prelude := script(tmp_path / "prelude", "")) as exec_waits:
+        had.order("start", term=1, for_ms=FAR_MS, prelude=[str(prelude)])
+        until(exec_waits)
+        had.extended(1, FAR_MS)
+        assert exec_waits()
+    had.expect_up(1)

@@ -2,11 +2,14 @@
 
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from hadelect.system import commands
 from hadelect.system.commands import run_command
+from tests.processes import script, until
+from tests.stalled_files import stalled
 
 NEVER = 3600  # No test lasts so many seconds.
 
@@ -48,3 +51,11 @@ def test_a_child_that_keeps_the_pipes_open_is_neither_awaited_nor_killed(tmp_pat
     assert (done.returncode, done.stdout) == (0, "ok\n")
     (tmp_path / "ask").write_text("alive\n")
     assert (tmp_path / "answer").read_text() == "alive\n"
+
+
+def test_other_threads_run_while_an_exec_waits(tmp_path):
+    tool = script(tmp_path / "tool", "echo done")
+    with ThreadPoolExecutor() as threads, stalled(tool) as exec_waits:
+        run = threads.submit(run_command, [str(tool)], NEVER)
+        until(exec_waits)
+    assert run.result().stdout == "done\n"

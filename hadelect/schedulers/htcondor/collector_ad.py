@@ -21,17 +21,14 @@ from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
 from hadelect.schedulers.machine import account_of
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
+from hadelect.system.accounts import rights_of
+from hadelect.system.commands import start_process
 from hadelect.system.text import printable
 
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
 # condor_advertise gets this many seconds for all collectors. It waits 20 s for each dead one.
 LIMIT = 60.0
 MISSED = 3  # A collector forgets an ad that is older than this many times HAD_UPDATE_INTERVAL.
-
-# condor_advertise is started through a shell, because HAD's event loop stands still until a new
-# process has loaded its program. The shell is in memory already. So if condor_advertise is on a
-# slow disk, only the shell waits.
-INDIRECT = ("/bin/sh", "-c", 'exec "$0" "$@"')
 
 Value = str | int | bool | None
 
@@ -55,10 +52,7 @@ def _rights_for(config: Config) -> dict[str, Any]:
     spec, argv = config.controllee, config.witnessed_argv or config.controllee.argv
     is_condor = any(Path(word).name.startswith("condor_") for word in argv[:1])
     account = account_of(spec.user) if spec.user and is_condor and os.geteuid() == 0 else None
-    if account is None:
-        return {}
-    groups = os.getgrouplist(account.pw_name, account.pw_gid)
-    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
+    return rights_of(account) if account else {}
 
 
 class CollectorAd:
@@ -104,8 +98,8 @@ class CollectorAd:
     def _run(self, config: Config, program: str, command: str, ad: str = "") -> tuple[str, str]:
         """Send `ad` with condor_advertise. Return the tool's output, and why it failed or ""."""
         environment = {**os.environ, **dict(config.controllee.environment)}
-        with subprocess.Popen(
-            [*INDIRECT, program, command],
+        with start_process(
+            [program, command],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

@@ -14,6 +14,7 @@ import os
 import re
 import time
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 
 from hadelect.core.fault_names import FaultName
@@ -91,8 +92,10 @@ class Refusals:
 
 def _time_of(stamp: str) -> float:
     """Return a time stamp of the log in seconds since 1970, or 0 if it has another format."""
+    # strptime and mktime would read /etc/localtime while they have the interpreter lock.
+    iso, is_known = re.subn(r"^(\d\d)/(\d\d)/(\d\d) ", r"20\3-\1-\2 ", stamp.partition(".")[0])
     try:
-        return time.mktime(time.strptime(stamp.partition(".")[0], "%m/%d/%y %H:%M:%S"))
+        return datetime.fromisoformat(iso).timestamp() if is_known else 0
     except ValueError:
         return 0
 

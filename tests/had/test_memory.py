@@ -1,0 +1,79 @@
+"""HAD's own processes are safe from swapping and from the OOM killer, and pass neither on."""
+
+import mmap
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import needs
+from tests.processes import children, completed, processes, script, until
+
+pytestmark = pytest.mark.ci
+
+
+def parts_of_leader(had):
+    """Wait for the scheduler. Return the pids of supervisor, daemon, init and scheduler."""
+    until(lambda: had.says("NEGOTIATOR runs"), otherwise=had.log.read_text)
+    daemon, *others = children(had.process.pid)
+    (init,) = [
+        pid for pid, name in processes("comm") if pid in others and name == [b"hadelect-init\n"]
+    ]
+    return had.process.pid, daemon, init, *children(init)
+
+
+def mappings_of(pid):
+    """Return each mapping's lines of /proc/PID/smaps, without the mappings of the kernel."""
+    mappings = re.split(r"\n(?=\w+-)", Path(f"/proc/{pid}/smaps").read_text())
+    return [one for one in mappings if not re.search(r"\[(v\w+|sigpage|uprobes)\]", one)]
+
+
+def is_locked(mapping):
+    return "lo" in mapping.partition("VmFlags:")[2].split()
+
+
+@needs.MEMORY_LOCKS.mark
+@needs.PTRACE.mark
+def test_all_code_and_data_of_had_is_locked_and_nothing_of_the_scheduler(had):
+    had.start()
+    *guards, scheduler = parts_of_leader(had)
+    for pid in guards:
+        assert [one for one in mappings_of(pid) if not is_locked(one)] == []
+        code = [one for one in mappings_of(pid) if re.match(r"\S+ r-xp .* /", one)]
+        assert code
+        for one in code:
+            size, resident = re.findall(r"^(?:Size|Rss): +(\d+)", one, re.MULTILINE)
+            assert resident == size, one
+    assert not any(map(is_locked, mappings_of(scheduler)))
+
+
+def test_a_limit_on_locked_memory_makes_no_allocation_fail():
+    code = f"""if True:
+        import contextlib, os, resource
+        from hadelect.supervisor import memory
+        with contextlib.suppress(OSError):
+            os.setuid({needs.NOBODY})
+        resource.setrlimit(resource.RLIMIT_MEMLOCK, ({mmap.PAGESIZE},) * 2)
+        memory.lock_memory()
+        bytes(1 << 26)
+        print(memory.may_lock_memory(), *resource.getrlimit(resource.RLIMIT_MEMLOCK))
+    """
+    done = completed([sys.executable, "-P", "-c", code])
+    assert done.stdout == f"False {mmap.PAGESIZE} {mmap.PAGESIZE}\n", done.stderr
+
+
+@needs.OOM_SCORES.mark
+def test_only_had_gets_a_lower_oom_score(had):
+    """HAD starts with a high score, because only root with CAP_SYS_RESOURCE may go below 0."""
+    # A command of the daemon gets its score just after its exec.
+    waits = 'until grep -qx 950 /proc/$$/oom_score_adj; do :; done; touch "$0.done"'
+    commands = {
+        name: script(had.home / name, waits) for name in ("HAD_PRE_START", "NEGOTIATOR_READY")
+    }
+    had.settings |= commands
+    with_score = ["/bin/sh", "-ec", 'echo 950 >/proc/self/oom_score_adj; exec "$@"', ""]
+    had.run([*with_score, *had.part("hadelect.supervisor", "--")])
+    scores = [int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in parts_of_leader(had)]
+    assert scores == [50, 50, 50, 950]
+    until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))
