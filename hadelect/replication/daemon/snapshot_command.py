@@ -4,11 +4,14 @@ import asyncio
 import contextlib
 import os
 import signal
+import subprocess
+import threading
 from collections.abc import Callable, Sequence
 from tempfile import TemporaryFile
-from typing import IO
 
 from hadelect.core.vocabulary import Term
+from hadelect.system.commands import start_process
+from hadelect.system.threads import in_a_daemon_thread
 
 # The command runs only while the scheduler may run, and for at most COMMAND_TIMEOUT. Its process
 # group is killed afterwards, also after a success. While the scheduler may run, any exit code but 0
@@ -35,46 +38,43 @@ class SnapshotCommand:
         argv = self._argv()
         if not argv or not self._wanted():
             return
-        # A pipe would not do, because a leftover process could keep it open.
-        with TemporaryFile() as output:
-            await self._run(argv, term, output)
-
-    async def _run(self, argv: Sequence[str], term: Term, output: IO[bytes]) -> None:
-        name = f"REPLICATION_SNAPSHOT_COMMAND ({argv[0]})"
-        environ = {**os.environ, "HADELECT_TERM": str(term)}
-        environ.pop("NOTIFY_SOCKET", None)
-        try:
-            process = await asyncio.create_subprocess_exec(
-                *argv,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=output,
-                stderr=asyncio.subprocess.STDOUT,
-                env=environ,
-                start_new_session=True,
-            )
-        except OSError as error:
-            raise CommandFailed(f"{name} cannot be run: {error.strerror}") from None
+        is_over = threading.Event()
+        run = in_a_daemon_thread("snapshot command", lambda: _run(argv, term, is_over))
         try:
             async with asyncio.timeout(COMMAND_TIMEOUT):
-                await self._wait_for(process)
+                # The end of the scheduler ends the command, so that no planned stop is delayed.
+                while self._wanted() and not run.done():
+                    await asyncio.wait([run], timeout=POLL_SECONDS)
+            failure = run.result() if self._wanted() else ""
         except TimeoutError:
-            raise CommandFailed(f"{name} did not end within {COMMAND_TIMEOUT:g} s") from None
+            failure = f"did not end within {COMMAND_TIMEOUT:g} s"
+        except OSError as error:
+            failure = f"cannot be run: {error.strerror or error}"
         finally:
-            # We may lack the permission to kill a process, for example one that sudo has started.
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(process.pid, signal.SIGKILL)
-            with contextlib.suppress(TimeoutError):
+            is_over.set()
+            with contextlib.suppress(OSError):  # That includes the TimeoutError.
                 async with asyncio.timeout(KILL_LIMIT):
-                    await process.wait()
-        if process.returncode and self._wanted():
-            output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
-            tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
-            raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
+                    await run
+        if failure:
+            raise CommandFailed(f"REPLICATION_SNAPSHOT_COMMAND ({argv[0]}) {failure}")
 
-    async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
-        """Wait until the command or the scheduler ends, so that no planned stop is delayed."""
-        while self._wanted():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(POLL_SECONDS):
-                    await process.wait()
-                    return
+
+def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> str:
+    """Run the command until it exits or `is_over` is set. Return how it has failed, or ""."""
+    environ = {**os.environ, "HADELECT_TERM": str(term)}
+    environ.pop("NOTIFY_SOCKET", None)
+    # A pipe would not do, because a leftover process could keep it open.
+    with TemporaryFile() as output:
+        streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
+        process = start_process(argv, env=environ, start_new_session=True, **streams)
+        while process.returncode is None and not is_over.is_set():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(POLL_SECONDS)
+        # We may lack the permission to kill a process, for example one that sudo has started.
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGKILL)
+        if not process.wait():
+            return ""
+        output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
+        tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
+    return f"ended with {process.returncode}: {tail or 'no output'}"
