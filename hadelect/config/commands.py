@@ -249,7 +249,7 @@ def _check_unit(settings: Settings, config: Config) -> None:
     if _cgroup_mount() is None:
         settings.error(
             name,
-            "this host has no cgroup v2, whose cgroup.kill (Linux 5.14) kills a unit",
+            "this host has no cgroup v2, through which hadelect kills a unit",
             f"use {settings.controllee}_KILL instead",
         )
     elif unit.startswith("/") and not unit.startswith(f"{_cgroup_mount()}/"):

@@ -83,8 +83,9 @@ class CgroupFence:
     def kill(self) -> None:
         try:
             write(f"{self._path}/cgroup.kill", "1")
-        except FileNotFoundError:
-            return  # The cgroup was removed, so it was empty.
+        except FileNotFoundError:  # The cgroup was removed, or Linux is older than 5.14.
+            for cgroup, _, _ in os.walk(self._path):
+                kill_each(_processes_in(cgroup))
 
     def is_gone(self) -> bool:
         try:
@@ -95,6 +96,15 @@ class CgroupFence:
         except OSError as error:
             # ENODEV means that the cgroup was removed while we read the file, so it was empty.
             return error.errno == errno.ENODEV
+
+
+def _processes_in(cgroup: str) -> list[int]:
+    try:
+        with open(f"{cgroup}/cgroup.procs", "rb") as file:
+            # A process outside our PID namespace is listed as 0.
+            return [pid for pid in map(int, file) if pid]
+    except OSError:  # The cgroup was removed, or contains only threads.
+        return []
 
 
 class SubreaperFence:
