@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
-from tests.e2e.host import Host, Part
+from tests.e2e.host import ROOT, Host, Part
 from tests.e2e.lab import Lab, Pool, until
 
 Build = Callable[[Pool], Lab]
@@ -173,3 +173,30 @@ def test_the_log_hangs(build: Build, mode: str) -> None:
         disk.repair()
     lab.one()
     lab.never_two()
+
+
+@pytest.mark.ci
+def test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it(replicated, tmp_path):
+    pool = replicated(
+        "majority",
+        HAD_SERVICE_ADDRESS="10.77.0.100/24",
+        NEGOTIATOR_USER="root",
+        NEGOTIATOR_READY="/bin/true",
+    )
+    lab, report = pool.lab, tmp_path / "report"
+    for host in lab.hosts:
+        host.environment = {
+            "PYTHONPATH": f"{ROOT}/tests/e2e/file_spy:{ROOT}",
+            "FILE_SPY": str(report),
+        }
+    leader = pool.running()
+    for page in ("/", "/metrics", "/timeline.json"):
+        assert leader.get(page)[0] == 200
+    for command in ("explain", "history", "reload", "handover"):
+        assert leader.cli(command).returncode == 0
+    leader = lab.settled()
+    lab.net.cut(leader.number)
+    lab.settled(*lab.peers(leader))
+    lab.net.mend(leader.number)
+    lab.settled()
+    assert report.read_text() == ""

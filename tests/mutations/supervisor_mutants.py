@@ -343,6 +343,14 @@ MEMORY = (
         "a scheduler that takes all memory gets the machine's other services killed",
         test("had/test_memory.py::test_only_had_gets_a_lower_oom_score"),
     ),
+    Mutant(
+        "the daemon's event loop looks at a file",
+        "had/member.py",
+        "        self._foreign.look()\n",
+        "        self._foreign.look()\n        self.config.state_dir.stat()\n",
+        "a stalled disk stops the heartbeat",
+        test("e2e/test_disks.py::test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it"),
+    ),
 )
 
 SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN, *MEMORY)
