@@ -15,7 +15,7 @@
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -46,7 +46,7 @@ from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
 from hadelect.had.driver import Driver, Observer
 from hadelect.had.stand_in import StandIn
 from hadelect.net.redial import backoff, redial
-from hadelect.net.transport import STREAM_ERRORS, reason
+from hadelect.net.transport import STREAM_ERRORS, StreamEnded, connect, reason
 from hadelect.net.wire import ProtocolError, put_mark, put_version, take_replica, words
 from hadelect.pb import replication_pb2 as pb
 
@@ -257,33 +257,32 @@ class ReplicationClient(Observer):
             serialize = pb.FromHad.SerializeToString
             follow: Any = channel.stream_stream(FOLLOW, request_serializer=serialize)
             self._begin()
-            call = follow(self._outgoing())
             try:
-                await self._listen(call)
-            except (*STREAM_ERRORS, TimeoutError, ProtocolError) as error:
+                await self._in_time(connect(channel))
+                await self._listen(follow(self._outgoing()))
+            except (*STREAM_ERRORS, StreamEnded, TimeoutError, ProtocolError) as error:
                 if not self._answers:
                     raise Unanswered(reason(error)) from None
             finally:
-                call.cancel()
                 self._lost()
 
     async def _listen(self, call: Any) -> None:
-        """Handle the replication daemon's messages until it ends the stream.
+        """Handle the replication daemon's messages until it ends the stream."""
+        try:
+            while isinstance(message := await self._in_time(call.read()), bytes):
+                self._take(parsed(message))
+                self._answers = True
+        finally:
+            call.cancel()
 
-        Raises TimeoutError if the daemon is silent for SILENT_SECONDS.
-        """
-        loop = asyncio.get_running_loop()
-        while True:
-            overdue = loop.call_later(OVERDUE_SECONDS, self._overdue)
-            try:
-                async with asyncio.timeout(SILENT_SECONDS):
-                    message = await call.read()
-            finally:
-                overdue.cancel()
-            if not isinstance(message, bytes):
-                return
-            self._take(parsed(message))
-            self._answers = True
+    async def _in_time(self, answer: Awaitable[object]) -> object:
+        """Wait for the daemon. Raises TimeoutError if it is silent for SILENT_SECONDS."""
+        overdue = asyncio.get_running_loop().call_later(OVERDUE_SECONDS, self._overdue)
+        try:
+            async with asyncio.timeout(SILENT_SECONDS):
+                return await answer
+        finally:
+            overdue.cancel()
 
     def _begin(self) -> None:
         """Queue a new stream's first messages: head nodes, leadership, and unanswered requests."""

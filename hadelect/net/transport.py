@@ -331,6 +331,22 @@ def _hung_up(details: str) -> bool:
     return details.startswith("failed to connect") and _cause_in(details) == "socket closed"
 
 
+async def connect(channel: grpc.aio.Channel) -> None:
+    """Wait until a new channel has its connection. Raises StreamEnded with the reason.
+
+    Call this before opening a stream that is tried again and again. grpc.aio leaks memory for each
+    stream that finds no connection.
+    """
+    for waiting in (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING):
+        if channel.get_state(try_to_connect=True) is waiting:
+            await channel.wait_for_state_change(waiting)
+    if channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+        try:  # Only a call learns the reason. A unary call leaks nothing.
+            await channel.unary_unary("/grpc.health.v1.Health/Check")(b"")
+        except STREAM_ERRORS as error:
+            raise StreamEnded(error) from None
+
+
 async def read(stream: Any) -> bytes:
     """Return the next message on a gRPC stream. Raises StreamEnded."""
     try:

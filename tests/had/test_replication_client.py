@@ -242,7 +242,7 @@ async def test_a_cancel_that_is_lost_in_grpc_ends_it(
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.sleep(3600)
 
-    monkeypatch.setattr(ReplicationClient, "_listen", swallow)
+    monkeypatch.setattr(replication_client, "connect", swallow)
     life = asyncio.create_task(Side(tmp_path / "s").client.keep())
     await reads.wait()
     life.cancel()

@@ -239,8 +239,7 @@ class Link:
             channel = transport.dial(endpoint, local.book.host(self.name), options, local.tls)
             async with AsyncExitStack() as stack:
                 await stack.enter_async_context(channel)
-                call: Any = channel.stream_stream(CONNECT)()
-                hello = await self._exchange_hellos(call, endpoint)
+                call, hello = await self._exchange_hellos(channel, endpoint)
                 connection = stack.pop_all()
         except Unreachable as error:
             self._report_down(error.trouble, str(error))
@@ -276,8 +275,10 @@ class Link:
 
     # --- 2. exchange Hellos --------------------------------------------------------------------
 
-    async def _exchange_hellos(self, call: Any, endpoint: Endpoint) -> Opened:
-        """Send our Hello on a call that we have opened. Then check and return the peer's Hello.
+    async def _exchange_hellos(
+        self, channel: grpc.aio.Channel, endpoint: Endpoint
+    ) -> tuple[Any, Opened]:
+        """Open a call, send our Hello, and check the peer's Hello. Return the call and that Hello.
 
         Raises Unreachable if the expected peer does not answer. Raises HandshakeRefused if the peer
         must not take part in the pool.
@@ -285,6 +286,8 @@ class Link:
         where = f"{endpoint.ip}:{endpoint.port}"
         try:
             async with asyncio.timeout(self._attempt_timeout()):
+                await transport.connect(channel)
+                call: Any = channel.stream_stream(CONNECT)()
                 await self._handshake.send_hello(call)
                 opened = self._local.wire.decode(await transport.read(call))
             self._handshake.judge(opened, where)
@@ -305,7 +308,7 @@ class Link:
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None
         if opened.sender != self.name:
             raise Unreachable(f"{opened.sender} answers at {where}; correct HAD_LIST or DNS")
-        return opened
+        return call, opened
 
     async def _knock_after_tls_failure(self, endpoint: Endpoint) -> str:
         """Find out whether a hadelect with other TLS settings runs at `endpoint`.

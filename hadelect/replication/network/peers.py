@@ -592,10 +592,11 @@ class Peers:
     async def _greet(self, link: Link, channel: grpc.aio.Channel) -> None:
         endpoint = self._book.endpoint(link.name)
         where = f"{endpoint.ip}:{endpoint.port}" if endpoint else link.name
-        call: Any = channel.stream_stream(WATCH)()
         mine = self._greeting()
         try:
             async with asyncio.timeout(min(GREETING_SECONDS, self._local.connection_timeout)):
+                await transport.connect(channel)
+                call: Any = channel.stream_stream(WATCH)()
                 await transport.write(call, self._sealer.word(mine, b"", 0))
                 opened = await read_word(call)
             greeting = self._verify_greeting(opened, where)
