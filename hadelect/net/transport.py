@@ -6,6 +6,7 @@ network/peers.py.
 
 import asyncio
 import contextlib
+import encodings.idna  # noqa: F401 - Otherwise the first look-up of a name would load it from disk.
 import inspect
 import resource
 import socket
