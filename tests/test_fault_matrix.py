@@ -25,6 +25,7 @@ print(json.dumps([rows, sorted(found.unmarked), proving, page(found.proofs)]))
 """
 # What stands beside faults and is none: interfaces, and mistakes that the start itself refuses.
 NO_FAULT = {
+    "test_disks.py::test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it",
     "test_bad_input.py::test_all_errors_at_once",
     "test_junk.py::test_http_answers_nonsense_with_a_refusal",
     "test_misfits.py::test_reset_membership_takes_the_new_list",
