@@ -181,7 +181,7 @@ def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
         f"members: {_members_in_words(request)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
-    text = text_of(request, choice)
+    text = text_of(request, choice, layout.conf)
     require_as_meant(text, layout.conf)
     if pool_name.chosen():
         report.choices.append(_ports_in_words(settings_in(text, layout.conf)))

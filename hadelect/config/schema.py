@@ -190,6 +190,11 @@ VARIABLES: tuple[Variable, ...] = (
 )
 # fmt: on
 
+# The lease that `init` writes if a kill of the scheduler loses something, in seconds. It outlasts a
+# network outage of SHORT_OUTAGE seconds.
+LONG_LEASE = 10
+SHORT_OUTAGE = 7
+
 PRESETS: dict[str, dict[str, str]] = {
     "default": {},
     "fast": {"HAD_HEARTBEAT_INTERVAL": "0.2", "HAD_LEASE_DURATION": "1"},

@@ -666,6 +666,13 @@ def margin(settings: Settings) -> float:
     return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25 if lease > 0.5 else 0)
 
 
+def is_lease_chosen(settings: Settings) -> bool:
+    """Return whether the administrator has set the lease, or a value that must fit the lease."""
+    return not settings.is_default("HAD_LEASE_DURATION") or any(
+        map(settings.is_set, ("HAD_PRESET", "HAD_LEASE_MARGIN"))
+    )
+
+
 def _controllee_name(text: str) -> str:
     if re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", text) and not re.match(
         r"(HAD|REPLICATION)(_|$)", text, re.IGNORECASE

@@ -353,6 +353,7 @@ class Module:
     service: Callable[[Callable[[], Config]], Service] | None = None
     advertiser: Callable[[], Advertiser] | None = None
     habits: Habits = NO_HABITS  # Used only if HAD_SCHEDULER names this module.
+    has_queue: bool = True  # The scheduler stores jobs, so a kill can lose some.
 
 
 def is_path(text: str) -> bool:

@@ -9,6 +9,7 @@ from pathlib import Path
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import NAME
+from hadelect.config.schema import LONG_LEASE
 from hadelect.config.shared_place import (
     CLUSTER,
     LOCAL_FILE_SYSTEMS,
@@ -16,9 +17,12 @@ from hadelect.config.shared_place import (
     mounts_to_guard,
     unmounted,
 )
+from hadelect.config.values import Settings, is_lease_chosen
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
-from hadelect.schedulers.recipe import Recipe, SetupError
+from hadelect.schedulers.recipe import Pool, Recipe, SetupError
+from hadelect.schedulers.table import needs_long_lease
+from hadelect.setup.files import content_of
 from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
 from hadelect.system.mounts import file_system_of
 from hadelect.system.paths import is_dir
@@ -29,6 +33,10 @@ CHOSEN = re.compile(
     r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|ARBITRATION|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
     r"|CONTROLLEE)|STATE_FILE)",
     re.IGNORECASE,
+)
+LEASE = "HAD_LEASE_DURATION"
+WHY_THE_LEASE = (
+    "# A long lease lets the scheduler survive a short network outage. A failover takes this long."
 )
 
 
@@ -119,8 +127,32 @@ def _lock_beside(state: Path) -> Path:
     return (state if is_dir(state) else state.parent) / f"hadelect{SUFFIX}.lock"
 
 
-def text_of(request: InitRequest, choice: Choice) -> str:
-    """Return the text of the new pool's hadelect.conf."""
+def text_of(request: InitRequest, choice: Choice, path: Path) -> str:
+    """Return the text of the new pool's hadelect.conf, which `path` names. Raises SetupError."""
+    lease = _lease_for(_text_with(request, choice, lease=""), path)
+    return _text_with(request, choice, lease)
+
+
+def _lease_for(text: str, path: Path) -> str:
+    """Return the HAD_LEASE_DURATION that must be added to `text`, or "".
+
+    An existing file keeps its lease, so that `init` changes nothing in a pool of an older release.
+    """
+    new = settings_in(text, path)
+    if is_lease_chosen(new) or not _needs_long_lease(new):
+        return ""
+    old = settings_in((content_of(path) or b"").decode(errors="replace"), path)
+    if _needs_long_lease(old):
+        return f"{old.seconds(LEASE):g}" if old.is_set(LEASE) else ""
+    return "" if is_lease_chosen(settings_with_config_d(text, path)) else str(LONG_LEASE)
+
+
+def _needs_long_lease(settings: Settings) -> bool:
+    pool = Pool.of(settings)
+    return needs_long_lease(pool.controllee, pool.state)
+
+
+def _text_with(request: InitRequest, choice: Choice, lease: str) -> str:
     witnesses = ", ".join(entry.name for entry in request.witnesses)
     manual = "See `man hadelect.conf`."
     parts = [
@@ -132,6 +164,7 @@ def text_of(request: InitRequest, choice: Choice) -> str:
         request.http_port and f"HAD_HTTP_ADDRESS = :{request.http_port}",
         f"HAD_ARBITRATION = {choice.mode}",
         choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
+        lease and f"{WHY_THE_LEASE}\n{LEASE} = {lease}",
         f"\n# Mutual TLS. `{HADELECT} certs` shows when the certificates end, and renews them.",
         "HAD_TLS_CERT = $(CONFIG_ROOT)/tls/cert.pem",
         "HAD_TLS_KEY  = $(CONFIG_ROOT)/tls/key.pem",

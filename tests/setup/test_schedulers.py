@@ -10,6 +10,7 @@ import pytest
 
 from hadelect.config.load import load
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.config.schema import LONG_LEASE
 from hadelect.core.frozen import replace
 from hadelect.schedulers import torque
 from hadelect.schedulers.recipe import Pool, deploy
@@ -19,7 +20,7 @@ from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.setup.pool import settings_in
 from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
-from tests.setup.conftest import WITNESS, Machine
+from tests.setup.conftest import MEMBERS, WITNESS, Machine
 
 HOST = socket.gethostname().partition(".")[0]
 ADDRESS = ("--address", "10.0.0.100/24")
@@ -84,6 +85,16 @@ def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler,
     }
     assert list(machine.root.glob("etc/systemd/system/hadelect-had.service.d/*.conf"))
     assert {path: path.read_bytes() for path in theirs} == theirs
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("scheduler", "lease"),
+    [("slurm", LONG_LEASE), ("schedd", LONG_LEASE), ("torque", LONG_LEASE), ("htcondor", 3)],
+)
+def test_a_scheduler_with_a_queue_gets_the_long_lease(machine: Machine, scheduler, lease):
+    machine.init("--scheduler", scheduler, *MEMBERS, *WITNESS, *ADDRESS)
+    assert load(machine.conf).lease == lease
 
 
 @pytest.mark.ci

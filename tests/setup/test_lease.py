@@ -1,0 +1,79 @@
+"""The lease that `init` writes, and the advice for a configuration that lacks it."""
+
+import pytest
+
+from hadelect.config.load import load
+from hadelect.config.schema import LONG_LEASE
+from hadelect.setup.carried_file import read_carried_file
+from hadelect.setup.conf import LEASE, WHY_THE_LEASE
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+
+pytestmark = pytest.mark.ci
+POOL = (*PROGRAM, *MEMBERS, *WITNESS)
+STATE = ("--state", "/tmp/jobs", "--state-is", "local")
+LINES = f"{WHY_THE_LEASE}\n{LEASE} = {LONG_LEASE}\n"
+
+
+def with_lines(machine: Machine, lines: str) -> None:
+    """Set up a pool, and replace the lines about its lease. Release 0.5.0 wrote none."""
+    machine.init(*POOL, *STATE)
+    before, after = machine.conf.read_text().split(LINES)
+    machine.conf.write_text(before + lines + after)
+
+
+def test_only_a_program_with_a_state_gets_the_long_lease(machine: Machine):
+    machine.init(*POOL)
+    assert load(machine.conf).lease == 3
+    machine.init(*POOL, *STATE, "--force")
+    assert load(machine.conf).lease == LONG_LEASE
+    assert LINES in read_carried_file(machine.etc / "carry/10.77.0.3.json").conf
+    assert not machine.report(*POOL, *STATE)["changed"]
+
+
+@pytest.mark.parametrize(
+    ("setting", "lease", "heartbeat"),
+    [
+        ("HAD_LEASE_DURATION=3", 3, 0.5),
+        ("had.had_lease_duration=5", 5, 0.5),
+        ("HAD_PRESET=fast", 1, 0.2),
+        ("HAD_LEASE_MARGIN=1", 3, 0.5),
+        ("HAD_HEARTBEAT_INTERVAL=0.25", LONG_LEASE, 0.25),
+    ],
+)
+def test_the_administrators_timing_wins(machine: Machine, setting, lease, heartbeat):
+    machine.init(*POOL, *STATE, "--set", setting)
+    config = load(machine.conf)
+    assert (config.lease, config.heartbeat) == (lease, heartbeat)
+    assert (LINES in machine.conf.read_text()) == (lease == LONG_LEASE)
+
+
+def test_a_preset_in_config_d_wins(machine: Machine):
+    (machine.etc / "config.d").mkdir(parents=True)
+    (machine.etc / "config.d/site.conf").write_text("HAD_PRESET = fast\n")
+    machine.init(*POOL, *STATE)
+    assert LEASE not in machine.conf.read_text()
+
+
+def test_a_second_run_changes_nothing_in_a_pool_of_an_older_release(machine: Machine):
+    with_lines(machine, "")
+    assert not machine.report(*POOL, *STATE)["changed"]
+
+
+@pytest.mark.parametrize(("lines", "lease"), [("", 3), (f"{LEASE} = 14\n", 14)])
+def test_other_options_keep_the_lease(machine: Machine, lines, lease):
+    with_lines(machine, lines)
+    machine.init(*PROGRAM, *MEMBERS, *STATE, "--force")
+    assert load(machine.conf).lease == lease
+
+
+def test_a_new_member_gets_the_lease_of_the_existing_pool(machine: Machine):
+    with_lines(machine, "")
+    machine.certs("issue", "10.77.0.4")
+    assert LEASE not in read_carried_file(machine.etc / "carry/10.77.0.4.json").conf
+
+
+def test_force_replaces_a_file_that_is_no_configuration(machine: Machine):
+    machine.etc.mkdir(parents=True)
+    machine.conf.write_bytes(b"\xff\0\nif\ninclude : missing\nHAD_LIST = $(\n")
+    machine.init(*POOL, *STATE, "--force")
+    assert load(machine.conf).lease == LONG_LEASE
