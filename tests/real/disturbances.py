@@ -64,10 +64,10 @@ class Users(ABC):
 
     def life(self, scheduler: Schedulers) -> object:
         """Return a value that every restart and every move changes, however short it was."""
-        return {str(head): _first_process(head, scheduler.program) for head in scheduler.running()}
+        return {str(head): first_process(head, scheduler.program) for head in scheduler.running()}
 
 
-def _first_process(machine: Machine, program: str) -> tuple[int, int]:
+def first_process(machine: Machine, program: str) -> tuple[int, int]:
     """Return the start time and the pid of the oldest process with this name."""
     found = []
     for pid in machine.pids_of(program):
