@@ -192,7 +192,7 @@ VARIABLES: tuple[Variable, ...] = (
 
 # The lease that `init` writes if a kill of the scheduler loses something, in seconds. It outlasts a
 # network outage of SHORT_OUTAGE seconds.
-LONG_LEASE = 10
+LONG_LEASE = 12
 SHORT_OUTAGE = 7
 
 PRESETS: dict[str, dict[str, str]] = {
