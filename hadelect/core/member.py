@@ -426,6 +426,7 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         return
     if rules.machines and not is_from_counted_machine(rules, state, sender, message):
         return  # The stream of this refused machine is about to be closed.
+    candidate.note_return(rules, state, sender)
     match message:
         case Probe(_, sent_at):
             goes_on = state.leading is not None and state.now < state.leading.deadline

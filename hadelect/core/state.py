@@ -445,6 +445,8 @@ class State(Frozen):
     heard_at: Millis = LONG_AGO  # When we last had an Alive or a ProbeReply from `leader`.
     told_at: Millis = LONG_AGO  # When another member last heard `leader`, by that member's report.
     probed_at: Millis = LONG_AGO  # When we last sent a Probe to a silent leader.
+    # When a peer last came back while we reached no majority without `leader`.
+    cut_off_until: Millis = LONG_AGO
     lease_ms: Millis = Millis(0)  # From the last Alive that we followed, or 0 before the first one.
     # The time that our own stalls have added to `patience_until` since the leader was last heard.
     # Stalls add one lease at most.

@@ -8,6 +8,7 @@ from hadelect.core.events import (
     DeathNotice,
     Persisted,
     PersistFailed,
+    ReplicaChanged,
     SupervisorReady,
     Tick,
 )
@@ -31,6 +32,7 @@ from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.leases import active_promise, leader_lives
 from hadelect.core.queries.peers import reached
+from hadelect.core.replication.versions import Replica
 from hadelect.core.state import Phase
 from hadelect.core.vocabulary import (
     CALL_MS,
@@ -583,6 +585,26 @@ def test_mode_none_the_silent_leader_has_one_round() -> None:
     member.hear(A, Report(peer_state()))
     assert not sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
     assert sent(member.wait(500), VoteRequest, C)
+
+
+@pytest.mark.parametrize(
+    ("replicates", "was_cut_off", "waits"),
+    [(True, True, True), (True, False, False), (False, True, False)],
+)
+def test_a_standby_that_was_cut_off_waits_for_the_old_leaders_state(replicates, was_cut_off, waits):
+    member = Member(replace(rules_of(B), replicates=replicates))
+    member.feed(ReplicaChanged(Replica(ready=True)))
+    member.hear(C, Report(peer_state()))
+    member.follow(A, 64)
+    member.feed(Persisted(member.state.record.serial))
+    member.wait(2000)
+    if not was_cut_off:
+        member.hear(C, Report(peer_state()))
+    member.wait(1200)
+    assert bool(sent(reply(member, C), VoteRequest)) != waits
+    if waits:
+        member.wait(1000)
+        assert sent(reply(member, C), VoteRequest)
 
 
 def test_a_stalled_member_extends_its_patience_by_its_own_stall() -> None:

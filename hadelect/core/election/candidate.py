@@ -37,7 +37,7 @@ from hadelect.core.messages import (
 )
 from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.leases import active_promise, leader_lives
-from hadelect.core.queries.peers import reached
+from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.queries.ranking import seniors_ahead, waits_for_embargoed_senior
 from hadelect.core.queries.terms import credible, next_own_term
 from hadelect.core.scheduler import actions
@@ -165,6 +165,31 @@ def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) 
     state.heard_at, state.stalled_ms = state.now, Millis(0)
     wait_again(state, Millis(state.now + rules.lease_ms))
     state.log(Kind.LEADER_ANSWERS, leader=sender)
+
+
+# --- After a network outage, the old leader gets time to come back ---
+#
+# If we were cut off ourselves, the leader's silence does not show that its machine has failed. Its
+# scheduler went on writing for most of a lease, and no other copy has these writes. Links and
+# connections do not all return at the same moment, so the first majority may lack the old leader.
+
+RETURN_MS = 4000
+
+
+def note_return(rules: Rules, state: Draft, sender: Name) -> None:
+    """Remember the time if we were cut off until now. Call this before `sender` counts as heard."""
+    if not rules.replicates or reaches(rules, state.peer(sender), state.now):
+        return
+    others = [name for name in reached(rules, state, state.now) if name != state.leader]
+    if not rules.has_majority((rules.me, *others)):
+        state.cut_off_until = state.now
+
+
+def awaits_old_leader(rules: Rules, state: State, candidacy: Candidacy) -> bool:
+    if candidacy.phase is not Phase.PREVOTE or candidacy.cause is not Cause.SILENCE:
+        return False
+    is_early = state.now < state.cut_off_until + min(RETURN_MS, rules.lease_ms // 3)
+    return is_early and candidacy.silent is not None
 
 
 # --- The phases: pre-vote and vote ---
@@ -439,7 +464,8 @@ def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) 
         if rules.uses_lock and candidacy.phase is Phase.PREVOTE:
             # The lock answers sooner than a member of higher priority, which may object.
             objections = objections or bool(unanswered(rules, state, candidacy))
-        return rules.has_majority(candidacy.grants) and (over or not objections)
+        waits = awaits_old_leader(rules, state, candidacy) or (objections and not over)
+        return rules.has_majority(candidacy.grants) and not waits
     if any(refusal not in NOT_VOTING for _, refusal in candidacy.refusals):
         return False
     silent = unanswered(rules, state, candidacy)
