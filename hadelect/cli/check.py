@@ -20,12 +20,13 @@ from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback
+from hadelect.config.schema import LONG_LEASE, SHORT_OUTAGE
 from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words
-from hadelect.schedulers.table import advice_on
+from hadelect.schedulers.table import advice_on, needs_long_lease
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.startup.memory_check import swap_advice
 from hadelect.state_dir.membership import rules_of
@@ -270,6 +271,7 @@ def advice(config: Config) -> tuple[str, ...]:
             "HAD_ALLOW_UNFENCED is set: if the scheduler gets no PID namespace and no cgroup, two"
             f" schedulers may run after some failures; see `{HADELECT} help unfenced`"
         )
+    found += _lease_advice(config)
     found += advice_on(config)
     if config.controllee.external is not None:
         found.append(commands.sure_way(config.controllee.name, config.controllee.external))
@@ -279,6 +281,18 @@ def advice(config: Config) -> tuple[str, ...]:
             ports += f", TCP to {_ports(config.replication.daemons)}"
         found.append(f"firewalls between the members must let {ports}")
     return tuple(found)
+
+
+def _lease_advice(config: Config) -> Iterator[str]:
+    if config.is_lease_chosen or config.witness:
+        return
+    if needs_long_lease(config.controllee, config.state_paths):
+        yield (
+            f"with the lease of {config.lease:g} s, a short network outage can restart the"
+            f" scheduler and lose its last changes; HAD_LEASE_DURATION = {LONG_LEASE} outlasts an"
+            f" outage of {SHORT_OUTAGE} s, but a failover then takes {LONG_LEASE} s; see"
+            f" {manual('admin/configure.md', 'Timing')}"
+        )
 
 
 def _ports(entries: tuple[Address, ...]) -> str:

@@ -28,7 +28,7 @@ from hadelect.config.model import (
 from hadelect.config.parser import Macros
 from hadelect.config.schema import builtins
 from hadelect.config.service_address import service_address_of
-from hadelect.config.values import Settings, timing_in_force
+from hadelect.config.values import Settings, is_lease_chosen, timing_in_force
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
 
@@ -335,6 +335,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         heartbeat=timing.heartbeat,
         lease=timing.lease,
         margin=timing.margin,
+        is_lease_chosen=is_lease_chosen(settings),
         restart_limit=settings.count("HAD_RESTART_LIMIT"),
         restart_window=settings.seconds("HAD_RESTART_WINDOW"),
         unfit_cooldown=settings.seconds("HAD_UNFIT_COOLDOWN"),

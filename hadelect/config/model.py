@@ -157,6 +157,7 @@ class Config:
     allow_insecure: bool
     # True if HAD_HTTP_ADDRESS is set. Otherwise HAD takes any free port if the default is in use.
     http_is_asked: bool = True
+    is_lease_chosen: bool = True  # If False, the lease is only the default.
     # The first element of each pair is a value of core.vocabulary.ActionKind.
     actions: tuple[tuple[str, ActionSpec], ...] = ()
     check: CheckSpec = CheckSpec()

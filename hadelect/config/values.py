@@ -25,6 +25,7 @@ from hadelect.config.errors import Finding, InvalidValue, Place
 from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Language, Macros
 from hadelect.config.schema import (
+    LONG_LEASE,
     PRESETS,
     VARIABLES,
     WITHOUT_EFFECT,
@@ -668,8 +669,11 @@ def margin(settings: Settings) -> float:
 
 def is_lease_chosen(settings: Settings) -> bool:
     """Return whether the administrator has set the lease, or a value that must fit the lease."""
-    return not settings.is_default("HAD_LEASE_DURATION") or any(
-        map(settings.is_set, ("HAD_PRESET", "HAD_LEASE_MARGIN"))
+    return (
+        not settings.is_default("HAD_LEASE_DURATION")
+        or any(map(settings.is_set, ("HAD_PRESET", "HAD_LEASE_MARGIN")))
+        # The lag grows by a lease during a failover, which must not then wait for consent.
+        or settings.seconds("REPLICATION_MAX_LAG") < 2 * LONG_LEASE
     )
 
 

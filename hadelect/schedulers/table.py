@@ -50,7 +50,7 @@ def program_of(spec: ControlleeSpec) -> Program:
 def needs_long_lease(spec: ControlleeSpec, state: Sequence[Path]) -> bool:
     """Return whether a kill of this scheduler can lose something that its users have done."""
     module = _module_that_starts(spec.argv)
-    return module.has_queue if module else bool(state)
+    return module.has_queue if module else bool(state) and spec.name.upper() != "NEGOTIATOR"
 
 
 def default_environment(config: Config) -> dict[str, str]:

@@ -2,8 +2,10 @@
 
 import pytest
 
+from hadelect.cli.check import report_of
 from hadelect.config.load import load
 from hadelect.config.schema import LONG_LEASE
+from hadelect.schedulers.recipe import deploy
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.conf import LEASE, WHY_THE_LEASE
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
@@ -37,6 +39,7 @@ def test_only_a_program_with_a_state_gets_the_long_lease(machine: Machine):
         ("had.had_lease_duration=5", 5, 0.5),
         ("HAD_PRESET=fast", 1, 0.2),
         ("HAD_LEASE_MARGIN=1", 3, 0.5),
+        ("REPLICATION_MAX_LAG=10", 3, 0.5),
         ("HAD_HEARTBEAT_INTERVAL=0.25", LONG_LEASE, 0.25),
     ],
 )
@@ -77,3 +80,26 @@ def test_force_replaces_a_file_that_is_no_configuration(machine: Machine):
     machine.conf.write_bytes(b"\xff\0\nif\ninclude : missing\nHAD_LIST = $(\n")
     machine.init(*POOL, *STATE, "--force")
     assert load(machine.conf).lease == LONG_LEASE
+
+
+@pytest.mark.parametrize(
+    ("settings", "member", "is_advised"),
+    [
+        ((), None, True),
+        ((), "10.77.0.3:51450", False),
+        (("HAD_LEASE_DURATION=3",), None, False),
+        (("HAD_PRESET=default",), None, False),
+        (("REPLICATION_MAX_LAG=10",), None, False),
+        (("HAD_CONTROLLEE=NEGOTIATOR", "NEGOTIATOR=/bin/sleep"), None, False),
+    ],
+)
+def test_the_long_lease_is_only_advice(machine: Machine, settings, member, is_advised):
+    with_lines(machine, "")
+    report = report_of(load(machine.conf, settings, member=member))
+    assert (f"{LEASE} = {LONG_LEASE}" in " ".join(report.advice)) == is_advised
+    assert (report.status, report.warnings) == ("ok", ())
+
+
+def test_the_examples_with_a_queue_have_the_long_lease():
+    examples = [*deploy().glob("slurm/hadelect*.conf"), *deploy().glob("pbs/hadelect*.conf")]
+    assert {LINES in example.read_text() for example in examples} == {True}
