@@ -80,6 +80,7 @@ class Stream:
         self.cancelled: list[str] = []
         self.accepted: list[tuple[float, float]] = []  # When each submission began and ended.
         self.failures = 0
+        self._told: set[str] = set()
         self._runs = queue.witness.site.shared / Path(RUNS).name
         self._free = threading.Semaphore(MOST_COMMANDS)
         queue.witness.sh(f"install -d -m 1777 {RUNS}")
@@ -155,8 +156,11 @@ class Stream:
             "lost": [job_id for job_id in due if job_id not in known],
             "cancellations undone": [job_id for job_id in self.cancelled if job_id in known],
             "begun twice": [job_id for job_id in written if written[job_id].count("began") > 1],
-            "other faults": self.queue.harm(),
         }
+        # The next trial shall not fail for the same jobs.
+        found = {what: [one for one in ids if one not in self._told] for what, ids in found.items()}
+        self._told.update(*found.values())
+        found["other faults"] = self.queue.harm()
         times = sorted(ended for _, ended in self.accepted)
         unserved = max(after - before for before, after in itertools.pairwise(times))
         print(
