@@ -19,9 +19,10 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lineages, provenance, terms, work
 from hadelect.core.replication.effects import ActionDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
-from hadelect.core.replication.records import Phase, Provenance
+from hadelect.core.replication.records import LONG_AGO, Phase, Provenance
 from hadelect.core.replication.state import (
     Draft,
+    Peer,
     Preparing,
     ReplicationRules,
     State,
@@ -40,13 +41,14 @@ from hadelect.core.vocabulary import Millis
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     """Permit the start at once if possible, and otherwise ask all peers for their versions."""
+    has_news = newer(asked.known, state.known)
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
     if needs_no_work(rules, state):
         finish_prepare(rules, state, asked.id, "")
         return
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
-    preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
+    preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial, has_news=has_news)
     if state.writes:  # Our scheduler has ended or found no files, so the files need a new scan.
         state.live = replace(state.live, scanned=False)
     state.peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
@@ -128,9 +130,22 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
     lacks = here is None or newer(state.known, here) or here.term < terms.foreign_term(state)
     young = state.now < state.began + rules.young_ms
     return any(
-        has_not_answered(rules, state, peer, preparing.ask) if peer.up else lacks or young
+        has_not_answered(rules, state, peer, preparing.ask)
+        if peer.up
+        else young or (lacks and may_connect_soon(rules, state, peer, preparing))
         for peer in state.peers
     )
+
+
+def may_connect_soon(
+    rules: ReplicationRules, state: State, peer: Peer, preparing: Preparing
+) -> bool:
+    """Return False if the peer has fallen silent, and nothing shows that its machine is still up.
+
+    After a power cut, the election has already waited a whole lease for that peer.
+    """
+    is_silent = LONG_AGO < peer.heard_at <= state.now - rules.silent_ms
+    return preparing.has_news or not is_silent or lag.too_old(rules, state)
 
 
 def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:

@@ -194,6 +194,26 @@ def test_a_little_may_be_lost_unasked() -> None:
     assert because in warned(pool.daemons[B])
 
 
+@pytest.mark.parametrize(
+    ("silence_ms", "had_knows_more", "waits"),
+    [(12_000, False, False), (12_000, True, True), (100, False, True)],
+)
+def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_knows_more, waits):
+    """If HAD has heard of a later version, the old leader's machine is up."""
+    pool = leading()
+    for name in (B, C):
+        pool.daemons[name].fails[Fetch] = Failure.PEER
+    pool.write(A, 2)
+    crashed(pool)
+    pool.wait(silence_ms)
+    known = pool.daemons[B].state.known
+    known = replace(known, sequence=known.sequence + had_knows_more)
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True))
+    pool.daemons[B].feed(events.Prepare(99, SECOND, known, FIRST))
+    pool.run()
+    assert bool(pool.answer(B, 99)) != waits
+
+
 def behind(pool: Pool, name: str = B) -> None:
     """It hears of a newer version for an hour and cannot have it; then the leader is gone."""
     who = next(one for one in ALL if one == name)
