@@ -5,6 +5,9 @@ skipped after a loss of jobs. The leader makes a new entry before each start of 
 the scheduler has saved further jobs, and after a planned stop. The entry travels in the leader's
 heartbeats. Every member, also a witness, stores the newest entry that it receives. Nothing waits
 for these writes.
+
+A leader that is cut off goes on making entries. So each term has its own range of serial numbers,
+and the entries of the next leader are newer than all of these.
 """
 
 import asyncio
@@ -16,6 +19,7 @@ from pathlib import Path
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.messages import JobIds
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.vocabulary import MAX_TERM, NO_TERM, Term
 from hadelect.system.clock import stamp_at
 from hadelect.system.files import write_whole
 from hadelect.system.paths import exists
@@ -25,6 +29,9 @@ FILE = "job-ids.json"
 FORMAT = 2
 MENTIONED_SECONDS = 86_400
 RETRY_SECONDS = 10.0
+SERIALS_PER_TERM = 2**26  # Enough for ten years of a busy scheduler.
+# Higher terms share one range, because the members refuse a serial above MAX_TERM.
+LAST_RANGE = MAX_TERM // SERIALS_PER_TERM // 2
 
 
 class Ledger:
@@ -37,22 +44,33 @@ class Ledger:
         self._warn = warn
         self._changed = asyncio.Event()
         self.newest = JobIds()
+        self._is_own = False  # Whether this process has made the newest entry.
         try:
             self.newest = read(self._path)
         except (OSError, ValueError, KeyError, TypeError) as error:
             warn(f"{self._path} cannot be read ({error}); the other members know its content")
 
-    def hear(self, entry: JobIds) -> bool:
-        """Store an entry if it is newer than this member's, and return whether it was newer."""
-        is_newer = _rank(entry) > _rank(self.newest)
-        if is_newer:
-            self.newest = entry
-            self._changed.set()
-        return is_newer
+    def hear(self, entry: JobIds, later_id: Callable[[int, int], int] = max) -> bool:
+        """Store an entry if it is newer than this member's, and return whether it was newer.
 
-    def add(self, entry: JobIds) -> None:
-        """Make `entry` the newest entry, with the next serial number."""
-        self.hear(replace(entry, serial=self.newest.serial + 1))
+        If our scheduler has given ids that the next leader has not skipped, add an entry with them.
+        Only their author does that, because an old id may look new once the ids have begun again.
+        """
+        old, was_own = self.newest, self._is_own
+        if _rank(entry) <= _rank(old):
+            return False
+        self.newest, self._is_own = entry, False
+        self._changed.set()
+        is_deposed = was_own and term_of(entry) > term_of(old)
+        if is_deposed and entry.next_id and later_id(entry.next_id, old.next_id) != entry.next_id:
+            self.add(replace(entry, next_id=old.next_id, is_closed=False))
+        return True
+
+    def add(self, entry: JobIds, term: Term = NO_TERM) -> None:
+        """Make `entry` the newest entry. The entry for a start needs the leader's `term`."""
+        serial = max(self.newest.serial + 1, min(term, LAST_RANGE) * SERIALS_PER_TERM)
+        self.newest, self._is_own = replace(entry, serial=serial), True
+        self._changed.set()
 
     async def keep(self) -> None:
         """Write the newest entry to the disk whenever it changes, until cancelled."""
@@ -107,6 +125,11 @@ def read(path: Path) -> JobIds:
         raise ValueError("a newer release has written it")
     defaults = asdict(JobIds())
     return JobIds(**{name: type(usual)(body[name]) for name, usual in defaults.items()})
+
+
+def term_of(entry: JobIds) -> Term:
+    """Return the term in whose range the entry's serial number lies."""
+    return Term(entry.serial // SERIALS_PER_TERM)
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:

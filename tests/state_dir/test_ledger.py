@@ -8,6 +8,8 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
+from hadelect.core.vocabulary import MAX_TERM
+from hadelect.schedulers.id_range import IdRange
 from hadelect.state_dir.ledger import FILE, Ledger, read
 from tests.had.members import until
 
@@ -45,3 +47,36 @@ def test_a_loss_is_mentioned_for_a_day(tmp_path):
     ledger.hear(STORED)
     assert "job ids 10008 to 20008 are void" in ledger.notes(STORED.lost_at + 86_000)[0]
     assert not ledger.notes(STORED.lost_at + 87_000)
+
+
+@pytest.mark.parametrize(
+    ("given", "skipped_to", "next_id"),
+    [(150, 200, 200), (250, 200, 250), (990, 50, 50), (20, 990, 20), (150, 0, 0)],
+)
+def test_a_returning_leader_adds_only_the_ids_that_were_not_skipped(
+    tmp_path, given, skipped_to, next_id
+):
+    old, new = Ledger(tmp_path, pytest.fail), Ledger(tmp_path, pytest.fail)
+    for _ in range(3):
+        old.add(JobIds(next_id=given, lost_at=STORED.lost_at + 1), 64)
+    new.add(replace(STORED, next_id=skipped_to), 65)
+    for hearer, sender in [(new, old), (old, new), (new, old)]:
+        hearer.hear(sender.newest, IdRange(1, 1000, 100).later)
+    assert old.newest == new.newest
+    assert (new.newest.next_id, new.newest.lost_at) == (next_id, STORED.lost_at)
+
+
+def test_a_member_that_was_away_for_long_adds_no_ids(tmp_path):
+    away, leader = Ledger(tmp_path, pytest.fail), Ledger(tmp_path, pytest.fail)
+    away.hear(STORED)
+    leader.add(JobIds(next_id=5), 64)
+    away.hear(leader.newest)
+    assert away.newest == leader.newest
+
+
+def test_serials_grow_and_can_be_sent_whatever_the_terms_are(tmp_path):
+    ledger = Ledger(tmp_path, pytest.fail)
+    for term in (128, 64, MAX_TERM, MAX_TERM):
+        before = ledger.newest.serial
+        ledger.add(STORED, term)
+        assert before < ledger.newest.serial < MAX_TERM

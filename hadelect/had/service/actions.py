@@ -268,7 +268,7 @@ class ServiceActions:
                 lost_jobs=len(plan.lost),
             )
             self._spawn(self._note(Loss(entry.lost_at, first, last), known.lost_at))
-        ledger.add(entry)
+        ledger.add(entry, run.term)
         self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
         self._deps.hear(ran)

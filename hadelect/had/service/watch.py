@@ -156,7 +156,7 @@ class ServiceWatch(Observer):
             report = peer.peer_state.service if peer.peer_state else None
             if report is not None and peer.name == new.leader:
                 self._hangs.remedies = report.remedies
-            if report is not None and self.ledger.hear(report.ids):
+            if report is not None and self.ledger.hear(report.ids, self._service.later_id):
                 self._publish()
         self._service.pid = new.controllee.pid
         if (runs_on := self._where_it_runs(new)) != self._runs_on:

@@ -24,7 +24,7 @@ class Leader:
             self.state, head = State(home), Head(home / "head")
             head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
             service = head.service
-        self.heard, self._ran = [], []
+        self.heard, self._ran, self.term = [], [], Term(64)
         self.ledger = Ledger(home, self.heard.append)
         (home / "history").touch()
         deps = ActionDeps(
@@ -44,7 +44,7 @@ class Leader:
 
     async def hook(self, kind):
         """The administrator has no such hook, so the supervisor reports it as done at once."""
-        run = Run(len(self._ran) + 1, kind, Term(64), Cause.HANDOVER)
+        run = Run(len(self._ran) + 1, kind, self.term, Cause.HANDOVER)
         self.actions.run(run)
         await until(lambda: run in self._ran)
         done = ActionFinished(run.id, Outcome.DONE)
@@ -155,3 +155,16 @@ async def test_a_start_that_is_cancelled_during_the_copy_records_no_loss(leader)
     leader.actions.cancel(Cancel(run.id))
     await until(lambda: done in leader.heard)
     assert leader.ledger.newest == known
+
+
+async def test_a_returning_leader_does_not_replace_the_newest_loss(leader, tmp_path):
+    cut_off = Ledger(tmp_path, pytest.fail)
+    cut_off.hear(leader.ledger.newest)
+    for _ in range(5):
+        cut_off.add(cut_off.newest)
+    leader.term = Term(65)
+    assert await leader.has_skipped()
+    loss = leader.ledger.newest
+    leader.ledger.hear(cut_off.newest)
+    cut_off.hear(loss)
+    assert leader.ledger.newest == cut_off.newest == loss
