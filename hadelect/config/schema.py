@@ -106,7 +106,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_PRESET", WORD, "default", "A preset makes failovers faster by changing the defaults of HAD_HEARTBEAT_INTERVAL and HAD_LEASE_DURATION. `fast` means a heartbeat every 0.2 s and a lease of 1 s. `fastest` means a heartbeat every 0.05 s and a lease of 0.28 s. A value that you set yourself overrides the preset.", words=("default", "fast", "fastest"), change=LIVE),
     Variable("HAD_CONNECTION_TIMEOUT", SECONDS, "5", "One attempt to connect to another member may take at most this long.", 0.1, 600, change=LIVE, equal=True),
     Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "This is the time between two heartbeats of the leader. If the default is too long for the lease, a sixth of the lease is used instead. In mode `lock`, the default is HTCondor's HA_POLL_PERIOD, if that variable is set.", 0.01, 600, change=LIVE, equal=True),
-    Variable("HAD_LEASE_DURATION", SECONDS, "3", "This is the length of the lease. After each heartbeat that enough members have answered, the leader may lead for this long. The other members wait this long for a silent leader before they elect a new one. The lease must be at least 4 heartbeat intervals long. In mode `majority`, at most 15 s are used. In mode `lock`, the default is HTCondor's HA_LOCK_HOLD_TIME, if that variable is set.", 0.1, 3600, change=LIVE, equal=True),
+    Variable("HAD_LEASE_DURATION", SECONDS, "3", "This is the length of the lease. After each heartbeat that enough members have answered, the leader may lead for this long. The other members wait this long for a silent leader before they elect a new one. `hadelect init` writes a longer lease for a scheduler that stores jobs, so that a short network outage does not restart it. The lease must be at least 4 heartbeat intervals long. In mode `majority`, at most 15 s are used. In mode `lock`, the default is HTCondor's HA_LOCK_HOLD_TIME, if that variable is set.", 0.1, 3600, change=LIVE, equal=True),
     Variable("HAD_LEASE_MARGIN", SECONDS, "", "If the leader cannot renew its lease, the scheduler is killed this long before the lease ends. The default is a sixth of the lease. For a lease above 0.5 s, the default is at least 0.25 s. In the modes `majority` and `lock`, hadelect never uses less than a sixth of the lease.", 0.001, 1800, change=LIVE, equal=True),
     # The scheduler.
     Variable("HAD_SCHEDULER", TEXT, "", "This turns on hadelect's support for one kind of scheduler: `slurm`, `htcondor` (the negotiator), `schedd` or `torque`. hadelect then checks that users are served, and repairs the state after a crash. It also uses a built-in probe. For that probe, `<X>_CHECK_INTERVAL` and `<X>_CHECK_TIMEOUT` have a default of 40 s."),
@@ -191,7 +191,7 @@ VARIABLES: tuple[Variable, ...] = (
 # fmt: on
 
 # The lease that `init` writes if a kill of the scheduler loses something, in seconds. It outlasts a
-# network outage of SHORT_OUTAGE seconds.
+# network outage of SHORT_OUTAGE seconds (docs/developer/election-timing.md).
 LONG_LEASE = 12
 SHORT_OUTAGE = 7
 
