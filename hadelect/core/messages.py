@@ -94,6 +94,8 @@ class ServiceReport:
     remedies: int = 0  # How many restarts and moves have been tried against the present hang.
     fault_names: tuple[str, ...] = ()  # One for each of `faults`.
     warning_names: tuple[str, ...] = ()  # One for each of `warnings`, but none before 0.5.0.
+    # Identifies the state that the sender's scheduler has left at an unplanned end, or is "".
+    final_state: str = ""
 
 
 @frozen_struct

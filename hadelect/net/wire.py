@@ -613,6 +613,7 @@ def put_service(report: core.ServiceReport) -> pb.ServiceReport:
         warning_names=fit_names(report.warning_names),
         is_served=report.is_served,
         remedies=report.remedies,
+        final_state=put_words(report.final_state),
     )
 
 
@@ -974,6 +975,7 @@ def take_service(report: pb.ServiceReport) -> core.ServiceReport:
         warning_names=fit_names(report.warning_names),
         is_served=report.is_served,
         remedies=report.remedies,
+        final_state=words(report.final_state, "final_state"),
     )
 
 

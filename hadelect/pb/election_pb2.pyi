@@ -280,7 +280,7 @@ class KilledStop(_message.Message):
     def __init__(self, member: _Optional[str] = ..., term: _Optional[int] = ..., at: _Optional[str] = ..., because: _Optional[str] = ..., resigns: _Optional[bool] = ...) -> None: ...
 
 class ServiceReport(_message.Message):
-    __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies", "warning_names")
+    __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies", "warning_names", "final_state")
     UNSERVED_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     FACTS_FIELD_NUMBER: _ClassVar[int]
@@ -289,6 +289,7 @@ class ServiceReport(_message.Message):
     IS_SERVED_FIELD_NUMBER: _ClassVar[int]
     REMEDIES_FIELD_NUMBER: _ClassVar[int]
     WARNING_NAMES_FIELD_NUMBER: _ClassVar[int]
+    FINAL_STATE_FIELD_NUMBER: _ClassVar[int]
     unserved: str
     term: int
     facts: _containers.RepeatedCompositeFieldContainer[ServiceFact]
@@ -297,7 +298,8 @@ class ServiceReport(_message.Message):
     is_served: bool
     remedies: int
     warning_names: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., is_served: _Optional[bool] = ..., remedies: _Optional[int] = ..., warning_names: _Optional[_Iterable[str]] = ...) -> None: ...
+    final_state: str
+    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., is_served: _Optional[bool] = ..., remedies: _Optional[int] = ..., warning_names: _Optional[_Iterable[str]] = ..., final_state: _Optional[str] = ...) -> None: ...
 
 class ServiceFact(_message.Message):
     __slots__ = ("name", "value")

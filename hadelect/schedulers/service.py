@@ -9,7 +9,7 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 | Would a move do harm? | `harm_of_move`, `last_saved` |
 | How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
-| What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
+| What must be repaired after an unplanned end? | `fingerprint`, `plan_start`, `clean_up` |
 | Which jobs were lost? | `plan_start`, `lost_in`, `note_loss`, `survey` |
 
 The callers are in had/service/. These rules hold for all methods but the constructor,
@@ -115,7 +115,7 @@ class LostJob:
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """A start of the scheduler on a state that lacks the last changes.
+    """A start of the scheduler on a state that may lack the last changes.
 
     `first` and `last` are those of `StartPlan.void`, or 0 if no ids were skipped.
     """
@@ -366,6 +366,16 @@ class Service(ABC):
         on the event loop after `counter`, so it must not block, and must not raise an error.
         """
         return max(one, other)
+
+    def fingerprint(self) -> str:
+        """Return a short text that is equal for two copies only if they have the same queue.
+
+        Return "" if killing the scheduler may lose or damage a change that it has confirmed.
+
+        HAD calls this after an unplanned end, and before the next start on any head node, and waits
+        10 s. If both results are equal, that start is planned as if it followed a planned stop.
+        """
+        return ""
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Return how to repair the state before the scheduler starts, and which job ids to skip.

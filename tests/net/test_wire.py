@@ -90,6 +90,7 @@ peer_states = st.builds(
         warnings=st.just(("the disk will soon be full",)),
         is_served=st.booleans(),
         remedies=st.integers(0, 2),
+        final_state=st.sampled_from(["", "7 c0ffee"]),
     ),
     killed_stop=st.none()
     | st.builds(core.KilledStop, named, number, printable, printable, st.booleans()),

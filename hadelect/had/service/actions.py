@@ -12,7 +12,7 @@ A step that fails or hangs causes a warning. It never prevents the start or the 
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -22,11 +22,11 @@ from hadelect.core.events import ActionFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import ActionKind, Cause, Outcome
+from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.driver import ActionPort
 from hadelect.had.service.loss_events import job_lost
 from hadelect.schedulers.service import Counter, Loss, LostJob, QueryResult, Service, StartPlan
-from hadelect.state_dir.ledger import Ledger
+from hadelect.state_dir.ledger import Ledger, term_of
 from hadelect.system.files import sync_file
 from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
@@ -86,6 +86,8 @@ class ActionDeps:
     # Saves a copy of the state if this start would convert the state to a newer release of the
     # scheduler. Returns a line for the log, or "".
     before_conversion: Callable[[], Awaitable[str]]
+    last_start: Callable[[], Term]  # The last term in which a scheduler may have run in the pool.
+    final_states: Callable[[], Collection[str]]  # Each peer's `ServiceReport.final_state`.
 
 
 class ServiceActions:
@@ -111,6 +113,9 @@ class ServiceActions:
         self.unanswered = 0
         # A warning if our last start followed a crash and its repair could not be planned, or "".
         self.unrepaired = ""
+        self._term: Term | None = None  # The term of our last start, until that scheduler is gone.
+        # See `ServiceReport.final_state`. It is not stored, so a new HAD presumes nothing.
+        self.final_state = ""
 
     def run(self, effect: Run) -> None:
         if effect.action is ActionKind.CHECK and not self._deps.has_own_probe():
@@ -207,7 +212,8 @@ class ServiceActions:
 
         First undo the preparations for the stop, such as a firewall rule. Then, if no job can have
         been lost, record for all members that the next start need not skip job ids. No job is lost
-        if the scheduler saved its state during the stop, or if it failed to start.
+        if the scheduler saved its state during the stop, or if it failed to start. After any other
+        end, tell the members which state the scheduler has left.
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
@@ -223,8 +229,17 @@ class ServiceActions:
             known = ledger.newest.next_id
             next_id = service.later_id(saved.next_id, known) if saved and saved.next_id else known
             ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
-            self._deps.publish()
+        term, self._term = self._term, None
+        if not saved and not self.unrepaired and term == term_of(ledger.newest):
+            self.final_state = await self._present_state()
+        self._deps.publish()
         self._supervisor.actions.run(run)
+
+    async def _present_state(self) -> str:
+        """Return a text that identifies our files together with the ledger's entry, or ""."""
+        serial = self._deps.ledger.newest.serial
+        fingerprint = await self._step("reading the state", self._deps.service.fingerprint)
+        return f"{serial} {fingerprint}" if fingerprint else ""
 
     async def _last_save(self, began: float | None, ended: float) -> Counter | None:
         """Return the next job id if the scheduler saved it when it stopped, or else None.
@@ -254,7 +269,8 @@ class ServiceActions:
         known = ledger.newest
         is_open = known.serial != 0 and not known.is_closed
         follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
-        plan = await self._plan(known.next_id, follows_crash=follows_crash)
+        may_lack = follows_crash and not await self._has_final_state()
+        plan = await self._plan(known.next_id, follows_crash=may_lack)
         self._supervisor.prelude = plan.repair
         entry = replace(ledger.newest, next_id=plan.next_id, is_closed=False)
         has_lost = plan.void is not None or plan.is_lossy
@@ -269,12 +285,22 @@ class ServiceActions:
             )
             self._spawn(self._note(Loss(entry.lost_at, first, last), known.lost_at))
         ledger.add(entry, run.term)
+        self._term, self.final_state = run.term, ""
         self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
         self._deps.hear(ran)
         self._log_plan(plan)
         if scripts := [Path(job.script) for job in plan.lost if job.script]:
             await call(partial(sync_files, scripts), None)
+
+    async def _has_final_state(self) -> bool:
+        """Return whether our files are known to be as the pool's last scheduler has left them."""
+        deps = self._deps
+        # The ledger may have missed a later start, because nothing waits for its entries.
+        if deps.last_start() != term_of(deps.ledger.newest):
+            return False
+        reported = {self.final_state, *deps.final_states()} - {""}
+        return bool(reported) and await self._present_state() in reported
 
     async def _note(self, loss: Loss, earlier_at: int) -> None:
         await call(partial(self._deps.service.note_loss, loss, earlier_at), seconds=None)

@@ -26,6 +26,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts, ServiceReport
 from hadelect.core.queries.peers import reaches
 from hadelect.core.queries.ranking import candidates, turn_of
+from hadelect.core.scheduler.marks import last_start
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
@@ -116,6 +117,8 @@ class ServiceWatch(Observer):
             self._publish,
             self._has_own_probe,
             self._before_conversion,
+            lambda: last_start(self._driver.rules, self._driver.state).term,
+            self._final_states,
         )
         self.actions = ServiceActions(deps, supervisor)
         self._publish()
@@ -138,6 +141,10 @@ class ServiceWatch(Observer):
     def _has_own_probe(self) -> bool:
         return ActionKind.CHECK.value in dict(self._deps.config().actions)
 
+    def _final_states(self) -> list[str]:
+        heard = (peer.peer_state for peer in self._driver.state.peers)
+        return [one.service.final_state for one in heard if one and one.service]
+
     @property
     def _leads(self) -> bool:
         return self._driver.state.leading is not None
@@ -146,7 +153,12 @@ class ServiceWatch(Observer):
         """If our ServiceReport has changed, give it to the core, which sends it to the peers."""
         self._service.is_misread = self.ledger.newest.is_misread
         self._after_loss.hear(self.ledger.newest)
-        self._report = replace(self._report, ids=self.ledger.newest, remedies=self._hangs.remedies)
+        self._report = replace(
+            self._report,
+            ids=self.ledger.newest,
+            remedies=self._hangs.remedies,
+            final_state=self.actions.final_state if self.actions else "",
+        )
         if self._report != self._published:
             self._published = self._report
             self._driver.hear(ServiceChanged(self._report))

@@ -8,6 +8,7 @@ starts on another copy of job_queue.log. An id here is a cluster id, and stands 
 
 import contextlib
 import errno
+import hashlib
 import os
 import re
 import shlex
@@ -272,6 +273,17 @@ class ScheddService(CondorService):
         # The next search begins at the last newline, because the pattern of a record includes it.
         self._read = (header, max(0, end - 1), next_id)
         return next_id
+
+    def fingerprint(self) -> str:
+        """The schedd only appends to its log, or begins a new log with another first line."""
+        try:
+            with Path(self._last_settings()["JOB_QUEUE_LOG"]).open("rb") as file:
+                header, size = file.readline(80), os.fstat(file.fileno()).st_size
+                tail = os.pread(file.fileno(), job_log.CHUNK, max(0, size - job_log.CHUNK))
+        except OSError:
+            return ""
+        is_known = job_log.HEADER.match(header)
+        return f"{size} {hashlib.sha256(header + tail).hexdigest()[:32]}" if is_known else ""
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Skip cluster ids if job_queue.log may lack jobs.

@@ -25,6 +25,7 @@ class Leader:
             head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
             service = head.service
         self.heard, self._ran, self.term = [], [], Term(64)
+        self.last_start, self.final_states = Term(64), []
         self.ledger = Ledger(home, self.heard.append)
         (home / "history").touch()
         deps = ActionDeps(
@@ -34,6 +35,8 @@ class Leader:
             publish=lambda: None,
             has_own_probe=lambda: False,
             before_conversion=lambda: asyncio.sleep(0, ""),
+            last_start=lambda: self.last_start,
+            final_states=lambda: self.final_states,
         )
         self.supervisor = SimpleNamespace(
             prelude=(),

@@ -1,0 +1,87 @@
+"""A schedd that starts on all that the killed schedd wrote has lost nothing."""
+
+import pytest
+
+from hadelect.core.vocabulary import ActionKind, Term
+from tests.configs import replicating
+from tests.had.service.test_actions import Leader
+from tests.schedulers.test_negotiator import Head
+from tests.schedulers.test_schedd import START, submitted
+
+pytestmark = pytest.mark.ci
+SUBMITTED = START + submitted(1)
+REMOVED = f"{SUBMITTED}103 1.0 JobStatus 3\n"
+
+
+def head_node(home, queue):
+    home.mkdir(exist_ok=True)
+    head = Head(home, "schedd", ("condor_schedd",))
+    head.config = replicating(head.config)
+    (home / "job_queue.log").write_text(queue)
+    return Leader(home, head.service)
+
+
+@pytest.fixture
+async def old(tmp_path):
+    leader = head_node(tmp_path, REMOVED)
+    await leader.serves()
+    return leader
+
+
+async def reports_loss(leader):
+    await leader.serves()
+    assert bool(leader.supervisor.prelude) == bool(leader.ledger.newest.lost_at)
+    return bool(leader.ledger.newest.lost_at)
+
+
+@pytest.mark.parametrize("term", [64, 128], ids=["a crash", "an outage"])
+async def test_a_start_on_the_same_files_is_no_loss(old, term):
+    await old.hook(ActionKind.POST_STOP)
+    old.term = term
+    assert not await reports_loss(old)
+
+
+@pytest.mark.parametrize(
+    ("queue", "is_told", "is_loss"),
+    [
+        (REMOVED, True, False),
+        (REMOVED, False, True),
+        (SUBMITTED, True, True),
+        (REMOVED.replace("Status 3", "Status 5"), True, True),
+    ],
+    ids=["the whole queue", "a dead leader", "an older queue", "another queue"],
+)
+async def test_another_head_node_must_know_that_its_copy_is_whole(
+    old, tmp_path, queue, is_told, is_loss
+):
+    await old.hook(ActionKind.POST_STOP)
+    new = head_node(tmp_path / "new", queue)
+    new.ledger.hear(old.ledger.newest)
+    new.term, new.final_states = Term(65), [old.actions.final_state * is_told]
+    assert await reports_loss(new) == is_loss
+
+
+async def test_a_start_that_only_the_voters_know_of_is_a_loss(old):
+    await old.hook(ActionKind.POST_STOP)
+    old.term, old.last_start = Term(128), Term(65)
+    assert await reports_loss(old)
+
+
+async def test_a_leader_that_notices_its_end_late_does_not_speak_for_the_next_schedd(old):
+    old.ledger.add(old.ledger.newest, Term(65))
+    await old.hook(ActionKind.POST_STOP)
+    old.term, old.last_start = Term(128), Term(65)
+    assert await reports_loss(old)
+
+
+async def test_a_restored_backup_skips_ids_although_it_has_the_same_queue(old):
+    await old.hook(ActionKind.POST_STOP)
+    old.ledger.add(old.ledger.newest)
+    assert await reports_loss(old)
+
+
+async def test_a_new_daemon_presumes_nothing_about_its_files(old, tmp_path):
+    booted = head_node(tmp_path, REMOVED)
+    booted.ledger.hear(old.ledger.newest)
+    await booted.hook(ActionKind.POST_STOP)
+    assert await reports_loss(booted)
