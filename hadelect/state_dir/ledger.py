@@ -90,7 +90,7 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return a note for `status` if the scheduler has started without its last changes.
+        """Return a note for `status` if the scheduler may have lost its last changes.
 
         The note is shown for MENTIONED_SECONDS after that start.
         """
@@ -103,7 +103,7 @@ class Ledger:
             else "their job ids may be given again"
         )
         note = (
-            f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes: {ids};"
+            f"at {stamp_at(entry.lost_at)} the scheduler may have lost its last changes: {ids};"
             f" `{HADELECT} lost` names the jobs"
             f" that are known{f' (at least {entry.lost_jobs})' if entry.lost_jobs else ''}"
         )

@@ -45,7 +45,8 @@ async def test_the_newest_entry_is_stored(tmp_path):
 def test_a_loss_is_mentioned_for_a_day(tmp_path):
     ledger = Ledger(tmp_path, pytest.fail)
     ledger.hear(STORED)
-    assert "job ids 10008 to 20008 are void" in ledger.notes(STORED.lost_at + 86_000)[0]
+    (note,) = ledger.notes(STORED.lost_at + 86_000)
+    assert "may have lost its last changes: job ids 10008 to 20008 are void" in note
     assert not ledger.notes(STORED.lost_at + 87_000)
 
 

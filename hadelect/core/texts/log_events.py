@@ -129,7 +129,9 @@ class Kind(Enum):
     HANGS = "{scheduler} hangs: {failures} probes in a row failed ({because})"
     STUCK = "{scheduler} hangs: {because}"
     SERVES = "{scheduler} answers its users"
-    IDS_VOID = "the last changes are lost: job ids {first} to {last} are void; known jobs: {jobs}"
+    IDS_VOID = (
+        "the last changes may be lost: job ids {first} to {last} are void; known jobs: {jobs}"
+    )
     LOSS_UNKNOWN = (
         "the last changes may be lost, and their job ids may be given again: the format of the"
         " state is unknown"

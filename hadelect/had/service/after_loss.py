@@ -1,6 +1,6 @@
 """Cleans up after a loss, on the leader, and records what became of the jobs.
 
-A loss is a start of the scheduler on a state that lacks the last changes. The work goes on for
+A loss is a start of the scheduler on a state that may lack the last changes. The work goes on for
 RECENT_SECONDS, and for up to MENTIONED_SECONDS while something is left to do or to find out. After
 each start of a scheduler, the losses are examined again, because an earlier leader may not have
 finished.
