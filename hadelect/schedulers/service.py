@@ -151,6 +151,8 @@ class StartPlan:
     warning: str = ""  # HAD logs this text as a warning, unless it is "".
     # Jobs may be lost, but no ids can be skipped, as with an unknown format. The loss is recorded.
     is_lossy: bool = False
+    # Variables for this start, in addition to those of `Service.environment`.
+    environment: tuple[tuple[str, str], ...] = ()
 
 
 class Service(ABC):

@@ -99,6 +99,21 @@ def test_the_settings_for_ids_are_respected(head):
     assert start(head, 911, is_unplanned=True).next_id == 161
 
 
+def test_the_schedd_asks_its_own_collector_first_and_keeps_its_trust_domain(head):
+    own = "cm1.example.org:9619"
+    head.configure(f"COLLECTOR_HOST = cm0 {own} cm2", "TRUST_DOMAIN = $(COLLECTOR_HOST)")
+    assert dict(start(head, 3, is_unplanned=True).environment) == {
+        "_CONDOR_COLLECTOR_HOST": f"{own}, cm0, cm2",
+        "_CONDOR_TRUST_DOMAIN": f"cm0 {own} cm2",
+    }
+
+
+@pytest.mark.parametrize("collectors", ["cm1, cm0", "cm3, cm2", ""])
+def test_the_collectors_stay_as_they_are_if_no_order_is_better(head, collectors):
+    head.configure(f"COLLECTOR_HOST = {collectors}")
+    assert not start(head, 3, is_unplanned=True).environment
+
+
 def warnings_of(head, *, leads):
     found = head.service.obstacles(leads=leads, in_doubt=False)
     return [one.text for one in found if one.severity is Severity.WARNING and "format" in one.text]

@@ -113,6 +113,7 @@ class StandIn:
                 self.client.set_peers([tuple(peer) for peer in order["peers"]])
             case "start":
                 self.client.prelude = tuple(order.get("prelude", ()))
+                self.client.environment = tuple(order.get("defaults", {}).items())
                 self.client.start(Start(term, deadline))
             case "extend":
                 self.client.extend(Extend(term, deadline))

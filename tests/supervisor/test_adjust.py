@@ -70,6 +70,18 @@ def test_another_program(had: Had, when: str) -> None:
 
 
 @pytest.mark.ci
+def test_the_defaults_of_one_start_yield_to_the_environment_and_do_not_stay(had: Had) -> None:
+    had.ready("runs")
+    argv = ["/bin/sh", "-c", 'echo "$OWN ${MORE-unset}"; exec sleep 60']
+    adjust(had, program=True, argv=argv, environment=[["OWN", "own"]])
+    for defaults, line in [({"OWN": "ours", "MORE": "more"}, "own more"), ({}, "own unset")]:
+        had.order("start", term=1, for_ms=30_000, defaults=defaults)
+        assert had.expect("output", stream="stdout")["line"] == line
+        had.order("end", term=1)
+        had.expect("ControlleeChanged", state="stopped", asked=False)
+
+
+@pytest.mark.ci
 def test_an_adjustment_that_makes_no_sense_changes_nothing(had: Had) -> None:
     """It is refused with the reason; the scheduler runs on and stops as before."""
     had.running(controllee={"stop_timeout": 600.0})

@@ -46,6 +46,7 @@ FAILED_START_SECONDS = 5.0
 
 class Supervisor(Protocol):
     prelude: tuple[str, ...]  # The next start runs this command first.
+    environment: tuple[tuple[str, str], ...]  # See `StartPlan.environment`.
     has_exited_cleanly: bool  # The last scheduler has exited by itself, with exit code 0.
 
     @property
@@ -271,7 +272,7 @@ class ServiceActions:
         follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
         may_lack = follows_crash and not await self._has_final_state()
         plan = await self._plan(known.next_id, follows_crash=may_lack)
-        self._supervisor.prelude = plan.repair
+        self._supervisor.prelude, self._supervisor.environment = plan.repair, plan.environment
         entry = replace(ledger.newest, next_id=plan.next_id, is_closed=False)
         has_lost = plan.void is not None or plan.is_lossy
         if has_lost:

@@ -44,7 +44,7 @@ from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
 from hadelect.supervisor.linux import boottime_ms, has_ended
-from hadelect.supervisor.packets import Body, JunkError, Packet, number, prose, text, truth
+from hadelect.supervisor.packets import Body, JunkError, Packet, entries, number, prose, text, truth
 from hadelect.supervisor.spec import Spec
 
 if TYPE_CHECKING:
@@ -159,6 +159,10 @@ class SupervisorClient:
         self.init_pid = 0
         # A command that the next start runs before the scheduler.
         self.prelude: tuple[str, ...] = ()
+        # Further defaults for the environment of the next start, and those of the last start.
+        self.environment: tuple[tuple[str, str], ...] = ()
+        self._last_environment = self.environment
+        self._settings: Body = {}  # What the supervisor was told, without these defaults.
         # The scheduler's last run has exited by itself, with exit code 0.
         self.has_exited_cleanly = False
 
@@ -171,7 +175,7 @@ class SupervisorClient:
         Raises ValueError, with the remedy, if the scheduler's user does not exist.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
-        body = configure_body(config)
+        body = self._settings = configure_body(config)
         self._external = Spec(body).external
         self._send(body)
         self.actions.configure(config)
@@ -182,7 +186,8 @@ class SupervisorClient:
         The next start of the scheduler runs `program`. If that is None, it runs the same as before.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
-        self._send(adjust_body(config, program))
+        self._send(body := adjust_body(config, program))
+        self._settings = {**self._settings, **body}
         self.actions.adjust(config)
         self._program = program or self._program
 
@@ -199,6 +204,10 @@ class SupervisorClient:
         self._refusal = ""
         if self._program:
             self.actions.probe_as(self._program)
+        if self.environment or self._last_environment:
+            defaults = [*entries(self._settings, "defaults"), *map(list, self.environment)]
+            self._send({**self._settings, "do": "adjust", "defaults": defaults})
+            self._last_environment = self.environment
         self._expect(effect.deadline)
         self.has_exited_cleanly = False
         prelude, self.prelude = {"prelude": list(self.prelude)} if self.prelude else {}, ()

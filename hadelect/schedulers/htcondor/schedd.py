@@ -17,6 +17,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import ClassVar
 
@@ -121,13 +122,34 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Read the settings of the queue, and cache them. Raises OSError."""
-        self._settings = self._tools.settings("JOB_QUEUE_LOG", "CONDOR_FSYNC", *NUMBERS)
+        """Read the settings that a start needs, and cache them. Raises OSError."""
+        names = ("JOB_QUEUE_LOG", "CONDOR_FSYNC", "COLLECTOR_HOST", "TRUST_DOMAIN", *NUMBERS)
+        self._settings = self._tools.settings(*names)
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
         """Return the cached settings, or read them if there are none. Raises OSError."""
         return self._settings or self._read_settings()
+
+    def _own_first(self, collectors: str) -> list[str]:
+        """Return the entries of COLLECTOR_HOST, beginning with this machine's collector."""
+        own = {short_name(self._config().me.host), short_name(socket.gethostname())}
+        named = values.entries(collectors)
+        return sorted(named, key=lambda one: short_name(host_of(one)) not in own)
+
+    def _collector_order(self, settings: dict[str, str]) -> tuple[tuple[str, str], ...]:
+        """Return the variables that make the schedd ask this machine's collector first.
+
+        The schedd answers nobody while it waits for a dead machine's collector. TRUST_DOMAIN keeps
+        its value, because a pool may derive it from COLLECTOR_HOST, and the tokens depend on it.
+        """
+        collectors = self._own_first(settings["COLLECTOR_HOST"])
+        if collectors == list(values.entries(settings["COLLECTOR_HOST"])):
+            return ()
+        return (
+            ("_CONDOR_COLLECTOR_HOST", ", ".join(collectors)),
+            ("_CONDOR_TRUST_DOMAIN", settings["TRUST_DOMAIN"]),
+        )
 
     # --- Are users served? ---
 
@@ -164,10 +186,8 @@ class ScheddService(CondorService):
 
     def tend(self) -> None:
         """Check that a collector knows the schedd, and that no earlier schedd blocks a slot."""
-        tools, own = self._tools, self._config().me.host
-        named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
-        collectors = sorted(named, key=lambda one: short_name(host_of(one)) != short_name(own))
-        endpoint = self._endpoint()
+        tools, endpoint = self._tools, self._endpoint()
+        collectors = self._own_first(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
         why = _why_unknown(tools, collectors, endpoint)
         self._times_unknown, self._why_unknown = self._times_unknown + 1 if why else 0, why
         self._leftovers.look(tools, collectors, endpoint, time.time())
@@ -286,13 +306,17 @@ class ScheddService(CondorService):
         return f"{size} {hashlib.sha256(header + tail).hexdigest()[:32]}" if is_known else ""
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
+        self._read = (b"", 0, 0)
+        self._leftovers = Leftovers(time.time())
+        settings = self._read_settings()
+        plan = self._plan_ids(settings, given, is_unplanned=is_unplanned)
+        return replace(plan, environment=self._collector_order(settings))
+
+    def _plan_ids(self, settings: dict[str, str], given: int, *, is_unplanned: bool) -> StartPlan:
         """Skip cluster ids if job_queue.log may lack jobs.
 
         A crash or a failover loses jobs only if the spool is replicated or CONDOR_FSYNC is off.
         """
-        self._read = (b"", 0, 0)
-        self._leftovers = Leftovers(time.time())
-        settings = self._read_settings()
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
         is_synced = settings["CONDOR_FSYNC"].lower() in {"", *parser.TRUE}
         may_lack = is_unplanned and (self._config().replication is not None or not is_synced)
