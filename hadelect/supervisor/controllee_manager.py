@@ -35,7 +35,7 @@ from hadelect.supervisor.packets import (
     truth,
 )
 from hadelect.supervisor.previous_run import clean_up, find_leftover, lock_state_dir
-from hadelect.supervisor.process_tree import NoFenceError, ShortageError, spawn_tree
+from hadelect.supervisor.process_tree import EXTERNAL, NoFenceError, ShortageError, spawn_tree
 from hadelect.supervisor.spec import ConfigurationError, Spec
 
 TYPE_CHECKING = False
@@ -367,6 +367,8 @@ class ControlleeManager:
 
     def _on_packet(self, tree: Tree, packet: Packet) -> None:
         body = packet.body
+        if "killed_at" in body:
+            tree.on_killed(number(body, "killed_at"))
         match packet.do:
             case "started" | "daemonised":
                 # In a PID namespace the kernel has translated the pid that came with the packet.
@@ -400,6 +402,8 @@ class ControlleeManager:
             fence = tree.full_fence(self._children)
             tree.kill_loop = KillLoop(self._loop, fence, self._on_gone, self._on_stuck)
         tree.kill_loop.check()
+        if tree.kind != EXTERNAL:
+            tree.on_killed(boottime_ms())
 
     def _on_stuck(self) -> None:
         tree = self._tree
@@ -422,14 +426,16 @@ class ControlleeManager:
         self._loop.unwatch(tree.pidfd)
         self._tree = None
         because = tree.why_ended(self._children.status(tree.pid))
-        killed = because if tree.needs_kill else ""
+        if tree.kind == EXTERNAL:
+            tree.on_killed(boottime_ms())
+        kill = {"killed": because if tree.needs_kill else "", "killed_at": tree.killed_at}
         if tree.is_orphan:
             self._send_death_notice()
         elif tree.stop_reason:
             self._terms.release(tree.term)
-            self._report_released(tree.term, tree.stop_reason, killed)
+            self._report_released(tree.term, tree.stop_reason, **kill)
         elif tree.term:
-            body = {"term": tree.term, "because": because, "asked": False, "killed": killed}
+            body = {"term": tree.term, "because": because, "asked": False, **kill}
             self.report("stopped", (), **body, **tree.faults, is_clean=tree.is_clean)
         elif tree.end_reason:
             self.report("warned", because=f"{tree.end_reason}: it was killed")
@@ -439,10 +445,10 @@ class ControlleeManager:
         else:  # No pause: the scheduler may be restarted here, or this init had not started one.
             self._get_ready()
 
-    def _report_released(self, term: int, because: str, killed: str = "") -> None:
-        """Send the secret to the daemon. `killed` says why a kill was needed, or is ""."""
+    def _report_released(self, term: int, because: str, **kill: object) -> None:
+        """Send the secret to the daemon. `kill` says why and when the scheduler was killed."""
         hashes = {"secret": self._terms.revealed, "next_secret_hash": self._terms.secret_hash}
-        self.report("stopped", (), term=term, because=because, asked=True, killed=killed, **hashes)
+        self.report("stopped", (), term=term, because=because, asked=True, **kill, **hashes)
 
     def _send_death_notice(self) -> None:
         """Remove the service address, and tell all peers that the dead daemon's leadership is over.

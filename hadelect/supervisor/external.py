@@ -494,6 +494,8 @@ class ExternalInit(Init):
         false, the manager might restart the scheduler, so the supervisor first runs KILL.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
+        if manager_knows:
+            body["killed_at"] = boottime_ms()
         packets.send(self._channel, {**body, "stopped": manager_knows, "is_orderly": True})
         os._exit(0)
 
@@ -529,6 +531,7 @@ class ExternalInit(Init):
 
     def _on_gone(self) -> NoReturn:
         """After the scheduler's death, kill what our own commands have left behind, and exit."""
+        packets.send(self._channel, {"do": "gone", "killed_at": boottime_ms()})
         if self._cgroup:
             CgroupFence(self._cgroup).kill()
         kill_below()

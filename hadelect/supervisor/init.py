@@ -350,6 +350,7 @@ class Init:
         if self._kind == "namespace":
             # This hits all processes at once, so none can escape by a fork.
             _signal(-1, signal.SIGKILL)
+            body["killed_at"] = boottime_ms()
             # Report before waiting, because the init answers no `extend` while the processes die.
             # After the report, the supervisor answers the daemon in the init's place.
             packets.send(self._channel, body)
@@ -360,6 +361,7 @@ class Init:
             packets.send(self._channel, body)
             _kill_cgroup(self._cgroup)
         _kill_descendants()
+        body["killed_at"] = boottime_ms()
         if packets.send(self._channel, body) and self._kind == "subreaper":
             # Wait for the supervisor's SIGKILL. While the init lives, the supervisor can tell that
             # the orphans which it adopts do not belong to the scheduler.

@@ -44,7 +44,7 @@ class Tree:
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
         *("kill_loop", "kind", "mounts", "outputs", "pid", "pidfd", "state_lock"),
-        *("is_clean", "needs_kill", "stop_reason", "term"),
+        *("is_clean", "killed_at", "needs_kill", "stop_reason", "term"),
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
@@ -71,6 +71,12 @@ class Tree:
         # Set at the scheduler's start. Cleared when the init reports that the scheduler has ended
         # without a kill.
         self.needs_kill = False
+        # The earliest instant by which SIGKILL is known to have been sent, or 0. For a scheduler of
+        # another manager, it is when the death was verified, because <X>_KILL may fail.
+        self.killed_at = 0
+
+    def on_killed(self, at: int) -> None:
+        self.killed_at = min(self.killed_at or at, at)
 
     def facts(self) -> packets.Body:
         """Return what the daemon needs, besides the pidfd, to kill this process tree by itself."""

@@ -143,6 +143,14 @@ SUPERVISOR_ITSELF = (
 
 INIT = (
     Mutant(
+        "the init does not say when it has killed",
+        "supervisor/init.py",
+        '            body["killed_at"] = boottime_ms()\n',
+        "",
+        "nobody can tell whether the kill came in time",
+        test("supervisor/test_kill_time.py::test_the_first_kill_counts"),
+    ),
+    Mutant(
         "does not wait for the prelude",
         "supervisor/init.py",
         "        if self._prelude_pid:\n            self._loop.after(",

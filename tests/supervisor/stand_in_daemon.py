@@ -84,6 +84,7 @@ class StandIn:
         }
         known = {"fence": self.client.fence_kind, "init": self.client.init_pid}
         known["is_clean"] = self.client.has_exited_cleanly
+        known["killed_at"] = self.client.killed_at
         took_ms = (time.perf_counter_ns() - self.ordered_at) / 1e6  # Since the last order.
         at = boottime_ms()
         self.say(event=type(event).__name__, at=at, took_ms=took_ms, **known, **fields)

@@ -30,6 +30,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Term
 from hadelect.had.supervision.acks import AckTracker, patience_ms, slack_ms
 from hadelect.had.supervision.actions import Actions
+from hadelect.had.supervision.kill_time import KillTime
 from hadelect.had.supervision.messages import (
     exit_event,
     failed_stop_event,
@@ -165,6 +166,12 @@ class SupervisorClient:
         self._settings: Body = {}  # What the supervisor was told, without these defaults.
         # The scheduler's last run has exited by itself, with exit code 0.
         self.has_exited_cleanly = False
+        self._kill_time = KillTime()
+
+    @property
+    def killed_at(self) -> int:
+        """Return when the scheduler's last run was killed, or 0 if that is not known."""
+        return self._kill_time.at
 
     # --- Commands to the supervisor ---
 
@@ -198,6 +205,7 @@ class SupervisorClient:
     def start(self, effect: Start) -> None:
         self._term = effect.term
         self._terms_of_tree = {effect.term}
+        self._kill_time = KillTime()
         self._stderr.clear()
         self._was_ended = False
         self._acks.clear()
@@ -320,6 +328,14 @@ class SupervisorClient:
             lambda: self._on_stuck(because),
         )
         self._ending.check()
+        if self._external:  # <X>_KILL may fail, so its time is taken only in `_on_killed`.
+            self._kill_time.was_alive |= not has_ended(self._pidfd)
+        elif not self._kill_time.by_daemon:
+            self._kill_time.was_alive = True
+            self._note_own_kill()
+
+    def _note_own_kill(self) -> None:
+        self._kill_time.by_daemon = self._kill_time.by_daemon or boottime_ms()
 
     def _on_killed(self, because: str) -> None:
         """Report the scheduler's death, after this daemon has killed the scheduler itself.
@@ -327,6 +343,7 @@ class SupervisorClient:
         Wait at most SECRET_WAIT_S for the supervisor to confirm the death, before the core is told
         of it. If the supervisor is gone, tell the core at once, and make the daemon exit.
         """
+        self._note_own_kill()
         if self._is_lost:
             self._finish_lost(because)
         else:
@@ -351,6 +368,7 @@ class SupervisorClient:
 
     def _report_stopped(self, stopped: ControlleeChanged) -> None:
         """Forget the scheduler's process tree, which is gone, and pass `stopped` to the core."""
+        self._kill_time.settle()
         self._term = Term(0)
         if self._pidfd >= 0 and has_ended(self._pidfd):
             self._fence = None  # The next `init` message brings a new fence.
@@ -446,6 +464,7 @@ class SupervisorClient:
         self._outputs += readers(packet.fds, self._hear_output)
         if number(packet.body, "term") in self._terms_of_tree and self._term:
             note_running(self._fence, self._term)
+            self._kill_time.has_run = True
             self.actions.probed_pid = pid
             self._on_event(ControlleeChanged(self._term, _RUNNING, pid=pid, since=since))
 
@@ -456,6 +475,8 @@ class SupervisorClient:
 
     def _hear_stopped(self, body: packets.Body) -> None:
         term = Term(number(body, "term"))
+        if term in self._terms_of_tree and "killed_at" in body:
+            self._kill_time.settle(number(body, "killed_at"))
         if truth(body, "asked"):
             over = ordered_stop_event(body)
             self._hash = over.next_secret_hash
