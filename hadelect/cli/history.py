@@ -100,7 +100,8 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     the times if the members' clocks differ.
 
     With --moves, the time without a scheduler runs from the exit of the old scheduler to the start
-    of the new one. If the old leader just fell silent, the time runs from its last message.
+    of the new one. If the old leader just fell silent, that gap is unknown, and the line shows the
+    time from its last message.
 
     The exit code is 0, or 3 if no history could be read.
     """

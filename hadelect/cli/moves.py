@@ -26,10 +26,14 @@ def move_line(move: Move) -> str:
 def _two_schedulers(split: dict[str, Any]) -> str:
     length = "an unknown time" if split["seconds"] is None else _length(split["seconds"])
     so_far = " so far" if split["lasts"] else ""
-    return f"split brain, two schedulers for {length}{so_far}, on {' and '.join(split['members'])}"
+    two = "two schedulers" if split["is_certain"] else "two schedulers may have run"
+    return f"split brain, {two} for {length}{so_far}, on {' and '.join(split['members'])}"
 
 
 def _without_scheduler(move: Move) -> str:
     gap, unserved = move["gap_seconds"], move["unserved_seconds"]
-    without = "gap not known" if gap is None else f"{_length(gap)} without a scheduler"
+    if move["gap_is_exact"]:
+        without = f"{_length(gap)} without a scheduler"
+    else:
+        without = f"gap unknown, at most {_length(gap)}" if gap else "gap unknown"
     return without if unserved is None else f"{without}, users served after {_length(unserved)}"

@@ -47,6 +47,7 @@ from hadelect.had.telemetry.advertising import Advertising
 from hadelect.had.telemetry.event_log import EventLog, EventReaders
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.had.telemetry.recorder import recorder_of
+from hadelect.had.telemetry.run_evidence import RunEvidence
 from hadelect.history import history_file
 from hadelect.history.history_file import HistoryReader
 from hadelect.net import ports, tls
@@ -77,6 +78,8 @@ class SupervisorLink(SupervisorPort, Protocol):
     prelude: tuple[str, ...]
     has_exited_cleanly: bool
 
+    @property
+    def killed_at(self) -> int: ...
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None: ...
     def adjust(self, config: Config, program: Body | None) -> None: ...
 
@@ -320,9 +323,9 @@ class Member:
         replication = self._replication
         rivals = RivalWarner(self.peers.rivals, self.log.warning)
         some = (self.recorder, events, self.watchers, self._pulse, self._ad, rivals, replication)
-        watching = tuple(
-            one for one in (*some, self._address, self._drill, self._service) if one is not None
-        )
+        evidence = RunEvidence(lambda: self.rules, lambda: supervisor.killed_at, events.add)
+        more = (self._address, self._drill, self._service, evidence)
+        watching = tuple(one for one in (*some, *more) if one is not None)
         actions = self._service.attach(supervisor) if self._service else None
         peers = PeersAndLock(self.peers, self._lock)
         world = World(peers, self.datagrams, store, supervisor, watching, replication, actions)
@@ -348,7 +351,7 @@ class Member:
         lasting_parts = (self.peers.run(), self.book.keep(), status, socket, hold)
         for part in (*lasting_parts, self._restorer.watch(), self._recall_killed_stop(), *others):
             self._start_task(part)
-        self._start_task(self._splits.keep(self._pool_history))
+        self._start_task(self._splits.keep(self._pool_history, self._events.add))
         config, state = lambda: self.config, lambda: self.driver.state
         disk_fails = self._readiness.add_source(FaultName.STATE_DIR_FAILS, unable=True)
         self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))

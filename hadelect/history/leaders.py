@@ -6,6 +6,9 @@ end, because a candidate records when it last heard from the leader.
 
 For example, cm1 freezes at 5.0 s, and records at 11.0 s that it has lost the leadership. cm2
 recorded at 7.6 s that it had received no heartbeat for 3 s. So cm1 led until 4.6 s.
+
+The scheduler may have run for longer than that. The member's own evidence then corrects the end
+(had/telemetry/run_evidence.py).
 """
 
 from bisect import bisect_right
@@ -20,6 +23,8 @@ from hadelect.history.milestones import Mark, Milestone
 # An election with one of these causes proves that the previous scheduler had stopped.
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
 GAVE_WAY = frozenset((Cause.RESIGN.value, Cause.HANDOVER.value))
+LATE = frozenset((Mark.KILLED_LATE, Mark.OUTLIVES_LEASE))
+EVIDENCE = LATE | {Mark.KILLED_IN_TIME, Mark.STILL_RUNS}
 ROUNDING = 0.1  # An old release rounds the length of a leader's silence to this many seconds.
 CLOCK_SLACK = 2.0  # Even corrected clocks may differ by this many seconds.
 SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
@@ -61,6 +66,17 @@ class Span:
     # The milestones that the member recorded at the begin and at the end.
     first: Milestone | None = None
     last: Milestone | None = None
+    evidence: tuple[Milestone, ...] = ()  # The member's milestones of the kinds in EVIDENCE.
+
+    @property
+    def kill(self) -> Milestone | None:
+        """Return the milestone that says when the scheduler was killed, if there is one."""
+        kills = (Mark.KILLED_IN_TIME, Mark.KILLED_LATE)
+        return next((one for one in self.evidence if one.kind in kills), None)
+
+    @property
+    def outlived_lease(self) -> bool:
+        return any(one.kind in LATE for one in self.evidence)
 
     @property
     def planned_end(self) -> bool:
@@ -161,6 +177,7 @@ def _spans(
         for own in by_member.values()
         for span in _from_own_history(own, begins, ends)
     ]
+    spans = [_with_evidence(span, by_member[span.member], begins, answers) for span in spans]
     last_ends = {span.member: span.end for span in spans}
     spans += _from_followers(ordered, by_member, answers)
     # Add the present span of each active member, if the milestones do not show it. That span may
@@ -178,7 +195,8 @@ def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -
 
     If the member has recorded no end, the span's `last` is None, and the caller must fill in `end`.
     """
-    # A span may have begun before the oldest line. It is yielded only if its end is found.
+    # A span may have begun before the oldest line. It is yielded only if its end is found. A start
+    # of HAD is such an end only if evidence has shown the span, and so given it a term.
     span: Span | None = Span(own[0].member, 0, -inf, 0)
     proven, cold = "", False
     for one in own:
@@ -186,11 +204,13 @@ def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -
             proven = one.other if one.cause in PROVEN else ""
         elif one.kind is Mark.LEADS:
             span, cold = None, one.cause == Cause.COLD_START.value
+        elif one.kind in EVIDENCE and span is not None:
+            span = replace(span, term=span.term or one.term)
         if one.kind is begins and (span is None or span.first is None):
             span = Span(one.member, one.term, one.at, 0, doubt=one.doubt, first=one)
             span, proven, cold = replace(span, after=proven, cold=cold), "", False
         elif one.kind in ends and span is not None:
-            if span.first or one.kind is not Mark.STARTED:
+            if span.first or span.term or one.kind is not Mark.STARTED:
                 doubt = max(span.doubt, one.doubt)
                 yield replace(span, term=span.term or one.term, end=one.at, doubt=doubt, last=one)
             span = None
@@ -235,6 +255,40 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
         return span
     heard = _heard_until(span, last.at, ordered, in_any_term=True)
     return replace(span, end=heard or last.at, exact=False, heard=heard is not None)
+
+
+def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: Answers) -> Span:
+    """Return the span with its member's evidence, and with the end that this evidence shows."""
+    evidence, clear = _evidence_of(span, own, begins)
+    if not evidence:
+        return span
+    span, newest = replace(span, evidence=evidence), evidence[-1]
+    if span.kill:
+        # A process that has survived SIGKILL may have been writing until its death was reported.
+        was_stuck = span.outlived_lease and span.kill.kind is Mark.KILLED_IN_TIME
+        end = max(span.begin, span.kill.at if was_stuck else span.kill.ended_at)
+        is_recorded = span.last and span.last.kind is not Mark.STARTED and not span.outlived_lease
+        last = replace(span.last if span.last and is_recorded else span.kill, ended_before=0.0)
+        return replace(span, end=end, exact=True, heard=False, last=last)
+    if span.outlived_lease and clear is None and span.member in answers.answered:
+        return replace(span, end=answers.now, exact=True, heard=False, last=None)
+    if span.outlived_lease:
+        return replace(span, end=(clear or newest).at, exact=False, heard=False)
+    return replace(span, end=newest.at, exact=False, heard=False) if newest.at > span.end else span
+
+
+def _evidence_of(
+    span: Span, own: Sequence[Milestone], begins: Mark
+) -> tuple[tuple[Milestone, ...], Milestone | None]:
+    """Return the evidence about `span`, and the next milestone at which its scheduler was gone."""
+    found = []
+    for place in range(bisect_right(own, span.begin, key=lambda one: one.at), len(own)):
+        one = own[place]
+        if one.kind in EVIDENCE:
+            found.append(one)
+        elif one.kind in {begins, Mark.LEADS, Mark.READY} and span.last and one.at >= span.last.at:
+            return tuple(found), one
+    return tuple(found), None
 
 
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:

@@ -51,6 +51,12 @@ class Mark(Enum):
     STUCK = "stuck"  # The scheduler cannot be killed.
     PROBE_FAILED = "probe_failed"
     PROBE_PASSED = "probe_passed"
+    # These marks say for how long a scheduler ran while another member may have led.
+    KILLED_IN_TIME = "killed_in_time"
+    KILLED_LATE = "killed_late"  # The kill came after the end of the lease.
+    OUTLIVES_LEASE = "outlives_lease"  # The lease has ended, and the kill has failed so far.
+    STILL_RUNS = "still_runs"  # The scheduler runs, and the head node `other` is unreachable.
+    RIVAL_WAS_PAUSED = "rival_was_paused"  # The scheduler of `other` has outlived our start.
     # These marks concern the hooks, the member's disk and its copy of the state.
     HOOK_FAILED = "hook_failed"  # `other` is the hook.
     DISK_FAILED = "disk_failed"
@@ -79,6 +85,11 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RUNS: (Mark.RUNS, ""),
     Kind.RUNS_EXTERNALLY: (Mark.RUNS, ""),
     Kind.ENDED: (Mark.ENDED, ""),
+    Kind.KILLED_IN_TIME: (Mark.KILLED_IN_TIME, ""),
+    Kind.KILLED_LATE: (Mark.KILLED_LATE, ""),
+    Kind.OUTLIVES_LEASE: (Mark.OUTLIVES_LEASE, ""),
+    Kind.STILL_RUNS: (Mark.STILL_RUNS, "peer"),
+    Kind.RIVAL_WAS_PAUSED: (Mark.RIVAL_WAS_PAUSED, "rival"),
     Kind.STOP_FAILED: (Mark.STUCK, ""),
     Kind.LEFTOVER_RUNS: (Mark.STUCK, ""),
     Kind.PROBE_FAILED: (Mark.PROBE_FAILED, ""),
@@ -112,9 +123,13 @@ class Milestone:
     # `at` may be wrong by this many seconds, as the member's clock has changed since the last read.
     doubt: float = 0.0
     operator: str = ""
-    # How many seconds before the end of a leadership its scheduler had stopped. None for releases
-    # before 0.4.0, which did not record that.
+    # How many seconds before this milestone the scheduler had stopped. None for releases before
+    # 0.4.0, which did not record that.
     ended_before: float | None = 0.0
+
+    @property
+    def ended_at(self) -> float:
+        return self.at - (self.ended_before or 0.0)
 
 
 @frozen_struct

@@ -9,15 +9,24 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Any
 
-from hadelect.core.frozen import replace
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Cause
-from hadelect.history.leaders import Answers, Span, leaderships, reason_for, scheduler_runs
+from hadelect.history.leaders import PROVEN, Answers, Span, leaderships, reason_for, scheduler_runs
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.splits import Split, splits
 from hadelect.system.clock import stamp_at
 
 Move = dict[str, Any]
+
+
+@frozen_struct
+class Gap:
+    """The seconds from the end of a scheduler to the start of the next one. None means unknown."""
+
+    seconds: float | None = None
+    unserved: float | None = None  # Until the next scheduler answered users.
+    is_exact: bool = False  # If false, the old scheduler may have run for longer.
 
 
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
@@ -108,32 +117,31 @@ class Past:
         both = (self._leadership(member, split.begin) for member in split.members)
         return max(both, key=lambda span: span.begin)
 
-    def gaps(self, before: Span | None, span: Span) -> tuple[float | None, float | None]:
-        """Return the seconds until the scheduler of `span` started, and until it answered users.
-
-        Both are measured from the end of the previous scheduler. None means unknown.
-        """
+    def gap(self, before: Span | None, span: Span) -> Gap:
+        """Return the time between the previous scheduler and the scheduler of `span`."""
         own = self._runs_of[span.member]
         place = bisect_left(own, span.begin, key=lambda run: run.begin)
         first = own[place] if place < len(own) and own[place].begin <= span.end else None
         if before is None or first is None or first.first is None:
-            return None, None
+            return Gap()
         place = bisect_left(self._turns, span.begin, key=lambda turn: turn[0])
         last = self._turns[place - 1][1] if place else before
         ended_before = last.last.ended_before if last.last else 0.0
         if not (last.exact or last.heard) or ended_before is None:
-            return None, None
+            return Gap()
         end = last.end - ended_before
         serves = self._served_by[span.member]
         place = bisect_left(serves, first.begin)
         is_served = place < len(serves) and serves[place] <= span.end
         unserved = round(max(0.0, serves[place] - end), 3) if is_served else None
-        return round(max(0.0, first.begin - end), 3), unserved
+        is_proven = span.first is not None and span.first.cause in PROVEN
+        is_exact = is_proven or (last.exact and end <= first.begin)
+        return Gap(round(max(0.0, first.begin - end), 3), unserved, is_exact)
 
 
 def _new_leader(span: Span, before: Span | None, past: Past) -> Move:
     split = past.split_begun_by.get(span)
-    gap, unserved = (0.0, None) if split else past.gaps(before, span)
+    gap = Gap(0.0, is_exact=split.is_certain) if split else past.gap(before, span)
     former = before.member if before else None
     if split and former is None:
         former = next(member for member in split.members if member != span.member)
@@ -144,8 +152,9 @@ def _new_leader(span: Span, before: Span | None, past: Past) -> Move:
         "term": span.term,
         "cause": span.first.cause if span.first else None,
         **_reason(reason_for(span, before)),
-        "gap_seconds": gap,
-        "unserved_seconds": unserved,
+        "gap_seconds": gap.seconds,
+        "gap_is_exact": gap.is_exact,
+        "unserved_seconds": gap.unserved,
         "split": _split_dict(split),
     }
 
@@ -159,6 +168,7 @@ def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None
         "cause": Cause.SPLIT_BRAIN.value,
         **_reason(stopped.last if stopped.exact else None),
         "gap_seconds": 0.0 if split else None,
+        "gap_is_exact": split is not None,
         "unserved_seconds": None,
         "split": _split_dict(split),
     }
@@ -175,4 +185,9 @@ def _split_dict(split: Split | None) -> dict[str, Any] | None:
     if split is None:
         return None
     seconds = None if split.seconds is None else round(split.seconds, 3)
-    return {"members": split.members, "seconds": seconds, "lasts": split.lasts}
+    return {
+        "members": split.members,
+        "seconds": seconds,
+        "lasts": split.lasts,
+        "is_certain": split.is_certain,
+    }

@@ -2,11 +2,15 @@
 
 Such a time is called a split. A run is the span in which one scheduler ran.
 
-`monitor`, `history --moves` and the note in `status` all use this one rule. It accepts two proofs:
+`monitor`, `history --moves` and the note in `status` all use this one rule. It has four parts:
 
 1. One leader has met the other, that is, heard of it. This finds even a very short split.
 2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
    finds a split in which one side was stopped before the network was mended.
+3. A scheduler was alive when another member was free to start one, and that member did start one.
+   The kill came after the end of the lease, or the leader was cut off in mode none. Such a split is
+   also reported if the clocks cannot tell whether the runs overlap.
+4. A member has recorded a split that only the wrong clock of a paused machine showed.
 """
 
 from bisect import bisect_left, bisect_right
@@ -29,6 +33,7 @@ class Split:
     begin: float
     end: float
     is_timed: bool  # If false, the histories show only that both ran at the moment `end`.
+    is_certain: bool = True  # If false, the first scheduler may have been dead or frozen.
 
     @property
     def runs(self) -> list[Span]:
@@ -52,7 +57,10 @@ def splits(
     runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
 ) -> list[Split]:
     """Return the splits, the oldest first. `answered` are the members whose history was read."""
-    found = [*_by_meetings(runs, ordered, answered), *_by_clocks(runs)]
+    found = list(_by_records(runs, ordered))
+    for more in ([*_by_meetings(runs, ordered, answered), *_by_clocks(runs)], _by_evidence(runs)):
+        pairs = {frozenset(split.runs) for split in found}
+        found += [split for split in more if frozenset(split.runs) not in pairs]
     return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
 
 
@@ -152,7 +160,8 @@ def _by_clocks(runs: Sequence[Span]) -> Iterator[Split]:
         stopped, remaining = sorted(pair, key=_ran_until)
         begin = max(earlier.begin, later.begin)
         end = max(begin, _ran_until(stopped))
-        yield Split(stopped, remaining, begin, end, _has_known_end(stopped))
+        is_certain = not earlier.outlived_lease
+        yield Split(stopped, remaining, begin, end, _has_known_end(stopped), is_certain)
 
 
 def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
@@ -164,16 +173,16 @@ def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
 def _has_known_end(run: Span) -> bool:
     """Return whether `run.end` can be trusted as the time at which the scheduler stopped.
 
-    A frozen member records that its lease has run out long after its scheduler was killed.
+    The line that a lease has run out does not say when the scheduler was killed.
     """
-    may_be_late = run.last is not None and run.last.cause == Cause.LOST_AUTHORITY.value
-    return run.heard or (run.exact and not may_be_late)
+    lost_lease = run.last is not None and run.last.cause == Cause.LOST_AUTHORITY.value
+    return run.kill is not None or run.heard or (run.exact and not lost_lease)
 
 
 def _ran_until(run: Span) -> float:
     """Return the last moment at which this scheduler is known to have run."""
     if not _has_known_end(run):
-        return run.begin
+        return run.evidence[-1].at if run.evidence else run.begin
     return run.end - ((run.last.ended_before or 0.0) if run.last else 0.0)
 
 
@@ -200,3 +209,45 @@ def _is_proven(earlier: Span, later: Span, by_term: RunsOf) -> bool:
             return later.after == earlier.member
         later = own[place - 1]
     return False
+
+
+# --- A scheduler was alive when another member was free to start one ---
+
+
+def _by_evidence(runs: Sequence[Span]) -> Iterator[Split]:
+    by_term = _by_member(sorted(runs, key=lambda run: run.term))
+    for place, old in enumerate(runs):
+        until = bisect_left(runs, old.end + CLOCK_SLACK, key=lambda run: run.begin)
+        for new in runs[place + 1 : until] if old.evidence else ():
+            is_successor = new.member != old.member and (old.first or new.term > old.term)
+            if is_successor and _may_overlap(old, new) and not _is_proven(old, new, by_term):
+                stopped, remaining = (new, old) if new.end < old.end else (old, new)
+                end = max(new.begin, _ran_until(stopped))
+                is_timed = _has_known_end(stopped) and end > new.begin
+                is_clear = _ran_until(old) - new.begin > CLOCK_SLACK + old.doubt + new.doubt
+                is_certain = is_clear and not old.outlived_lease
+                yield Split(stopped, remaining, new.begin, end, is_timed, is_certain)
+
+
+def _may_overlap(old: Span, new: Span) -> bool:
+    """Return whether the evidence of `old` shows it alive at about the begin of `new`, or later."""
+    if new.begin == -inf:
+        return False
+    if old.outlived_lease:
+        return True
+    if old.exact and _ran_until(old) <= new.begin:
+        return False
+    return any(one.other == new.member and one.at + CLOCK_SLACK > new.begin for one in old.evidence)
+
+
+# --- A member has recorded the split ---
+
+
+def _by_records(runs: Sequence[Span], ordered: Sequence[Milestone]) -> Iterator[Split]:
+    runs_of = _by_member(runs)
+    for record in (one for one in ordered if one.kind is Mark.RIVAL_WAS_PAUSED):
+        end = record.ended_at
+        for new in [run for run in runs_of[record.member] if -inf < run.begin <= end][-1:]:
+            older = [run for run in runs_of[record.other] if 0 < run.term < new.term]
+            old = older[-1] if older else Span(record.other, 0, -inf, end, exact=False)
+            yield Split(old, new, new.begin, end, is_timed=True, is_certain=False)

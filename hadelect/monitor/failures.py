@@ -263,8 +263,9 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> boo
 
 def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
     paused = " outside a pause" if seconds < run.begin - last.end else ""
+    ran = "ran" if run.after or (last.exact and last.last) else "is known to have run"
     text = (
-        f"no scheduler ran for {seconds:.0f} s{paused} (a failover may take"
+        f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take"
         f" {limits.bound:.1f} s); the last one was that of {last.member}, the next that of"
         f" {run.member}"
     )
@@ -274,7 +275,8 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
 def two_schedulers(split: Split) -> Failure:
     places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
     length = "" if split.seconds is None else f" for {split.seconds:.1f} s"
-    text = f"two schedulers ran at once{length}: on {' and '.join(places)}"
+    ran = "ran" if split.is_certain else "may have run"
+    text = f"two schedulers {ran} at once{length}: on {' and '.join(places)}"
     return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
 
 

@@ -35,7 +35,7 @@ def test_a_power_cut(without: str) -> None:
     """The gap counts from the last time that the others heard the leader."""
     move = moves("table02_passive_to_election_on_silence", without)[-1]
     assert move_line(move).endswith(
-        "cm1 -> cm2  3.0 s without a scheduler  no heartbeat from cm1 for 3.0 s"
+        "cm1 -> cm2  gap unknown, at most 3.0 s  no heartbeat from cm1 for 3.0 s"
     )
 
 
@@ -54,7 +54,7 @@ def test_a_false_alarm_ends_no_leadership(answered) -> None:
 
 
 def test_nobody_saw_the_end() -> None:
-    assert "gap not known" in move_line(moves("story_all_restarted")[-1])
+    assert "gap unknown" in move_line(moves("story_all_restarted")[-1])
 
 
 @pytest.mark.parametrize("story", ["story_handover", "case19_partition_none", "held_paused"])

@@ -14,7 +14,7 @@ from tests.core.member import Member, of, rules_of
 
 PACKAGE = Path(hadelect.core.__file__).parent.parent
 CORE = set(PACKAGE.glob("core/**/*.py")) - set(PACKAGE.glob("core/replication/*.py"))
-WRITERS = [*CORE, *PACKAGE.glob("had/service/*.py")]
+WRITERS = [*CORE, *PACKAGE.glob("had/*/*.py")]
 SOURCES = [ast.parse(path.read_text()) for path in WRITERS]
 
 

@@ -65,7 +65,7 @@ def test_a_bad_night(build: Build, tmp_path: Path) -> None:
     lab.start(heir, leader)
     lab.settled()
     said = announced(other, tmp_path, "over: ", lab)
-    assert "no scheduler ran for" in said
+    assert "no scheduler is known to have run for" in said
     assert "two schedulers" not in said
 
 

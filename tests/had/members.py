@@ -82,6 +82,7 @@ class StandInSupervisor:
 
     fence_kind = "namespace"
     has_exited_cleanly = False
+    killed_at = 0
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
         self.peers = list(addresses)

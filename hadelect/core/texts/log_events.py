@@ -85,6 +85,22 @@ class Kind(Enum):
     STAYS = "{rival} leads term {term}, too; we are senior and stay"
     TERM_RAISED = "leads on as term {term}: above another leader's; the scheduler is not touched"
 
+    # Evidence for or against a split brain. A field `ended_ms` says how long ago the kill was.
+    KILLED_IN_TIME = "{scheduler} was killed {ended_ms} s ago, before the lease ended"
+    KILLED_LATE = (
+        "{scheduler} was killed {late_ms} s after the lease had ended, so it may have run beside"
+        " the scheduler of a new leader"
+    )
+    OUTLIVES_LEASE = (
+        "the lease has ended, but {scheduler} could not be killed, so it may run beside the"
+        " scheduler of a new leader"
+    )
+    STILL_RUNS = "{scheduler} still runs here, while {peer} is unreachable"
+    RIVAL_WAS_PAUSED = (
+        "split brain: the scheduler of {rival} ended only {ended_ms} s ago; the clock of that"
+        " machine is {behind_ms} s behind, so the machine was probably paused"
+    )
+
     # The members and the agreed configuration of the pool.
     PEER_REFUSED = "{refusal}"
     TWIN_REFUSED = "refuses a second machine as {peer}: {because}"

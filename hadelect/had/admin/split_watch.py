@@ -1,21 +1,25 @@
 """Finds the last split brain of the past 24 hours, for the note in `status`.
 
 A split is found in the members' histories, so the note survives a restart. The histories are read
-only after the leader or the term has changed, or after a peer has returned or restarted.
+only after the leader or the term has changed, after a peer has returned or restarted, and after a
+kill has failed or has succeeded at last.
 """
 
 import asyncio
 import contextlib
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
+from hadelect.core.effects import Emit
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries.peers import reaches
+from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ControlleeState, Name
 from hadelect.had.admin.timeline import DAY, PoolHistory, ReadHistory, milestones_of_the_day
 from hadelect.had.driver import Driver
 from hadelect.history.leaders import CLOCK_SLACK, Answers, scheduler_runs
+from hadelect.history.milestones import Mark
 from hadelect.history.splits import Split, splits
 from hadelect.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_of
@@ -55,7 +59,26 @@ def notes(split: Split | None, now: float) -> list[str]:
     end = stamp_of(int(split.end))
     when = f"at {end}" if split.seconds is None else f"for {split.seconds:.1f} s, until {end}"
     both = " and ".join(split.members)
-    return [f"split brain: {both} both ran a scheduler {when}; see `{HADELECT} history --moves`"]
+    ran = "both ran" if split.is_certain else "may both have run"
+    return [f"split brain: {both} {ran} a scheduler {when}; see `{HADELECT} history --moves`"]
+
+
+def pause_in(split: Split, history: ReadHistory, read_at: float, now: float) -> LogEvent | None:
+    """Return the event that records `split`, if the clock of the stopped member has stood still.
+
+    The histories no longer show such a split once that clock is corrected. `history` is that of the
+    stopped member, and `read_at` is what its clock showed when we read that history before.
+    """
+    old = split.stopped
+    if history.ahead > -CLOCK_SLACK or not old.exact or old.term > split.remaining.term:
+        return None
+    # The clock may have become wrong only after the kill: since our last read, or by a reboot.
+    own = milestones_of_the_day({Name(old.member): history}, now)
+    has_restarted = any(one.kind is Mark.STARTED and one.at > old.end for one in own)
+    if has_restarted or old.end + history.ahead <= read_at:
+        return None
+    ago, behind = round(1000 * (now - split.end)), round(-1000 * history.ahead)
+    return logged(Kind.RIVAL_WAS_PAUSED, rival=old.member, ended_ms=ago, behind_ms=behind)
 
 
 class SplitWatch:
@@ -64,7 +87,10 @@ class SplitWatch:
         self._changed = asyncio.Event()
         self._term: tuple[Name, int] | None = None
         self._peers: dict[Name, str] = {}  # The id of each reachable peer's present run of HAD.
+        self._stuck: set[Name] = set()  # The members that cannot kill their scheduler.
         self._last: Split | None = None
+        self._started_at = time.time()
+        self._read_at: dict[Name, float] = {}  # When each history was read, on its member's clock.
 
     def notes(self, now: float) -> list[str]:
         """Return the note about the last split, if any. Any thread may call this."""
@@ -76,11 +102,15 @@ class SplitWatch:
         leader = self._leader()
         term = (leader.name, state.term) if leader else None
         peers = {peer.name: peer.life for peer in state.peers if reaches(rules, peer, now)}
-        if term and (term != self._term or not peers.items() <= self._peers.items()):
+        runs = {peer.name: peer.peer_state.controllee for peer in state.peers if peer.peer_state}
+        runs[rules.me] = state.controllee
+        stuck = {name for name, one in runs.items() if one.state is ControlleeState.STOP_FAILED}
+        has_returned = not peers.items() <= self._peers.items()
+        if term and (term != self._term or stuck != self._stuck or has_returned):
             self._changed.set()
-        self._term, self._peers = term, peers
+        self._term, self._peers, self._stuck = term, peers, stuck
 
-    async def keep(self, history: PoolHistory) -> None:
+    async def keep(self, history: PoolHistory, write: Callable[[Emit], None]) -> None:
         """Read the histories after each change, until the task is cancelled."""
         retries: list[float] = []
         while True:
@@ -91,10 +121,10 @@ class SplitWatch:
             self._changed.clear()
             await asyncio.sleep(SETTLE_SECONDS)
             with contextlib.suppress(NoThreadError):
-                if await self._read(history):
+                if await self._read(history, write):
                     retries = []
 
-    async def _read(self, history: PoolHistory) -> bool:
+    async def _read(self, history: PoolHistory, write: Callable[[Emit], None]) -> bool:
         """Look for a split, and return whether each reachable member has sent its history."""
         leader, now = self._leader(), time.time()
         if leader is None:
@@ -106,8 +136,20 @@ class SplitWatch:
         # A split stays known even if the member whose history shows it becomes unreachable.
         if found and (self._last is None or found.end > self._last.end - CLOCK_SLACK):
             self._last = found
+        if found and (
+            event := await in_a_daemon_thread("splits", lambda: self._pause(found, known))
+        ):
+            write(Emit(self._driver.state.role, self._driver.state.term, event, warning=True))
+        self._read_at |= {name: now + one.ahead for name, one in known.items() if not one.trouble}
         reachable = {self._driver.rules.me, *self._peers}
         return not any(one.trouble for name, one in known.items() if name in reachable)
+
+    def _pause(self, split: Split, known: Mapping[Name, ReadHistory]) -> LogEvent | None:
+        rival = Name(split.stopped.member)
+        if split.remaining.member != self._driver.rules.me or rival not in known:
+            return None
+        read_at = self._read_at.get(rival, self._started_at)
+        return pause_in(split, known[rival], read_at, time.time())
 
     def _leader(self) -> CurrentLeader | None:
         rules, state = self._driver.rules, self._driver.state

@@ -49,7 +49,10 @@ ROUTINE = {
     *(Kind.RESIGNS, Kind.RESIGNS_TO, Kind.STATE_HANDED_OVER),
     *(Kind.START_WAITS, Kind.STATE_READY, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.SERVES),
     *(Kind.RELOADED_UNCHANGED, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED),
+    Kind.STILL_RUNS,
 }
+# The timeline lists these events even if their member is not the leader.
+ALARMING = {Kind.KILLED_LATE, Kind.OUTLIVES_LEASE, Kind.RIVAL_WAS_PAUSED}
 
 Entry = Mapping[str, Any]
 
@@ -146,8 +149,9 @@ def _of_the_day(
 
 def _is_shown(entry: Entry) -> bool:
     """Return whether the timeline lists this entry of a history among its changes."""
-    is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
-    return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
+    kind, _ = event_of(entry)
+    is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value or kind in ALARMING
+    return entry.get("was") is None and bool(is_notable) and kind not in ROUTINE
 
 
 def _kind_of(entry: Entry) -> str | None:

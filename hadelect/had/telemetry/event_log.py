@@ -63,6 +63,13 @@ class EventLog(Observer):
             # The text must be one line, because systemd would take a second line as a command.
             self._readers.systemd.status(printable(sentence))
 
+    def add(self, effect: Emit) -> None:
+        """Report an event that does not come from the core. Only a warning is also logged."""
+        if effect.warning:
+            self.emit(effect, "")
+        else:
+            self._readers.history.append(entry_for(effect, wall_clock(), self.rules.me))
+
     def stepped(self, old: State, new: State) -> None:
         self._readers.metrics.stepped(old, new)
         if old.role is Role.PRE and new.role is not Role.PRE:

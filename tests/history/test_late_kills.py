@@ -1,0 +1,125 @@
+"""What the old leader's evidence says about a failover in which cm2 starts at 100."""
+
+import json
+
+import pytest
+
+from hadelect.cli.moves import move_line
+from hadelect.core.frozen import replace
+from hadelect.had.admin.split_watch import pause_in
+from hadelect.had.admin.timeline import ReadHistory
+from hadelect.history.leaders import Answers, Span, in_order, leaderships
+from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.splits import Split
+from hadelect.system.clock import stamp_at
+from tests.history.test_splits import BOTH, FIRST, SECOND, found, leads, loses, moves
+
+ANY_AGE = pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
+WAKES = Milestone(200, "cm1", Mark.LEFT, 64, cause="lost_authority")
+BOOTS = [Milestone(300, "cm1", Mark.STARTED, 0), Milestone(301, "cm1", Mark.READY, 0)]
+
+
+def killed(kind: Mark, at: float, written: float = 201) -> list[Milestone]:
+    return [WAKES, Milestone(written, "cm1", kind, 64, ended_before=written - at)]
+
+
+def still_runs(*times: float, without: str = "cm2") -> list[Milestone]:
+    return [Milestone(at, "cm1", Mark.STILL_RUNS, 64, other=without) for at in times]
+
+
+def takeover(events) -> str:
+    return move_line(next(one for one in moves(events) if one["to"] == "cm2"))
+
+
+@ANY_AGE
+@pytest.mark.parametrize("written", [199, 201])
+@pytest.mark.parametrize(("at", "seconds"), [(118, 18), (100.25, 0.25), (99.5, None)])
+def test_a_late_kill_is_a_split_however_short(first, written, at, seconds) -> None:
+    events = [*first, *SECOND, *killed(Mark.KILLED_LATE, at, written)]
+    assert found(events) == [("cm2", seconds)]
+    assert "cm1 -> cm2  split brain, two schedulers may have run" in takeover(events)
+    assert leaderships(in_order(events), Answers(1000, BOTH, {}))[0].end == at
+
+
+@ANY_AGE
+def test_a_kill_in_time_gives_the_true_gap(first) -> None:
+    events = [*first, *SECOND, *killed(Mark.KILLED_IN_TIME, 99.5)]
+    assert found(events) == []
+    assert "500 ms without a scheduler" in takeover(events)
+
+
+@pytest.mark.parametrize(
+    "after",
+    [
+        leads(202, "cm1", 128),
+        [loses(97), *leads(210, "cm2", 65)],
+        [loses(200.5, cause="resign"), *leads(200.5, "cm2", 65, "resign")],
+    ],
+    ids=["same_member", "much_later", "with_proof"],
+)
+def test_a_late_kill_before_the_next_start_is_no_split(after) -> None:
+    assert found([*FIRST, *killed(Mark.KILLED_LATE, 200), *after]) == []
+
+
+@ANY_AGE
+@pytest.mark.parametrize(
+    "old", [[], BOOTS, [WAKES], [*still_runs(99, without="cm3"), *BOOTS], [*still_runs(50), *BOOTS]]
+)
+def test_without_evidence_the_gap_is_unknown(first, old) -> None:
+    events = [*first, *SECOND, *old]
+    assert found(events, BOTH if old else frozenset({"cm2"})) == []
+    assert not old or "gap unknown" in takeover(events)
+
+
+@ANY_AGE
+@pytest.mark.parametrize(("times", "words"), [((99.9,), "may have run"), ((100, 116), "for")])
+def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
+    events = [*first, *SECOND, *still_runs(*times), *BOOTS]
+    assert found(events) == [("cm2", None)]
+    assert f"split brain, two schedulers {words}" in takeover(events)
+
+
+def test_a_successor_that_misses_the_dead_leader_makes_no_split() -> None:
+    line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
+    assert found([*FIRST, *SECOND, line, *BOOTS]) == []
+
+
+def test_the_second_leader_has_just_booted_and_the_first_is_stopped() -> None:
+    stopped = Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")
+    second = leads(100, "cm2", 65, "cold_start")
+    assert found([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
+
+
+@ANY_AGE
+@pytest.mark.parametrize("end", [[], BOOTS], ids=["lasts", "reset"])
+def test_a_kill_that_fails(first, end) -> None:
+    failed = [replace(WAKES, at=97.5), Milestone(97.6, "cm1", Mark.OUTLIVES_LEASE, 64)]
+    line = takeover([*first, *SECOND, *failed, *end])
+    assert "two schedulers may have run" in line
+    assert ("so far" in line) == (not end)
+
+
+@pytest.mark.parametrize("behind", [40, 20, 0])
+def test_a_pause_is_one_split_while_the_clock_is_corrected(behind) -> None:
+    own = [*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100)]
+    record = Milestone(150, "cm2", Mark.RIVAL_WAS_PAUSED, 65, other="cm1", ended_before=10.5)
+    events = [*(replace(one, at=one.at + behind) for one in own), *SECOND, record]
+    assert found(events) == [("cm2", 39.5)]
+
+
+@pytest.mark.parametrize(
+    ("ahead", "read_at", "has_booted", "is_recorded"),
+    [
+        (-40, 15, False, True),
+        (0, 15, False, False),
+        (-40, 105, False, False),
+        (-40, 15, True, False),
+    ],
+)
+def test_only_a_clock_that_was_behind_at_the_kill_shows_a_pause(
+    ahead, read_at, has_booted, is_recorded
+) -> None:
+    boot = {"time": stamp_at(105), "member": "cm1", "because": "", "role": "PRE", "term": 0}
+    history = ReadHistory((json.dumps({**boot, "cause": "boot"}),) * has_booted, ahead=ahead)
+    split = Split(Span("cm1", 64, 50, 140), Span("cm2", 65, 100, 150), 100, 140, is_timed=True)
+    assert bool(pause_in(split, history, read_at, 150)) == is_recorded
