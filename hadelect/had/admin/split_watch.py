@@ -2,7 +2,7 @@
 
 A split is found in the members' histories, so the note survives a restart. The histories are read
 only after the leader or the term has changed, after a peer has returned or restarted, and after a
-kill has failed or has succeeded at last.
+member's fitness has changed. A member is unfit until its supervisor has confirmed a kill.
 """
 
 import asyncio
@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
@@ -87,7 +88,7 @@ class SplitWatch:
         self._changed = asyncio.Event()
         self._term: tuple[Name, int] | None = None
         self._peers: dict[Name, str] = {}  # The id of each reachable peer's present run of HAD.
-        self._stuck: set[Name] = set()  # The members that cannot kill their scheduler.
+        self._unfit: set[Name] = set()
         self._last: Split | None = None
         self._started_at = time.time()
         self._read_at: dict[Name, float] = {}  # When each history was read, on its member's clock.
@@ -102,13 +103,12 @@ class SplitWatch:
         leader = self._leader()
         term = (leader.name, state.term) if leader else None
         peers = {peer.name: peer.life for peer in state.peers if reaches(rules, peer, now)}
-        runs = {peer.name: peer.peer_state.controllee for peer in state.peers if peer.peer_state}
-        runs[rules.me] = state.controllee
-        stuck = {name for name, one in runs.items() if one.state is ControlleeState.STOP_FAILED}
+        unfit = {peer.name for peer in state.peers if peer.peer_state and not peer.peer_state.fit}
+        unfit |= {rules.me} if unfit_because(rules, state) else set()
         has_returned = not peers.items() <= self._peers.items()
-        if term and (term != self._term or stuck != self._stuck or has_returned):
+        if term and (term != self._term or unfit != self._unfit or has_returned):
             self._changed.set()
-        self._term, self._peers, self._stuck = term, peers, stuck
+        self._term, self._peers, self._unfit = term, peers, unfit
 
     async def keep(self, history: PoolHistory, write: Callable[[Emit], None]) -> None:
         """Read the histories after each change, until the task is cancelled."""
