@@ -64,6 +64,7 @@ class Pool:
 class Lab:
     def __init__(self, home: Path, pool: Pool) -> None:
         self.pool = pool
+        self.expects_two = False  # The story has disabled every way to kill the scheduler.
         home.mkdir(parents=True)
         self.journal = Journal(home / "journal")
         size = pool.hosts + pool.servers
@@ -252,7 +253,8 @@ class Lab:
 
     def broke_its_promise(self) -> bool:
         """Two at once, where no partition excuses it."""
-        return self.pool.mode != "none" and bool(self.journal.verdict().overlaps)
+        is_excused = self.pool.mode == "none" or self.expects_two
+        return not is_excused and bool(self.journal.verdict().overlaps)
 
     def story(self) -> str:
         logs = (f"--- {host} ---\n{host.tail()}" for host in self.hosts)

@@ -26,32 +26,40 @@ def has_its_hour(host: Host, ahead: int) -> bool:
     return abs((newest - datetime.now(UTC)).total_seconds() - ahead) < HOUR / 6
 
 
+def with_clock(lab: Lab, host: Host, clock: Path) -> None:
+    if not LIBRARIES:
+        pytest.skip("not installed: libfaketime (Debian: faketime)")
+    host.configure({**lab.settings(host), "NEGOTIATOR_ENVIRONMENT": "LD_PRELOAD="})
+    host.environment = {
+        "LD_PRELOAD": str(LIBRARIES[0]),
+        "FAKETIME_TIMESTAMP_FILE": str(clock),
+        "FAKETIME_NO_CACHE": "1",
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        "FAKETIME_DISABLE_SHM": "1",
+        # With the "fix" a timed wait for Python's lock ends at once, and all threads spin.
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+    }
+
+
+def set_clock(clock: Path, ahead: int) -> None:
+    fresh = clock.with_suffix(".new")  # Exchanged at once: it is read all the time.
+    fresh.write_text(f"{ahead:+d}\n")
+    fresh.replace(clock)
+
+
 @proves("wall_clock")
 def test_the_wall_clock_jumps(build: Build, mode: str) -> None:
     """An hour ahead, then two back, on all members: nobody moves, and the log shows the jump."""
-    if not LIBRARIES:
-        pytest.skip("not installed: libfaketime (Debian: faketime)")
     lab = build(Pool(mode))
     clock = lab[0].home / "clock"
     clock.write_text("+0\n")
     for host in lab.hosts:
-        host.configure({**lab.settings(host), "NEGOTIATOR_ENVIRONMENT": "LD_PRELOAD="})
-        host.environment = {
-            "LD_PRELOAD": str(LIBRARIES[0]),
-            "FAKETIME_TIMESTAMP_FILE": str(clock),
-            "FAKETIME_NO_CACHE": "1",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            "FAKETIME_DISABLE_SHM": "1",
-            # With the "fix" a timed wait for Python's lock ends at once, and all threads spin.
-            "FAKETIME_FORCE_MONOTONIC_FIX": "0",
-        }
+        with_clock(lab, host, clock)
     lab.start()
     leader = lab.calm(lease=5)
     before = lab.ran()
     for ahead in (HOUR, -HOUR):
-        fresh = clock.with_suffix(".new")  # Exchanged at once: it is read all the time.
-        fresh.write_text(f"{ahead:+d}\n")
-        fresh.replace(clock)
+        set_clock(clock, ahead)
         for host in lab.hosts:
             host.signal(signal.SIGHUP, Part.SUPERVISOR)  # It says so in its log.
             until(lambda: has_its_hour(host, ahead), lab.pool.bound, lambda: f"{host}: no jump")  # noqa: B023

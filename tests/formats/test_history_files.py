@@ -6,6 +6,7 @@ from pathlib import Path
 from hadelect.cli.history import HistorySource
 from hadelect.config.model import Config
 from hadelect.history.history_file import Excerpt, History, excerpt
+from hadelect.history.milestones import MemberSource, milestone_of
 from tests.had.members import led, pool_of
 
 SAMPLE = Path(__file__).with_name("history-1")
@@ -17,6 +18,19 @@ def test_a_sample_is_read_whole() -> None:
     found = excerpt(SAMPLE)
     assert list(found.lines) == SAMPLE.read_text().splitlines()
     assert found.damaged == 0
+
+
+def test_the_evidence_about_old_schedulers_is_understood() -> None:
+    lines = excerpt(SAMPLE.with_name("history-1-evidence")).lines
+    found = [milestone_of(json.loads(line), MemberSource("cm1", 2e9)) for line in lines]
+    assert [(one.kind.value, bool(one.other)) for one in found] == [
+        ("killed_in_time", False),
+        ("killed_late", False),
+        ("outlives_lease", False),
+        ("still_runs", True),
+        ("rival_was_paused", True),
+    ]
+    assert found[0].ended_before > 0
 
 
 def test_a_newer_history_is_appended_to(tmp_path: Path) -> None:

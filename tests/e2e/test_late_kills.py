@@ -1,0 +1,222 @@
+"""If an old scheduler may have run beside the new one, every report says so, and only then."""
+
+import json
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from hadelect.had.admin.split_watch import SETTLE_SECONDS
+from hadelect.supervisor.linux import children_of
+from tests import needs
+from tests.e2e.host import Host, Part, environment
+from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.releases import LAST_RELEASE, unpacked
+from tests.e2e.test_clocks import set_clock, with_clock
+from tests.e2e.test_external import Outside
+from tests.e2e.test_prometheus import moves, note_of
+from tests.processes import frozen, signal_each
+
+Build = Callable[[Pool], Lab]
+GUARDS = (Part.INIT, Part.SUPERVISOR, Part.DAEMON)
+EXTERNAL = pytest.mark.parametrize("guard", ["kill", pytest.param("unit", marks=needs.CGROUP.mark)])
+
+
+def started(lab: Lab) -> Host:
+    lab.start()
+    return lab.settled()
+
+
+def init_of(host: Host) -> int:
+    """Find the init by its name, because that of an external scheduler has no PID namespace."""
+    supervisor = host.pid(Part.SUPERVISOR)
+    names = {
+        Path(f"/proc/{pid}/comm").read_text(): pid for pid in children_of(supervisor)[supervisor]
+    }
+    return names["hadelect-init\n"]
+
+
+def kinds_in(host: Host) -> list[str]:
+    lines = (host.home / "state" / "history").read_text().split("\n")[:-1]
+    return [json.loads(line)["event"]["kind"] for line in lines]
+
+
+def wait_for_line(host: Host, kind: str) -> None:
+    until(lambda: kind in kinds_in(host), STARTS, lambda: f"no {kind} in {kinds_in(host)}")
+
+
+def wait_for_schedulers(lab: Lab, count: int) -> None:
+    until(lambda: len(lab.journal.running()) == count, STARTS, lambda: f"not {count} schedulers")
+
+
+def takeover_from(old: Host, new: Host) -> dict[str, Any]:
+    found = moves(new)
+    return [one for one in found if (one["from"], one["cause"]) == (old.name, "silence")][-1]
+
+
+def assert_reported(lab: Lab, old: Host) -> dict[str, Any]:
+    new = lab.settled()
+    assert lab.journal.verdict().overlaps
+    until(lambda: all(map(note_of, lab.hosts)), STARTS, lambda: "a member has no note")
+    assert old.name in note_of(new)
+    assert 'name="split_brain_ended"' in new.get("/metrics")[1]
+    assert "two schedulers" in new.cli("monitor", "--since", "1h").stdout
+    split = takeover_from(old, new)["split"]
+    assert not split["lasts"]
+    print(f"seen: {lab.journal.verdict().overlap_ns / 1e9:.3f} s; reported: {split}")
+    return split
+
+
+def assert_no_alarm(lab: Lab) -> Host:
+    new = lab.settled()
+    time.sleep(SETTLE_SECONDS + 3)
+    lab.never_two()
+    assert not any(map(note_of, lab.hosts))
+    assert not any(one["split"] for one in moves(new))
+    assert "two schedulers" not in new.cli("monitor", "--since", "1h").stdout
+    return new
+
+
+def kill_late(lab: Lab, first: Part, seconds: float) -> None:
+    """All guards sleep until two schedulers have run for `seconds`. Then `first` kills alone."""
+    old = started(lab)
+    pids = {part: init_of(old) if part is Part.INIT else old.pid(part) for part in GUARDS}
+    lab.expects_two = True
+    with frozen(*pids.values()):
+        wait_for_schedulers(lab, 2)
+        time.sleep(seconds)
+        signal_each([pids[first]], signal.SIGCONT)
+        wait_for_schedulers(lab, 1)
+        time.sleep(4)  # This time must not be added to the overlap.
+    split = assert_reported(lab, old)
+    assert (split["seconds"] or 0) == pytest.approx(lab.journal.verdict().overlap_ns / 1e9, abs=2)
+    changes = json.loads(old.get("/timeline.json")[1])["changes"]
+    assert [one["member"] for one in changes if one["kind"] == "killed_late"] == [old.name]
+
+
+@pytest.mark.all_variants
+@pytest.mark.parametrize(
+    ("first", "seconds"), [(Part.INIT, 0.1), (Part.SUPERVISOR, 4), (Part.DAEMON, 0.1)]
+)
+def test_a_late_kill_is_reported(build: Build, mode: str, first: Part, seconds: float) -> None:
+    kill_late(build(Pool(mode, preset="")), first, seconds)
+
+
+@EXTERNAL
+@pytest.mark.parametrize("first", GUARDS)
+def test_a_late_kill_of_an_external_scheduler(build: Build, guard: str, first: Part) -> None:
+    with closing(Outside(build(Pool(preset="")), guard)) as outside:
+        kill_late(outside.lab, first, 0.1)
+
+
+def test_a_kill_that_fails_is_reported_while_it_fails_and_afterwards(build: Build) -> None:
+    lab = build(Pool(preset=""))
+    with closing(Outside(lab, "kill")):
+        old = started(lab)
+        manners = old.home / "manager" / "manners"
+        manners.write_text("kill deaf\n")
+        lab.expects_two = True
+        lab.net.cut(old.number)
+        wait_for_schedulers(lab, 2)
+        wait_for_line(old, "outlives_lease")
+        lab.net.mend(old.number)
+        split = until(lambda: takeover_from(old, lab.peers(old)[0])["split"], STARTS, lab.story)
+        assert split["lasts"]
+        manners.unlink()
+        assert_reported(lab, old)
+
+
+def kill_in_time(lab: Lab, *asleep: Part) -> None:
+    old, before = started(lab), lab.ran()
+    with frozen(*map(old.pid, asleep)):
+        lab.moved(before)
+        time.sleep(4)
+    wait_for_line(old, "killed_in_time")
+    assert takeover_from(old, assert_no_alarm(lab))["gap_is_exact"]
+
+
+@pytest.mark.parametrize("also", [(), (Part.SUPERVISOR,), (Part.INIT,)])
+def test_a_frozen_daemon_raises_no_alarm(build: Build, mode: str, also: tuple[Part, ...]) -> None:
+    kill_in_time(build(Pool(mode, preset="")), Part.DAEMON, *also)
+
+
+@EXTERNAL
+def test_an_external_scheduler_that_the_init_kills_in_time(build: Build, guard: str) -> None:
+    with closing(Outside(build(Pool(preset="")), guard)) as outside:
+        kill_in_time(outside.lab, Part.DAEMON, Part.SUPERVISOR)
+
+
+@pytest.mark.parametrize("seconds", [0.7, 8])
+def test_the_old_leader_is_reset_during_a_split(build: Build, seconds: float) -> None:
+    lab = build(Pool("none", hosts=2, preset=""))
+    old = started(lab)
+    lab.net.cut(old.number)
+    wait_for_schedulers(lab, 2)
+    time.sleep(seconds)
+    old.power_off()
+    old.new_boot()
+    lab.net.mend(old.number)
+    old.start()
+    assert assert_reported(lab, old)["is_certain"] == (seconds > 1)
+
+
+@pytest.mark.both_modes
+def test_a_power_cut_raises_no_alarm(build: Build, mode: str) -> None:
+    lab = build(Pool(mode, preset=""))
+    old, before = started(lab), lab.ran()
+    old.power_off()
+    lab.moved(before)
+    time.sleep(4)
+    old.new_boot()
+    old.start()
+    said = assert_no_alarm(lab).cli("history", "--moves").stdout
+    assert "gap unknown, at most" in said
+    assert "without a scheduler" not in said
+
+
+def test_a_pause_stays_reported_when_the_clock_is_corrected(build: Build) -> None:
+    """The old leader returns as a paused machine does: killed in time, and its clock is behind."""
+    lab = build(Pool(preset=""))
+    old, clock = lab[0], lab[0].home / "clock"
+    set_clock(clock, 0)
+    with_clock(lab, old, clock)
+    lab.start()
+    lab.led_by(old)
+    before = lab.ran()
+    lab.net.cut(old.number)
+    new = lab.host(lab.moved(before).member)
+    time.sleep(10)
+    set_clock(clock, -8)
+    lab.net.mend(old.number)
+    wait_for_line(new, "rival_was_paused")
+    assert note_of(new)
+    set_clock(clock, 0)
+    assert takeover_from(old, new)["split"]
+    assert "two schedulers may have run" in new.cli("monitor", "--since", "1h").stdout
+
+
+def test_the_last_release_reads_the_new_lines(build: Build, tmp_path: Path) -> None:
+    lab = build(Pool("none", hosts=2, preset=""))
+    ours, theirs = lab.hosts
+    theirs.environment = {"PYTHONPATH": str(unpacked(LAST_RELEASE, tmp_path / "release"))}
+    lab.start()
+    lab.led_by(ours)
+    lab.net.cut(ours.number)
+    wait_for_line(ours, "still_runs")
+    with frozen(*map(ours.pid, GUARDS)):
+        time.sleep(2 * lab.lease)
+    wait_for_line(ours, "killed_late")
+    lab.net.mend(ours.number)
+    lab.settled()
+    for words in (("history",), ("history", "--moves"), ("monitor", "--since", "1h")):
+        command, env = theirs.command(*words), environment(**theirs.environment)
+        done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+        assert (done.stderr, bool(done.stdout)) == ("", True)
+        assert ("gap not known" in done.stdout) == ("--moves" in words)  # The words of 0.5.0.
+    assert json.loads(theirs.get("/timeline.json")[1])["missing"] == []
+    assert any(one["split"] for one in moves(ours))
