@@ -6,7 +6,7 @@ KEEPER = (
     Mutant(
         "a kill is reported as the stop that was asked for",
         "supervisor/controllee_manager.py",
-        "self._report_released(tree.term, tree.stop_reason, killed)",
+        "self._report_released(tree.term, tree.stop_reason, **kill)",
         "self._report_released(tree.term, tree.stop_reason)",
         "nobody learns that the scheduler could not save everything",
         test("supervisor/test_controllee.py::test_stop_timeout"),
