@@ -97,7 +97,10 @@ def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
     """
     lost: dict[str, str] = {}  # For each candidate, the leader that it has lost.
     found = []
-    for one in sorted(milestones, key=lambda one: one.at):
+    given = list(milestones)
+    for record in [one for one in given if one.kind is Mark.RIVAL_WAS_PAUSED]:
+        given = list(_as_before_pause(given, record))
+    for one in sorted(given, key=lambda one: one.at):
         if one.kind is Mark.LOST:
             if lost.get(one.member) == one.other:
                 continue
@@ -106,6 +109,25 @@ def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
             lost.pop(one.member, None)
         found.append(one)
     return found
+
+
+def _as_before_pause(milestones: Sequence[Milestone], record: Milestone) -> Iterator[Milestone]:
+    """Yield the milestones, with the true times of those that a machine wrote before its pause.
+
+    Until then, its clock is taken to have agreed with that of the member that wrote `record`.
+    """
+    own = [one for one in milestones if one.member == record.member and one.at <= record.at]
+    own.sort(key=lambda one: one.on_own_clock)
+    lost = (one.on_own_clock for one in own if (one.kind, one.other) == (Mark.LOST, record.other))
+    paused_at = max(lost, default=-inf)
+    for one in milestones:
+        if one.member == record.other and one.on_own_clock <= paused_at:
+            # The monitor has read milestones at different times, and so with different corrections.
+            place = bisect_right(own, one.on_own_clock, key=lambda one: one.on_own_clock)
+            ahead = own[max(0, place - 1)].ahead
+            yield replace(one, at=one.on_own_clock - ahead, ahead=ahead)
+        else:
+            yield one
 
 
 def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:

@@ -126,6 +126,11 @@ class Milestone:
     # How many seconds before this milestone the scheduler had stopped. None for releases before
     # 0.4.0, which did not record that.
     ended_before: float | None = 0.0
+    ahead: float = 0.0  # `at` was corrected for a clock that is this many seconds ahead.
+
+    @property
+    def on_own_clock(self) -> float:
+        return self.at + self.ahead
 
     @property
     def ended_at(self) -> float:
@@ -171,6 +176,7 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
         cause=_text(entry.get("cause")),
         other=_text(fields.get(other))[:LONGEST_NAME],
         doubt=source.doubt,
+        ahead=source.ahead,
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
         ended_before=None if is_older else _seconds(fields.get("ended_ms")),
     )

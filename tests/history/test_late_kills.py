@@ -123,3 +123,16 @@ def test_only_a_clock_that_was_behind_at_the_kill_shows_a_pause(
     history = ReadHistory((json.dumps({**boot, "cause": "boot"}),) * has_booted, ahead=ahead)
     split = Split(Span("cm1", 64, 50, 140), Span("cm2", 65, 100, 150), 100, 140, is_timed=True)
     assert bool(pause_in(split, history, read_at, 150)) == is_recorded
+
+
+@pytest.mark.parametrize("ahead", [{"cm1": -18, "cm2": 0}, {"cm1": 0, "cm2": 18}])
+def test_a_pause_does_not_turn_earlier_failovers_into_splits(ahead) -> None:
+    written = [
+        *(*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100), *SECOND),
+        *(Milestone(200, "cm2", Mark.LEFT, 65), *leads(201, "cm1", 128, "handover")),
+        *(loses(297, 128), *leads(300, "cm2", 129), Milestone(299.5, "cm1", Mark.ENDED, 128)),
+        Milestone(330, "cm2", Mark.RIVAL_WAS_PAUSED, 129, other="cm1", ended_before=12.5),
+    ]
+    read = [replace(one, at=one.at - ahead[one.member], ahead=ahead[one.member]) for one in written]
+    assert found(read) == [("cm2", 17.5)]
+    assert [one["gap_seconds"] for one in moves(read)[1:3]] == [0.5, 1]

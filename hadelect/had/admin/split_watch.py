@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from hadelect.core.effects import Emit
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
@@ -140,6 +140,7 @@ class SplitWatch:
             event := await in_a_daemon_thread("splits", lambda: self._pause(found, known))
         ):
             write(Emit(self._driver.state.role, self._driver.state.term, event, warning=True))
+            self._last = replace(found, is_certain=False)
         self._read_at |= {name: now + one.ahead for name, one in known.items() if not one.trouble}
         reachable = {self._driver.rules.me, *self._peers}
         return not any(one.trouble for name, one in known.items() if name in reachable)
