@@ -297,8 +297,8 @@ FENCE = (
     Mutant(
         "a dead init proves its fence",
         "supervisor/previous_run.py",
-        "if is_alive and text(",
-        "if text(",
+        "= is_alive and text(",
+        "= text(",
         "`check config` says OK in a container that has lost its rights since the last start",
         test("startup/test_fence_check.py::test_a_running_had_proves_its_own_fence"),
     ),
