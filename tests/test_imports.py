@@ -64,6 +64,7 @@ def test_the_supervisor_loads_what_it_needs() -> None:
     loaded = loaded_by("hadelect.supervisor.__main__")
     habits = {"asyncio", "dataclasses", "inspect", "logging", "pathlib", "subprocess", "typing"}
     assert loaded & (TLS | habits) == set()
+    assert "encodings.ascii" in loaded, "a kill must not wait for this import"
 
 
 def test_had_hands_over_without_reading_the_configuration() -> None:

@@ -9,6 +9,7 @@ a suspend.
 from __future__ import annotations
 
 import ctypes
+import encodings.ascii  # noqa: F401 - Otherwise a kill could be the first to load it from disk.
 import errno
 import fcntl
 import heapq
