@@ -6,7 +6,7 @@ import pytest
 
 from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
-from hadelect.had.admin.split_watch import pause_in
+from hadelect.had.admin.split_watch import ClockReading, pause_in
 from hadelect.had.admin.timeline import ReadHistory
 from hadelect.history.leaders import Answers, Span, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
@@ -122,7 +122,8 @@ def test_only_a_clock_that_was_behind_at_the_kill_shows_a_pause(
     boot = {"time": stamp_at(105), "member": "cm1", "because": "", "role": "PRE", "term": 0}
     history = ReadHistory((json.dumps({**boot, "cause": "boot"}),) * has_booted, ahead=ahead)
     split = Split(Span("cm1", 64, 50, 140), Span("cm2", 65, 100, 150), 100, 140, is_timed=True)
-    assert bool(pause_in(split, history, read_at, 150)) == is_recorded
+    assert bool(pause_in(split, history, ClockReading(read_at), 150)) == is_recorded
+    assert not pause_in(split, history, ClockReading(read_at, ahead), 150), "it was always wrong"
 
 
 @pytest.mark.parametrize("ahead", [{"cm1": -18, "cm2": 0}, {"cm1": 0, "cm2": 18}])

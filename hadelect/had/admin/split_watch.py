@@ -38,6 +38,14 @@ class CurrentLeader:
     runs_since: float | None  # When its scheduler started, on its own clock. None if none runs.
 
 
+@frozen_struct
+class ClockReading:
+    """What a member's clock showed when we read its history, and how far it was ahead of ours."""
+
+    shown: float
+    ahead: float = 0.0
+
+
 def last_split(
     known: Mapping[Name, ReadHistory], leader: CurrentLeader, now: float
 ) -> Split | None:
@@ -64,22 +72,25 @@ def notes(split: Split | None, now: float) -> list[str]:
     return [f"split brain: {both} {ran} a scheduler {when}; see `{HADELECT} history --moves`"]
 
 
-def pause_in(split: Split, history: ReadHistory, read_at: float, now: float) -> LogEvent | None:
+def pause_in(
+    split: Split, history: ReadHistory, before: ClockReading, now: float
+) -> LogEvent | None:
     """Return the event that records `split`, if the clock of the stopped member has stood still.
 
     The histories no longer show such a split once that clock is corrected. `history` is that of the
-    stopped member, and `read_at` is what its clock showed when we read that history before.
+    stopped member, and `before` is from our previous read of that history.
     """
     old = split.stopped
-    if history.ahead > -CLOCK_SLACK or not old.exact or old.term > split.remaining.term:
+    behind = before.ahead - history.ahead
+    if behind < CLOCK_SLACK or not old.exact or old.term > split.remaining.term:
         return None
     # The clock may have become wrong only after the kill: since our last read, or by a reboot.
     own = milestones_of_the_day({Name(old.member): history}, now)
     has_restarted = any(one.kind is Mark.STARTED and one.at > old.end for one in own)
-    if has_restarted or old.end + history.ahead <= read_at:
+    if has_restarted or old.end + history.ahead <= before.shown:
         return None
-    ago, behind = round(1000 * (now - split.end)), round(-1000 * history.ahead)
-    return logged(Kind.RIVAL_WAS_PAUSED, rival=old.member, ended_ms=ago, behind_ms=behind)
+    ago, behind_ms = round(1000 * (now - split.end)), round(1000 * behind)
+    return logged(Kind.RIVAL_WAS_PAUSED, rival=old.member, ended_ms=ago, behind_ms=behind_ms)
 
 
 class SplitWatch:
@@ -91,7 +102,7 @@ class SplitWatch:
         self._unfit: set[Name] = set()
         self._last: Split | None = None
         self._started_at = time.time()
-        self._read_at: dict[Name, float] = {}  # When each history was read, on its member's clock.
+        self._clocks: dict[Name, ClockReading] = {}
 
     def notes(self, now: float) -> list[str]:
         """Return the note about the last split, if any. Any thread may call this."""
@@ -141,7 +152,11 @@ class SplitWatch:
         ):
             write(Emit(self._driver.state.role, self._driver.state.term, event, warning=True))
             self._last = replace(found, is_certain=False)
-        self._read_at |= {name: now + one.ahead for name, one in known.items() if not one.trouble}
+        self._clocks |= {
+            name: ClockReading(now + one.ahead, one.ahead)
+            for name, one in known.items()
+            if not one.trouble
+        }
         reachable = {self._driver.rules.me, *self._peers}
         return not any(one.trouble for name, one in known.items() if name in reachable)
 
@@ -149,8 +164,8 @@ class SplitWatch:
         rival = Name(split.stopped.member)
         if split.remaining.member != self._driver.rules.me or rival not in known:
             return None
-        read_at = self._read_at.get(rival, self._started_at)
-        return pause_in(split, known[rival], read_at, time.time())
+        before = self._clocks.get(rival, ClockReading(self._started_at))
+        return pause_in(split, known[rival], before, time.time())
 
     def _leader(self) -> CurrentLeader | None:
         rules, state = self._driver.rules, self._driver.state

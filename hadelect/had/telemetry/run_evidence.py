@@ -38,6 +38,7 @@ class RunEvidence(Observer):
         self._lease_end = 0  # Of this member's last leadership.
         self._last_kill = 0
         self._may_run = False  # A scheduler has started, and neither case 1 nor 2 has followed.
+        self._outlives = False  # The last line was that of case 2.
         # For each unreachable head node: since when, and when the next line is due.
         self._absent: dict[Name, tuple[int, int]] = {}
 
@@ -53,8 +54,10 @@ class RunEvidence(Observer):
 
     def _check_kill(self, name: str, state: State) -> None:
         killed_at, has_lease = self._killed_at(), state.now < self._lease_end
+        if self._outlives and state.controllee.state is ControlleeState.STOPPED:
+            killed_at = killed_at or state.now  # The supervisor of release 0.5.0 names no time.
         if killed_at not in (0, self._last_kill):
-            self._last_kill, self._may_run = killed_at, False
+            self._last_kill, self._may_run, self._outlives = killed_at, False, False
             ago, late = state.now - killed_at, killed_at - self._lease_end
             if late > 0:
                 event = logged(Kind.KILLED_LATE, scheduler=name, late_ms=late, ended_ms=ago)
@@ -64,7 +67,7 @@ class RunEvidence(Observer):
         elif state.controllee.state is not ControlleeState.STOP_FAILED:
             self._may_run = state.controllee.state is not ControlleeState.STOPPED
         elif self._may_run and not has_lease:
-            self._may_run = False
+            self._may_run, self._outlives = False, True
             self._say(state, logged(Kind.OUTLIVES_LEASE, scheduler=name), warning=True)
 
     def _check_head_nodes(self, rules: Rules, state: State) -> None:

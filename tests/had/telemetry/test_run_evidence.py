@@ -59,6 +59,13 @@ def test_a_failed_kill_has_one_line_when_the_lease_has_ended() -> None:
     assert [one["kind"] for one in leader.lines] == ["outlives_lease"]
 
 
+def test_a_failed_kill_gets_its_end_even_if_the_supervisor_names_no_time() -> None:
+    leader = Leader()
+    for at, scheduler in ((7000, "stop_failed"), (9000, "stopped"), (9500, "stopped")):
+        leader.step(at, scheduler)
+    assert [one["kind"] for one in leader.lines] == ["outlives_lease", "killed_late"]
+
+
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_a_year_without_a_head_node_takes_few_lines(mode) -> None:
     leader, now = Leader(mode), 4000
