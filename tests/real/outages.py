@@ -62,6 +62,9 @@ class Queue(ABC):
         """Return a line for anything else that needs a command, such as a drained node."""
         return ()
 
+    def check_nodes(self) -> None:  # noqa: B027 - A scheduler may need nothing.
+        """Bring forward a regular check of the scheduler's own, for which a story cannot wait."""
+
     def repair(self) -> None:  # noqa: B027 - A scheduler may need nothing.
         """Do what an administrator does after a power cut, so that `status` becomes OK."""
 
@@ -308,6 +311,7 @@ class OutageStories:
         loses_nothing(stream, 300, 0)
 
     def test_each_job_of_these_outages_runs_once(self, queue, stream):
+        queue.check_nodes()
         stream.each_job_ends_once()
 
     @pytest.mark.parametrize("trial", TRIALS)

@@ -1,5 +1,6 @@
 """slurmctld survives a short network outage, and a long outage loses no job."""
 
+import time
 from collections.abc import Sequence
 
 import pytest
@@ -8,6 +9,8 @@ from tests.real import slurm_site
 from tests.real.judge import Judge
 from tests.real.outages import OutageStories, Queue
 from tests.real.slurm_site import AccountedCluster, as_user
+
+MISSING_SECONDS = 45  # Slurm does not miss a job that it has started more recently.
 
 
 class SlurmQueue(Queue):
@@ -30,6 +33,15 @@ class SlurmQueue(Queue):
 
     def harm(self) -> Sequence[str]:
         return self.cluster.login.sh("sinfo -h --list-reasons -t drain").splitlines()
+
+    def check_nodes(self) -> None:
+        """A job that a cut-off slurmctld has tried to start stays RUNNING until its node registers.
+
+        Slurm asks for that every half hour. A slurmd also registers when it starts.
+        """
+        time.sleep(MISSING_SECONDS)
+        print("still RUNNING:", self.cluster.login.sh("squeue -h -t running -o %i/%M").split())
+        self.cluster.node.sh("systemctl restart slurmd")
 
     def repair(self) -> None:
         self.cluster.login.tried("scancel -u alice; scontrol update NodeName=node State=UNDRAIN")
