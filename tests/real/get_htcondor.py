@@ -193,6 +193,9 @@ class Schedd(Batch):
         store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
         login.sh(as_user("alice", store))
 
+    def reported_losses(self) -> set[str]:
+        return set(re.findall(r"job ids \d+ to \d+", self.login.sh(f"{SCHEDD} lost")))
+
     def alice(self, script: str) -> str:
         return as_user("alice", f"{CHOOSE_SCHEDD}; {script}")
 

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
+from hadelect.config.schema import LONG_LEASE
 from tests.e2e.lab import until
 from tests.real import get_htcondor, manual
 from tests.real.faults import Faults, is_degraded, takes_over
@@ -21,6 +22,8 @@ from tests.real.machines import Machine, Site, on_all, power_cut
 REPLICATED = "--members cm1,cm2 --witness login --address 10.0.0.100/24"
 FAULTS = Faults()
 fault = FAULTS.fault
+# A new schedd and a new negotiator may wait 20 s for each other.
+FAILOVER_SECONDS = LONG_LEASE + 27
 
 
 class Dags:
@@ -159,7 +162,7 @@ def both_lead_on(judge: Judges, leader: Machine) -> None:
         judge.matches.serves(2)
 
 
-@fault(may_lose=True)
+@fault(may_lose=True, within=FAILOVER_SECONDS)
 def power_loss(judge, leader, standby):
     both_lead_on(judge, leader)
     leader.power_off()
@@ -175,7 +178,7 @@ def power_loss_of_both(judge, leader, standby):
     standby.boot()
 
 
-@fault(may_lose=True)
+@fault(may_lose=True, within=FAILOVER_SECONDS)
 def cut_cable(judge, leader, standby):
     both_lead_on(judge, leader)
     leader.cut()
@@ -195,7 +198,10 @@ def reboot(judge, leader, standby):
 
 @fault()
 def schedd_crashes(judge, leader, standby):
+    losses = judge.cluster.reported_losses()
     is_replaced(leader, "condor_schedd", "KILL")
+    judge.is_served_again()
+    assert judge.cluster.reported_losses() <= losses
 
 
 @fault(within=60)

@@ -65,6 +65,10 @@ class Queue(ABC):
     def check_nodes(self) -> None:  # noqa: B027 - A scheduler may need nothing.
         """Bring forward a regular check of the scheduler's own, for which a story cannot wait."""
 
+    def ended_unheard(self) -> set[str]:
+        """Return the jobs that run again, because the scheduler died while they told their end."""
+        return set()
+
     def repair(self) -> None:  # noqa: B027 - A scheduler may need nothing.
         """Do what an administrator does after a power cut, so that `status` becomes OK."""
 
@@ -171,6 +175,7 @@ class Stream:
             *(f"{len(ids)} {what}," for what, ids in found.items()),
             f"load {os.getloadavg()[0]:.1f}",
         )
+        found["begun twice"] = sorted({*found["begun twice"]} - self.queue.ended_unheard())
         return {what: ids for what, ids in found.items() if ids}
 
     def each_job_ends_once(self) -> None:
@@ -179,7 +184,10 @@ class Stream:
             assert time.monotonic() < deadline, f"these jobs do not end: {sorted(left)}"
             time.sleep(2)
         written = {job_id: self._written(name) for name, job_id in self.running.items()}
-        assert not {one: words for one, words in written.items() if words != ["began", "ended"]}
+        once, again = ["began", "ended"], self.queue.ended_unheard()
+        assert not {
+            one: words for one, words in written.items() if words != once * (1 + (one in again))
+        }
 
 
 def outage(machines: Sequence[Machine], seconds: float, trial: int, spread: float = 0) -> None:

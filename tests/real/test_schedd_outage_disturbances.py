@@ -1,0 +1,61 @@
+"""A schedd survives a short network outage, and a long outage loses no job."""
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+
+import pytest
+
+from tests.real.get_htcondor import EVENTS, SCHEDD
+from tests.real.htcondor_disturbances import CondorUsers, users_of_a_pool
+from tests.real.judge import Judge
+from tests.real.outages import OutageStories, Queue
+
+EVENT = re.compile(r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n)", re.MULTILINE)
+# HTCondor does this after any crash of a schedd. docs/admin/schedd.md warns of it.
+UNHEARD_END = re.compile(r"transferring output files\nJob disconnected.*\nJob reconnection failed")
+
+
+class ScheddQueue(Queue):
+    hadelect, unit, pause = SCHEDD, "hadelect-had@schedd.service", 0.5
+
+    def __init__(self, users: CondorUsers) -> None:
+        self.schedd, self.negotiator, self.machines = users.schedd, users.negotiator, users.machines
+        self.witness, self.schedulers = users.login, users.schedd.controllers
+        self._losses = self.schedd.reported_losses()
+
+    def submit(self, name: str, script: str, *, is_held: bool) -> str:
+        done = self.witness.tried(self.schedd.submission(name, script, is_held=is_held))
+        return "" if done.returncode else done.stdout.split()[-1]
+
+    def cancel(self, job_id: str) -> bool:
+        return not self.witness.tried(self.schedd.alice(f"condor_rm {job_id}")).returncode
+
+    def unfinished(self) -> set[str]:
+        query = "condor_q -constraint '!member(JobStatus, {3, 4})' -af:j JobStatus"
+        return set(self.witness.sh(self.schedd.alice(query)).split()[::2])
+
+    def harm(self) -> Sequence[str]:
+        """A reported loss makes the administrator warn the users."""
+        before, self._losses = self._losses, self.schedd.reported_losses()
+        return sorted(self._losses - before)
+
+    def ended_unheard(self) -> set[str]:
+        lives = defaultdict[str, str](str)
+        for cluster, line in EVENT.findall(self.witness.sh(f"cat /shared/alice/{EVENTS}")):
+            lives[f"{cluster}.0"] += line
+        return {job_id for job_id, life in lives.items() if UNHEARD_END.search(life)}
+
+    def repair(self) -> None:
+        self.witness.tried(self.schedd.alice("condor_rm alice"))
+        for pool in (self.negotiator, self.schedd):
+            Judge(pool).recovers(may_lose=True)
+
+
+class TestOutages(OutageStories):
+    @pytest.fixture(scope="class")
+    @classmethod
+    def queue(cls, root, package, tmp_path_factory, quiet):
+        home = tmp_path_factory.mktemp("outages")
+        with quiet.busy(), users_of_a_pool(home, root, package) as users:
+            yield ScheddQueue(users)
