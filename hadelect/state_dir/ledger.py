@@ -61,10 +61,21 @@ class Ledger:
             return False
         self.newest, self._is_own = entry, False
         self._changed.set()
-        is_deposed = was_own and term_of(entry) > term_of(old)
+        is_deposed = was_own and term_of(entry) > term_of(old) and not _voids(old, entry)
         if is_deposed and entry.next_id and later_id(entry.next_id, old.next_id) != entry.next_id:
             self.add(replace(entry, next_id=old.next_id, is_closed=False))
         return True
+
+    def contest(self, entry: JobIds, term: Term) -> bool:
+        """Return whether a leader must not hear `entry`, which calls its living jobs void.
+
+        Such an entry is from the other side of a split brain. The leader that stays takes a higher
+        `term`, and then makes its own entry the newest again.
+        """
+        is_rival = term_of(entry) > term_of(self.newest) and _voids(entry, self.newest)
+        if is_rival and term > term_of(entry):
+            self.add(self.newest, term)
+        return is_rival
 
     def add(self, entry: JobIds, term: Term = NO_TERM) -> None:
         """Make `entry` the newest entry. The entry for a start needs the leader's `term`."""
@@ -130,6 +141,11 @@ def read(path: Path) -> JobIds:
 def term_of(entry: JobIds) -> Term:
     """Return the term in whose range the entry's serial number lies."""
     return Term(entry.serial // SERIALS_PER_TERM)
+
+
+def _voids(entry: JobIds, other: JobIds) -> bool:
+    """Return whether the loss in `entry` has skipped the next job id of `other`."""
+    return other.next_id > 0 and entry.first_void <= other.next_id <= entry.last_void
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:

@@ -81,3 +81,23 @@ def test_serials_grow_and_can_be_sent_whatever_the_terms_are(tmp_path):
         before = ledger.newest.serial
         ledger.add(STORED, term)
         assert before < ledger.newest.serial < MAX_TERM
+
+
+@pytest.mark.parametrize("first_stays", [True, False])
+def test_after_a_split_brain_the_entry_of_the_scheduler_that_stays_is_valid(tmp_path, first_stays):
+    first, second = Ledger(tmp_path, pytest.fail), Ledger(tmp_path, pytest.fail)
+    first.add(JobIds(next_id=STORED.first_void + 20), 128)
+    second.add(STORED, 129)
+    valid = (first if first_stays else second).newest
+    assert first.contest(second.newest, 192 if first_stays else 128)
+    assert not second.contest(first.newest, 129)
+    second.hear(first.newest)
+    first.hear(second.newest)
+    assert first.newest == second.newest == replace(valid, serial=first.newest.serial)
+
+
+def test_a_leader_on_an_old_state_still_learns_that_its_ids_were_given(tmp_path):
+    stale, other = Ledger(tmp_path, pytest.fail), Ledger(tmp_path, pytest.fail)
+    stale.add(JobIds(next_id=STORED.first_void - 1), 128)
+    other.add(STORED, 129)
+    assert not stale.contest(other.newest, 192)

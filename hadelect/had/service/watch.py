@@ -23,7 +23,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.messages import Facts, ServiceReport
+from hadelect.core.messages import Facts, JobIds, ServiceReport
 from hadelect.core.queries.peers import reaches
 from hadelect.core.queries.ranking import candidates, turn_of
 from hadelect.core.scheduler.marks import last_start
@@ -168,11 +168,17 @@ class ServiceWatch(Observer):
             report = peer.peer_state.service if peer.peer_state else None
             if report is not None and peer.name == new.leader:
                 self._hangs.remedies = report.remedies
-            if report is not None and self.ledger.hear(report.ids, self._service.later_id):
+            if report is not None and self._hear_ids(report.ids, new):
                 self._publish()
         self._service.pid = new.controllee.pid
         if (runs_on := self._where_it_runs(new)) != self._runs_on:
             self._begin_run(runs_on)
+
+    def _hear_ids(self, ids: JobIds, state: State) -> bool:
+        """Give a peer's entry to the ledger, and return whether the ledger may have changed."""
+        runs_here = state.leading is not None and state.controllee.state is ControlleeState.RUNNING
+        is_contested = runs_here and self.ledger.contest(ids, state.term)
+        return is_contested or self.ledger.hear(ids, self._service.later_id)
 
     def _where_it_runs(self, state: State) -> Name | None:
         rules, controllee = self._driver.rules, state.controllee
