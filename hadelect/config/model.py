@@ -192,6 +192,11 @@ class Config:
         return self.replication.roots if self.replication else self.state_files
 
     @property
+    def shared_state(self) -> tuple[Path, ...]:
+        """Return the paths of a head node's state if they are not replicated."""
+        return () if self.replication or self.witness else self.state_files
+
+    @property
     def saved_copies(self) -> Path:
         """Return the directory that has one subdirectory for each saved copy."""
         return self.state_dir / "replication" / "aside"

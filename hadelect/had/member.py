@@ -18,7 +18,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello, Message
 from hadelect.core.queries.misfits import role_to_tell
 from hadelect.core.texts.sentences import stranger
-from hadelect.core.vocabulary import LOCK, Arbitration, Name, Role, Rules
+from hadelect.core.vocabulary import LOCK, ActionKind, Arbitration, Name, Outcome, Role, Rules
 from hadelect.had import driver
 from hadelect.had.activator import Activator
 from hadelect.had.admin import killed_stops
@@ -40,8 +40,10 @@ from hadelect.had.network.peers import Peers
 from hadelect.had.network.session import LocalMember
 from hadelect.had.readiness import Readiness, keep_asking, keep_checking_disk, keep_checking_start
 from hadelect.had.replication_client import client_of
+from hadelect.had.service.actions import call
 from hadelect.had.service.watch import ServiceWatch, WatchDeps
 from hadelect.had.service_address import AddressKeeper, AddressKeeperDeps
+from hadelect.had.shared_state import refresh
 from hadelect.had.stand_in import StandIn
 from hadelect.had.telemetry.advertising import Advertising
 from hadelect.had.telemetry.event_log import EventLog, EventReaders
@@ -409,9 +411,28 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The end of a hook is held back if a step of the scheduler's module must follow that hook
-        (`ServiceActions.takes`).
+        The end of a hook is held back if built-in work must follow that hook: the refresh of a
+        shared state, and then a step of the scheduler's module (`ServiceActions.takes`).
         """
+        if isinstance(event, ActionFinished) and self._needs_refresh_after(event):
+            self._start_task(self._refresh_after(event))
+        else:
+            self._pass_on(event)
+
+    def _needs_refresh_after(self, ran: ActionFinished) -> bool:
+        if not self.config.shared_state or ran.outcome is not Outcome.DONE:
+            return False
+        hook = self.driver.state.hooks.running
+        return hook is not None and (hook.id, hook.action) == (ran.id, ActionKind.PRE_START)
+
+    async def _refresh_after(self, ran: ActionFinished) -> None:
+        state = self.config.shared_state
+        if error := await call(lambda: refresh(state)):
+            because = f"the refresh of STATE_FILE has failed ({error})"
+            self.note(f"{because}; the scheduler may read older files", warning=True)
+        self._pass_on(ran)
+
+    def _pass_on(self, event: Event) -> None:
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
             self.driver.hear(event)

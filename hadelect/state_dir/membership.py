@@ -212,9 +212,11 @@ def actions_of(config: Config) -> tuple[ActionKind, ...]:
     """Return the kinds of hooks and probes that the core must run under this configuration.
 
     With HAD_SCHEDULER, some kinds run even without a command, because hadelect does built-in work
-    for that scheduler at these points.
+    for that scheduler at these points. A shared state needs such work before each start.
     """
     kinds = [ActionKind(key) for key, _ in config.actions]
+    if config.shared_state:
+        kinds.append(ActionKind.PRE_START)
     if config.scheduler and not config.witness:
         kinds += [
             ActionKind.PRE_START,

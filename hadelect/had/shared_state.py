@@ -1,0 +1,55 @@
+"""Makes this machine forget the old names in a shared state, before the scheduler starts.
+
+An NFS client trusts the names that it knows for up to a minute. If another head node has saved a
+file by renaming since then, the name still leads to the previous file. When a directory is opened,
+the client asks its server whether that directory has changed.
+"""
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+
+from hadelect.system.paths import real_path
+
+# Each directory costs a request to the file server, and a state may have one for each job.
+MOST_DIRECTORIES = 200
+MOST_NAMES = 5000
+
+
+def refresh(state: Sequence[Path]) -> None:
+    """Open the directories on the way to each path of the state, and the first ones within it.
+
+    This waits for the file server, so call it in a thread.
+    """
+    for path in state:
+        _open_the_way_to(path)
+        if (target := real_path(path)) != path:
+            _open_the_way_to(target)
+        directories = filter(None, islice(_level_by_level(target), MOST_NAMES))
+        for directory in islice(directories, MOST_DIRECTORIES):
+            _open(directory)
+
+
+def _open_the_way_to(path: Path) -> None:
+    for directory in (*reversed(path.parents), path):
+        _open(directory)
+
+
+def _open(directory: Path) -> None:
+    with contextlib.suppress(OSError):  # It may be a file, or be missing before the first start.
+        os.close(os.open(directory, os.O_RDONLY | os.O_DIRECTORY))
+
+
+def _level_by_level(top: Path) -> Iterator[Path | None]:
+    """Yield the path of each directory below `top`, and None for each other name."""
+    found = [top]
+    for directory in found:
+        with contextlib.suppress(OSError), os.scandir(directory) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    found.append(Path(entry))
+                    yield found[-1]
+                else:
+                    yield None
