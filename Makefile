@@ -35,11 +35,12 @@ COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
 MACHINES := debootstrap gdb lintian rpm systemd-container
+GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
 CONTAINERS := debootstrap git podman runc
 PEERS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
-.PHONY: prepare-machines soak soak-real sim sim-compiled explore bench performance clean
+.PHONY: prepare-machines prepare-guest soak soak-real sim sim-compiled explore bench performance clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
@@ -126,12 +127,16 @@ prepare-machines:
 	scripts/debian-root $(ROOT)
 	$(if $(HADELECT_NEWEST),scripts/debian-newest-root $(ROOT) $(ROOT)-newest)
 
+prepare-guest: prepare-machines
+	scripts/debian-packages $(GUEST)
+	scripts/debian-guest $(ROOT) $(ROOT)-guest
+
 # The machines' root file system is kept in ROOT between runs.
 # PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
 # no package exists: DIR is the DESTDIR of its `make install`.
 # PART=disturbances runs those of all schedulers, and WITHOUT=1 runs them without hadelect.
 # NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
-test-real: dev prepare-machines  ## Test the package with real systemd, HTCondor and Slurm. Needs root.
+test-real: dev prepare-machines $(if $(filter %$(PART),kernel),prepare-guest)  ## Test the package with real systemd, HTCondor and Slurm. Needs root.
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real$(if $(PART),/test_*$(PART).py) -W error --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 	@$(if $(TORQUE),,$(if $(filter torque%,$(or $(PART),torque)),echo "The stories of TORQUE were skipped. TORQUE=DIR names its installation."))

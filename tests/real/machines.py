@@ -65,13 +65,9 @@ class Machine:
     def __str__(self) -> str:
         return self.name
 
-    def make_disk(self) -> None:
-        content = self.home / "content"
-        for name in ("disk", "root", "content/work", "content/upper/etc/network"):
-            (self.home / name).mkdir(parents=True)
-        run("cp", "-a", self.site.root / "var", content)
+    def files_in_etc(self) -> dict[str, str]:
         hosts = [f"{one.address} {one.full_name} {one}" for one in self.site.machines]
-        files = {
+        return {
             "hostname": self.name,
             "machine-id": secrets.token_hex(16),
             "resolv.conf": "",
@@ -79,7 +75,13 @@ class Machine:
             "network/interfaces": "auto lo eth0\niface lo inet loopback\n"
             f"iface eth0 inet static\n  address {self.address}/24",
         }
-        for name, text in files.items():
+
+    def make_disk(self) -> None:
+        content = self.home / "content"
+        for name in ("disk", "root", "content/work", "content/upper/etc/network"):
+            (self.home / name).mkdir(parents=True)
+        run("cp", "-a", self.site.root / "var", content)
+        for name, text in self.files_in_etc().items():
             (content / "upper/etc" / name).write_text(text + "\n")
         run(
             "mkfs.ext4",

@@ -1,0 +1,238 @@
+"""The leader has Debian's own kernel, with swap, and shows what containers on one kernel cannot.
+
+The stories are a stalled disk, a paused machine, a reset, NFS, and too few inotify watches.
+"""
+
+import os
+import re
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.lab import until
+from tests.real import manual
+from tests.real.guest import JUDGE, SLOW_SECONDS, Guest
+from tests.real.machines import Machine, Site, journals_shown, on_all, run
+from tests.real.sightings import PORT, SERVICE_ADDRESS, Sightings, watched
+
+HERE = Path(__file__).parent
+STATE = "/var/lib/queue"
+INIT = (
+    f"hadelect init --scheduler '/usr/local/sbin/beacon {JUDGE} {PORT}' --members cm1,cm2"
+    f" --witness login --state {STATE} --address {SERVICE_ADDRESS}/24"
+)
+# The kernel takes every page that it can get. It reports an error if it gets fewer than asked.
+SHORTAGE = """
+sync
+for round in 1 2 3; do echo 1G swappiness=200 > /sys/fs/cgroup/memory.reclaim || sleep 1; done
+"""
+MEMORY = """
+for pid in $(find /sys/fs/cgroup/system.slice/hadelect-had.service -name cgroup.procs | xargs cat)
+do
+    cd /proc/$pid
+    echo $(cat comm; grep -E 'Vm(Lck|RSS|Swap)' status; grep . oom_score oom_score_adj)
+done
+"""
+FILES = f"""
+cd {STATE}
+find . -mindepth 1 -printf '%p %y %m %U\n'
+find . -type f -exec md5sum {{}} +
+"""
+
+
+@dataclass
+class Pool:
+    guest: Guest
+    standby: Machine
+    machines: list[Machine]
+    runs: Sightings
+    holders: Sightings
+    lease: float
+
+    def wait_for_run_on(self, machine: Machine) -> None:
+        now = time.time()
+        until(
+            lambda: all(machine.name in one.machines(now) for one in (self.runs, self.holders)),
+            SLOW_SECONDS,
+            lambda: f"{machine} has no scheduler, or not the service address",
+        )
+
+    def move_to(self, machine: Machine) -> float:
+        """Return a time since which the scheduler was seen on that machine."""
+        manual.all_ok(self.standby, SLOW_SECONDS)
+        if not self.standby.sh("hadelect leader").startswith(machine.name):
+            self.standby.sh(f"hadelect handover --to {machine}")
+        manual.all_ok(self.standby, SLOW_SECONDS)
+        begin = time.time()
+        self.wait_for_run_on(machine)
+        return begin
+
+    def lead_after_a_shortage(self) -> float:
+        """An emulator is too slow to lead during the shortage."""
+        self.move_to(self.standby)
+        self.guest.sh(SHORTAGE)
+        assert int(self.guest.sh("swapon --show=USED --bytes --noheadings")) > 10e6
+        return self.move_to(self.guest)
+
+    def has_failed_over(self, begin: float) -> None:
+        for what, seen in (("scheduler", self.runs), ("address", self.holders)):
+            assert seen.machines(begin) == ["cm1", "cm2"]
+            print(f"without the {what}: {seen.gap(begin):.2f} s")
+            assert seen.gap(begin) > 0, f"both had the {what}: {seen.since(begin)}"
+
+    def wait_for_copy(self, source: Machine, copy: Machine) -> None:
+        wanted, begin = files_on(source), time.time()
+        until(
+            lambda: files_on(copy) == wanted,
+            SLOW_SECONDS,
+            lambda: f"these differ: {sorted(files_on(copy) ^ wanted)[:20]}",
+        )
+        print(f"{copy} had the same files {time.time() - begin:.0f} s after those of {source}")
+
+
+def files_on(machine: Machine) -> set[str]:
+    return set(machine.tried(FILES).stdout.splitlines())
+
+
+def submit(machine: Machine, name: str, count: int) -> None:
+    """Write a directory for each job, and sync nothing."""
+    jobs = f"{name}.{{1..{count}}}"
+    machine.sh(f"cd {STATE}; mkdir {jobs}; for job in {jobs}; do echo $SRANDOM > $job/script; done")
+
+
+@pytest.fixture(scope="module")
+def pool(
+    stable_root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Pool]:
+    site = Site(tmp_path_factory.mktemp("kernel"), stable_root, ("cm1", "cm2", "login"))
+    guest = Guest(site, Path(f"{stable_root}-guest"), package)
+    _, standby, login = site.machines
+    with site.running(), watched(site) as (runs, holders), journals_shown(site.machines):
+        manual.install([standby, login], package)
+        run("gcc", "-static", "-o", site.shared / "beacon", HERE / "beacon.c")
+        on_all([guest, standby], "cp /shared/beacon /usr/local/sbin")
+        standby.sh(f"mkdir {STATE}")
+        submit(standby, "first", 10)
+        manual.init(standby, {"cm1": guest, "login": login}, INIT)
+        manual.activate([standby, guest, login])
+        print(guest.sh("sync; uname -a"))
+        lease = standby.sh("grep ^HAD_LEASE_DURATION /etc/hadelect/hadelect.conf").split("=")[1]
+        yield Pool(guest, standby, site.machines, runs, holders, float(lease))
+
+
+@pytest.fixture(autouse=True)
+def mended(pool: Pool) -> Iterator[None]:
+    yield
+    pool.guest.mend()
+    print(f"load average: {os.getloadavg()[0]:.1f}")
+
+
+def test_a_stalled_disk_after_a_shortage_of_memory_moves_nothing(pool: Pool) -> None:
+    begin = pool.lead_after_a_shortage()
+    with pool.guest.disk_stalled():
+        time.sleep(2.5 * pool.lease)
+    time.sleep(pool.lease)
+    assert pool.runs.machines(begin) == ["cm1"], pool.runs.since(begin)
+    assert pool.holders.machines(begin) == ["cm1"]
+    for seen in (pool.runs, pool.holders):
+        assert seen.longest_silence(begin) < 2
+
+
+def test_a_leader_without_disk_and_network_loses_its_scheduler_in_time(pool: Pool) -> None:
+    begin = pool.lead_after_a_shortage()
+    with pool.guest.disk_stalled():
+        pool.guest.cut()
+        time.sleep(2.5 * pool.lease)
+    time.sleep(5)
+    pool.has_failed_over(begin)
+
+
+def test_the_scheduler_inherits_neither_locked_memory_nor_the_oom_score(pool: Pool) -> None:
+    pool.move_to(pool.guest)
+    lines = pool.guest.sh(MEMORY).splitlines()
+    print(*lines, sep="\n")
+    figures = {
+        line.split()[0]: {key: int(value) for key, value in re.findall(r"(\w+): ?(-?\d+)", line)}
+        for line in lines
+    }
+    scheduler = figures.pop("beacon")
+    assert scheduler["VmLck"] == scheduler["oom_score_adj"] == 0
+    assert len(figures) == 3
+    for own in figures.values():
+        assert own["VmLck"] > 0
+        assert own["oom_score"] < scheduler["oom_score"]
+
+
+def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(pool: Pool) -> None:
+    """It wakes up without its network, so it cannot hear of the new leader."""
+    pool.move_to(pool.guest)
+    earlier = pool.standby.sh("hadelect history --moves").splitlines()
+    with pool.guest.paused():
+        pool.guest.cut()
+        pool.wait_for_run_on(pool.standby)
+        time.sleep(5)
+        woke = time.time()
+    time.sleep(pool.lease + 5)
+    for what, seen in (("schedulers", pool.runs), ("addresses", pool.holders)):
+        (both,) = [last for name, (_, last) in seen.since(woke).items() if name.startswith("cm1")]
+        print(f"two {what}: {both:.2f} s")
+        assert both <= pool.lease
+    pool.guest.mend()
+    pool.standby.wait_for("hadelect status --format json | grep split_brain_ended")
+    print(pool.standby.sh("hadelect status", code=None))
+    moves = pool.standby.sh("hadelect history --moves").splitlines()
+    print(*moves, sep="\n")
+    new = "\n".join(line for line in moves if line not in earlier)
+    assert "two schedulers" in new
+    assert "without a scheduler" not in new
+
+
+def test_both_head_nodes_have_the_same_files_after_a_reset_of_the_leader(pool: Pool) -> None:
+    guest, standby = pool.guest, pool.standby
+    begin = pool.move_to(guest)
+    submit(guest, "copied", 100)
+    pool.wait_for_copy(guest, standby)
+    copied = files_on(standby)
+    submit(guest, "last", 100)
+    guest.reset()
+    pool.wait_for_run_on(standby)
+    submit(standby, "later", 100)
+    wanted = files_on(standby)
+    assert copied < wanted
+    guest.wait_until_up()
+    manual.all_ok(standby, SLOW_SECONDS)
+    pool.has_failed_over(begin)
+    pool.move_to(guest)
+    assert files_on(guest) == files_on(standby) == wanted
+
+
+def test_a_program_on_nfs_reads_its_newest_state_after_each_move(pool: Pool) -> None:
+    guest = pool.guest
+    pool.move_to(pool.standby)
+    try:
+        guest.sh((HERE / "nfs_pool.sh").read_text())
+        for runs in (1, 2, 3):
+            guest.wait_for(f"[ $(wc -l < /root/counts) -ge {runs} ]", SLOW_SECONDS)
+            if runs < 3:
+                guest.sh("HADELECT_CONFIG=/root/a.conf hadelect handover")
+        assert len(guest.sh("ls /proc/fs/nfsd/clients").split()) == 2
+        read = [line.split() for line in guest.sh("cat /root/counts").splitlines()]
+        assert read == [[count] * 6 for count in "012"]
+    finally:
+        guest.tried("systemctl stop count-a count-b")
+
+
+def test_more_jobs_than_inotify_can_watch_reach_the_standby(pool: Pool) -> None:
+    guest, standby = pool.guest, pool.standby
+    begin = pool.move_to(guest)
+    count = int(guest.sh("sysctl --values fs.inotify.max_user_watches")) + 100
+    submit(guest, "job", count)
+    pool.wait_for_copy(guest, standby)
+    guest.sh(f"cd {STATE}; for job in job.*00; do echo more >> $job/script; done; rm -r job.*001")
+    pool.wait_for_copy(guest, standby)
+    print(f"{count} jobs", standby.sh("hadelect status", code=None), sep="\n")
+    standby.wait_for("hadelect status | grep fs.inotify.max_user_watches")
+    assert pool.runs.machines(begin) == ["cm1"]
