@@ -24,10 +24,14 @@ INIT = (
     f"hadelect init --scheduler '/usr/local/sbin/beacon {JUDGE} {PORT}' --members cm1,cm2"
     f" --witness login --state {STATE} --address {SERVICE_ADDRESS}/24"
 )
-# The kernel takes every page that it can get. It reports an error if it gets fewer than asked.
+# The kernel is asked for every page that is not locked. It reports an error if it gets fewer.
 SHORTAGE = """
 sync
-for round in 1 2 3; do echo 1G swappiness=200 > /sys/fs/cgroup/memory.reclaim || sleep 1; done
+for round in 1 2 3; do
+    size=$(awk '/^(Active|Inactive):/ { sum += $2 } END { print sum }' /proc/meminfo)
+    timeout 8 echo ${size}K swappiness=200 > /sys/fs/cgroup/memory.reclaim || true
+    sleep 3
+done
 """
 MEMORY = """
 for pid in $(find /sys/fs/cgroup/system.slice/hadelect-had.service -name cgroup.procs | xargs cat)
