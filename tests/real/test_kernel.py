@@ -24,18 +24,16 @@ INIT = (
     f"hadelect init --scheduler '/usr/local/sbin/beacon {JUDGE} {PORT}' --members cm1,cm2"
     f" --witness login --state {STATE} --address {SERVICE_ADDRESS}/24"
 )
-# The kernel is asked for every page that is not locked. It reports an error if it gets fewer.
+UNIT = "/sys/fs/cgroup/system.slice/hadelect-had.service"
+# The kernel is asked for all pages of a cgroup. It reports an error, because it gets fewer.
 SHORTAGE = """
 sync
 for round in 1 2 3; do
-    size=$(awk '/^(Active|Inactive):/ { sum += $2 } END { print sum }' /proc/meminfo)
-    timeout 8 echo ${size}K swappiness=200 > /sys/fs/cgroup/memory.reclaim || true
-    sleep 3
+    timeout {seconds} echo 1G swappiness=200 > {cgroup}/memory.reclaim || sleep 3
 done
 """
-MEMORY = """
-for pid in $(find /sys/fs/cgroup/system.slice/hadelect-had.service -name cgroup.procs | xargs cat)
-do
+MEMORY = f"""
+for pid in $(find {UNIT} -name cgroup.procs | xargs cat); do
     cd /proc/$pid
     echo $(cat comm; grep -E 'Vm(Lck|RSS|Swap)' status; grep . oom_score oom_score_adj)
 done
@@ -75,10 +73,13 @@ class Pool:
         return begin
 
     def lead_after_a_shortage(self) -> float:
-        """An emulator is too slow to lead during the shortage."""
+        """An emulator is too slow to lead while the whole machine is short of memory."""
         self.move_to(self.standby)
-        self.guest.sh(SHORTAGE)
+        self.guest.sh(SHORTAGE.format(cgroup="/sys/fs/cgroup", seconds=6))
         assert int(self.guest.sh("swapon --show=USED --bytes --noheadings")) > 10e6
+        self.move_to(self.guest)
+        self.guest.sh(SHORTAGE.format(cgroup=UNIT, seconds=2))
+        time.sleep(5)  # What is in use returns to memory.
         return self.move_to(self.guest)
 
     def has_failed_over(self, begin: float) -> None:
