@@ -26,6 +26,7 @@ if __name__ == "__main__":
 
 import asyncio
 import contextlib
+import linecache
 import os
 import signal
 import socket
@@ -76,12 +77,22 @@ def main(argv: list[str]) -> NoReturn:
     except UsageError as error:
         refuse([str(error)])
     child_process.raise_fd_limit()
+    read_no_source_files()
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     me = prepared.config.me
     process = Process(prepared, fd, lambda: read_again(arguments, me))
     loop.run_until_complete(process.live(stand_in.command_for(arguments, me.name)))
     os._exit(BUG)  # This line is not reached, because live() exits the process.
+
+
+def read_no_source_files() -> None:
+    """Make tracebacks name files and lines without quoting them, which would wait for the disk.
+
+    gRPC formats a traceback on the event loop when a stream is cancelled, even if nobody logs it.
+    """
+    linecache.checkcache = lambda *_, **__: None
+    linecache.getline = lambda *_, **__: ""
 
 
 def get_ready(arguments: Arguments) -> tuple[Prepared, int]:

@@ -3,11 +3,13 @@
 import contextlib
 import fcntl
 import os
+import signal
 import time
 from collections.abc import Callable
 
 import pytest
 
+from hadelect.had.replication_client import SILENT_SECONDS
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
@@ -195,6 +197,9 @@ def test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it(replicated, tm
     for command in ("explain", "history", "reload", "handover"):
         assert leader.cli(command).returncode == 0
     leader = lab.settled()
+    leader.replication.send_signal(signal.SIGSTOP)  # As if it waited for a stalled disk.
+    time.sleep(2 * SILENT_SECONDS)
+    leader.replication.send_signal(signal.SIGCONT)
     lab.net.cut(leader.number)
     lab.settled(*lab.peers(leader))
     lab.net.mend(leader.number)
