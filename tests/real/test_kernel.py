@@ -88,6 +88,15 @@ class Pool:
             print(f"without the {what}: {seen.gap(begin):.2f} s")
             assert seen.gap(begin) > 0, f"both had the {what}: {seen.since(begin)}"
 
+    def reports_one_split(self) -> None:
+        self.standby.wait_for("hadelect status | grep split_brain_ended")
+        moves = self.standby.sh("hadelect history --moves")
+        print(self.standby.sh("hadelect status", code=None), moves, sep="\n")
+        *_, failover = (line for line in moves.splitlines() if "no heartbeat from cm1" in line)
+        assert "two schedulers" in failover
+        assert "without a scheduler" not in failover
+        assert moves.count("two schedulers") == 1
+
     def wait_for_copy(self, source: Machine, copy: Machine) -> None:
         wanted, begin = files_on(source), time.time()
         until(
@@ -174,7 +183,7 @@ def test_the_scheduler_inherits_neither_locked_memory_nor_the_oom_score(pool: Po
 def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(pool: Pool) -> None:
     """It wakes up without its network, so it cannot hear of the new leader."""
     pool.move_to(pool.guest)
-    earlier = pool.standby.sh("hadelect history --moves").splitlines()
+    assert "split brain" not in pool.standby.sh("hadelect history --moves")
     with pool.guest.paused():
         pool.guest.cut()
         pool.wait_for_run_on(pool.standby)
@@ -186,13 +195,9 @@ def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(pool
         print(f"two {what}: {both:.2f} s")
         assert both <= pool.lease
     pool.guest.mend()
-    pool.standby.wait_for("hadelect status --format json | grep split_brain_ended")
-    print(pool.standby.sh("hadelect status", code=None))
-    moves = pool.standby.sh("hadelect history --moves").splitlines()
-    print(*moves, sep="\n")
-    new = "\n".join(line for line in moves if line not in earlier)
-    assert "two schedulers" in new
-    assert "without a scheduler" not in new
+    pool.reports_one_split()
+    pool.guest.sh("touch /shared/now; date --set @$(stat --format %.Y /shared/now)")  # As by NTP.
+    pool.reports_one_split()
 
 
 def test_both_head_nodes_have_the_same_files_after_a_reset_of_the_leader(pool: Pool) -> None:
