@@ -299,6 +299,11 @@ def read_file(path: Path) -> str:
         found = file.read(LARGEST_FILE + 1)
     if len(found) > LARGEST_FILE:
         raise ValueError(f"longer than {LARGEST_FILE // 2**20} MB: this is no configuration")
+    return decoded(found)
+
+
+def decoded(found: bytes) -> str:
+    """Return the text of a configuration file with this content, as `read_file` does."""
     if found.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return found.decode("utf-32", "backslashreplace")
     if found.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes this.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
-from hadelect.config.parser import NAME
+from hadelect.config.parser import NAME, decoded
 from hadelect.config.schema import LONG_LEASE
 from hadelect.config.shared_place import (
     CLUSTER,
@@ -139,9 +139,9 @@ def _lease_for(text: str, path: Path) -> str:
     An existing file keeps its lease, so that `init` changes nothing in a pool of an older release.
     """
     new = settings_in(text, path)
-    if is_lease_chosen(new) or not _needs_long_lease(new):
+    if not new.is_default(LEASE) or new.is_set("HAD_PRESET") or not _needs_long_lease(new):
         return ""
-    old = settings_in((content_of(path) or b"").decode(errors="replace"), path)
+    old = settings_in(decoded(content_of(path) or b""), path)
     if _needs_long_lease(old):
         return f"{old.seconds(LEASE):g}" if old.is_set(LEASE) else ""
     return "" if is_lease_chosen(settings_with_config_d(text, path)) else str(LONG_LEASE)

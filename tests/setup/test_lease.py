@@ -69,6 +69,22 @@ def test_other_options_keep_the_lease(machine: Machine, lines, lease):
     assert load(machine.conf).lease == lease
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_the_lease_is_kept_however_the_file_was_saved(machine: Machine, encoding):
+    with_lines(machine, "")
+    text = f"had_lease_duration=5\n{machine.conf.read_text()}"
+    machine.conf.write_text(text, encoding, newline="\r\n")
+    machine.init(*POOL, *STATE, "--force")
+    assert load(machine.conf).lease == 5
+
+
+@pytest.mark.parametrize("setting", ["REPLICATION_MAX_LAG=20", "HAD_LEASE_MARGIN=3"])
+def test_a_related_setting_does_not_shorten_an_existing_lease(machine: Machine, setting):
+    machine.init(*POOL, *STATE)
+    machine.init(*POOL, *STATE, "--force", "--set", setting)
+    assert load(machine.conf).lease == LONG_LEASE
+
+
 def test_a_new_member_gets_the_lease_of_the_existing_pool(machine: Machine):
     with_lines(machine, "")
     machine.certs("issue", "10.77.0.4")
