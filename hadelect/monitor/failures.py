@@ -274,7 +274,11 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
 
 def two_schedulers(split: Split) -> Failure:
     places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
-    length = "" if split.seconds is None else f" for {split.seconds:.1f} s"
+    length = (
+        ", perhaps for longer than shown"
+        if split.seconds is None
+        else f" for {split.seconds:.1f} s"
+    )
     ran = "ran" if split.is_certain else "may have run"
     text = f"two schedulers {ran} at once{length}: on {' and '.join(places)}"
     return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
