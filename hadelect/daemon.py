@@ -58,8 +58,8 @@ PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
 # hooks.
 STOP_SECONDS = 30.0
-# After the loss of the supervisor, the daemon has this long to resign, to write its election record
-# and to tell the other members.
+# After the loss of the supervisor, the daemon waits this long for the last copy of the state. It
+# then has as long again to resign, to write its election record and to tell the other members.
 LAST_WORDS_SECONDS = 0.5
 # A leader that stops waits this long before it closes its files and connections. That leaves the
 # CPU to a successor on the same machine.
@@ -247,6 +247,11 @@ class Process:
         self._is_lost = True
         self._member.note("ends: the supervisor is gone", warning=True)
         self._member.driver.shut_down("the supervisor is gone")
+        self._loop.call_later(LAST_WORDS_SECONDS, self._resign_now)
+
+    def _resign_now(self) -> None:
+        assert self._member is not None
+        self._member.stop_waiting_for_last_copy("the supervisor is gone")
         self._loop.call_later(LAST_WORDS_SECONDS, end, LOST)
 
     def _refused(self, because: str) -> NoReturn:

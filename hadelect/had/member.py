@@ -437,6 +437,10 @@ class Member:
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
             self.driver.hear(event)
 
+    def stop_waiting_for_last_copy(self, because: str) -> None:
+        if self._replication is not None:
+            self._replication.stop_waiting(because)
+
     def status(self) -> StatusReply:
         return self._reporter.status()
 

@@ -192,6 +192,11 @@ class ReplicationClient(Observer):
         message = pb.Prepare(id=run.id, term=run.term, known=known, after=asked.after)
         return self._envelope(prepare=message)
 
+    def stop_waiting(self, because: str) -> None:
+        """End all open requests with an unknown outcome. The daemon may still carry them out."""
+        for number in tuple(self._asked):
+            self._end(number, Outcome.UNKNOWN, because)
+
     def _too_late(self, number: int) -> None:
         """Cancel and fail the request to copy the scheduler's last writes."""
         self._send(self._envelope(cancel=pb.Cancel(id=number)))

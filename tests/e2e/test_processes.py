@@ -92,6 +92,19 @@ def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str)
     lab.never_two()
 
 
+@proves("supervisor_killed")
+def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(replicated) -> None:
+    pool = replicated("majority")
+    lab, leader = pool.lab, pool.running()
+    before, (one, other) = lab.ran(), lab.peers(leader)
+    with pool.frozen(one), pool.frozen(other):
+        leader.kill(Part.SUPERVISOR)
+        resigned = f"{leader.name} resigned from term {before.term}"
+        until(lambda: resigned in one.tail() + other.tail(), lab.pool.takeover, leader.tail)
+    lab.moved(before)
+    lab.never_two()
+
+
 @proves("no_pid_namespaces")
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR], ids=lambda part: part.value)
 @pytest.mark.parametrize("fence", ["subreaper", pytest.param("cgroup", marks=needs.CGROUP.mark)])
