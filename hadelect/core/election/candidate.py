@@ -37,7 +37,7 @@ from hadelect.core.messages import (
 )
 from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.leases import active_promise, leader_lives
-from hadelect.core.queries.peers import reached, reaches
+from hadelect.core.queries.peers import reached
 from hadelect.core.queries.ranking import seniors_ahead, waits_for_embargoed_senior
 from hadelect.core.queries.terms import credible, next_own_term
 from hadelect.core.scheduler import actions
@@ -178,9 +178,11 @@ RETURN_MS = 4000
 
 def note_return(rules: Rules, state: Draft, sender: Name) -> None:
     """Remember the time if we were cut off until now. Call this before `sender` counts as heard."""
-    if not rules.replicates or reaches(rules, state.peer(sender), state.now):
+    # Two Reports are missing by then, and the leader's scheduler is not killed yet.
+    since = state.now - rules.lease_ms * 3 // 4
+    if not rules.replicates or state.peer(sender).heard_at > since:
         return
-    others = [name for name in reached(rules, state, state.now) if name != state.leader]
+    others = [one.name for one in state.peers if one.heard_at > since and one.name != state.leader]
     if not rules.has_majority((rules.me, *others)):
         state.cut_off_until = state.now
 
