@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
+from tests.e2e.lab import until
+from tests.real.disturbances import LAST_JOBS_SECONDS
 from tests.real.get_htcondor import EVENTS, SCHEDD
 from tests.real.htcondor_disturbances import CondorUsers, users_of_a_pool
 from tests.real.judge import Judge
@@ -37,8 +39,9 @@ class ScheddQueue(Queue):
 
     def harm(self) -> Sequence[str]:
         """A reported loss makes the administrator warn the users."""
-        before, self._losses = self._losses, self.schedd.reported_losses()
-        return sorted(self._losses - before)
+        new = self.schedd.reported_losses() - self._losses
+        self._losses |= new
+        return sorted(new)
 
     def ended_unheard(self) -> set[str]:
         lives = defaultdict[str, str](str)
@@ -47,9 +50,17 @@ class ScheddQueue(Queue):
         return {job_id for job_id, life in lives.items() if UNHEARD_END.search(life)}
 
     def repair(self) -> None:
+        """`status` may be OK for a minute before it names the slot of a lost job."""
         self.witness.tried(self.schedd.alice("condor_rm alice"))
-        for pool in (self.negotiator, self.schedd):
-            Judge(pool).recovers(may_lose=True)
+        Judge(self.negotiator).recovers(may_lose=False)
+        states = f"sleep 1; condor_status -direct {self.witness.full_name} -af State"
+
+        def slots_are_free() -> bool:
+            is_claimed = "Claimed" in self.witness.sh(states)
+            Judge(self.schedd).recovers(may_lose=True)
+            return not is_claimed
+
+        until(slots_are_free, LAST_JOBS_SECONDS, lambda: "`status` does not name a blocked slot")
 
 
 class TestOutages(OutageStories):
