@@ -162,7 +162,7 @@ class SupervisorClient:
         self.prelude: tuple[str, ...] = ()
         # Further defaults for the environment of the next start, and those of the last start.
         self.environment: tuple[tuple[str, str], ...] = ()
-        self._last_environment = self.environment
+        self._last_environment: tuple[tuple[str, str], ...] = ()
         self._settings: Body = {}  # What the supervisor was told, without these defaults.
         # The scheduler's last run has exited by itself, with exit code 0.
         self.has_exited_cleanly = False
