@@ -78,6 +78,7 @@ class SupervisorLink(SupervisorPort, Protocol):
 
     fence_kind: str
     prelude: tuple[str, ...]
+    environment: tuple[tuple[str, str], ...]
     has_exited_cleanly: bool
 
     @property
