@@ -343,7 +343,8 @@ async def connect(channel: grpc.aio.Channel) -> None:
             await channel.wait_for_state_change(waiting)
     if channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
         try:  # Only a call learns the reason. A unary call leaks nothing.
-            await channel.unary_unary("/grpc.health.v1.Health/Check")(b"")
+            check: Any = channel.unary_unary("/grpc.health.v1.Health/Check")
+            await check(b"")
         except STREAM_ERRORS as error:
             raise StreamEnded(error) from None
 
