@@ -89,9 +89,9 @@ class SlurmService(Service):
     # hadelect could make slurmctld ask every node for its jobs at once. It does not, because
     # slurmctld would then end the jobs that are still in their Prolog.
     advice_after_loss = (
-        "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if `sstat"
-        " -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`; a job that waits for"
-        " it with afterok then never starts"
+        "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if it has"
+        " written output, `sstat -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`;"
+        " a job that waits for it with afterok then never starts"
     )
 
     def __init__(self, config: Callable[[], Config]) -> None:
