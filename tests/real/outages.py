@@ -45,6 +45,7 @@ class Queue(ABC):
     unit = "hadelect-had.service"
     pause = 1 / 3  # Seconds between the beginnings of two commands.
     failover_seconds = LONG_LEASE + 2  # After a power cut, a job is accepted within this time.
+    last_jobs_seconds = LAST_JOBS_SECONDS
 
     @abstractmethod
     def submit(self, name: str, script: str, *, is_held: bool) -> str:
@@ -61,9 +62,6 @@ class Queue(ABC):
     def harm(self) -> Sequence[str]:
         """Return a line for anything else that needs a command, such as a drained node."""
         return ()
-
-    def check_nodes(self) -> None:  # noqa: B027 - A scheduler may need nothing.
-        """Bring forward a regular check of the scheduler's own, for which a story cannot wait."""
 
     def ended_unheard(self) -> set[str]:
         """Return the jobs that run again, because the scheduler died while they told their end."""
@@ -179,10 +177,12 @@ class Stream:
         return {what: ids for what, ids in found.items() if ids}
 
     def each_job_ends_once(self) -> None:
-        deadline = time.monotonic() + LAST_JOBS_SECONDS
+        began = time.monotonic()
+        deadline = began + self.queue.last_jobs_seconds
         while left := self.queue.unfinished() & {*self.running.values()}:
             assert time.monotonic() < deadline, f"these jobs do not end: {sorted(left)}"
-            time.sleep(2)
+            time.sleep(5)
+        print(f"the last of {len(self.running)} jobs ended after {time.monotonic() - began:.0f} s")
         written = {job_id: self._written(name) for name, job_id in self.running.items()}
         once, again = ["began", "ended"], self.queue.ended_unheard()
         assert not {
@@ -318,8 +318,8 @@ class OutageStories:
     def test_an_outage_of_five_minutes_loses_nothing(self, queue, stream):
         loses_nothing(stream, 300, 0)
 
+    @pytest.mark.timeout(3600, method="signal")
     def test_each_job_of_these_outages_runs_once(self, queue, stream):
-        queue.check_nodes()
         stream.each_job_ends_once()
 
     @pytest.mark.parametrize("trial", TRIALS)

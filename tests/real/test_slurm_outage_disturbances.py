@@ -1,6 +1,5 @@
 """slurmctld survives a short network outage, and a long outage loses no job."""
 
-import time
 from collections.abc import Sequence
 
 import pytest
@@ -10,10 +9,12 @@ from tests.real.judge import Judge
 from tests.real.outages import OutageStories, Queue
 from tests.real.slurm_site import AccountedCluster, as_user
 
-MISSING_SECONDS = 45  # Slurm does not miss a job that it has started more recently.
-
 
 class SlurmQueue(Queue):
+    # A job that a cut-off slurmctld has tried to start stays RUNNING until its node registers.
+    # Slurm asks each node for that about every half hour.
+    last_jobs_seconds = 45 * 60
+
     def __init__(self, cluster: AccountedCluster) -> None:
         self.cluster, self.machines = cluster, cluster.machines
         self.witness, self.schedulers = cluster.login, cluster.controllers
@@ -33,15 +34,6 @@ class SlurmQueue(Queue):
 
     def harm(self) -> Sequence[str]:
         return self.cluster.login.sh("sinfo -h --list-reasons -t drain").splitlines()
-
-    def check_nodes(self) -> None:
-        """A job that a cut-off slurmctld has tried to start stays RUNNING until its node registers.
-
-        Slurm asks for that every half hour. A slurmd also registers when it starts.
-        """
-        time.sleep(MISSING_SECONDS)
-        print("still RUNNING:", self.cluster.login.sh("squeue -h -t running -o %i/%M").split())
-        self.cluster.node.sh("systemctl restart slurmd")
 
     def repair(self) -> None:
         self.cluster.login.tried("scancel -u alice; scontrol update NodeName=node State=UNDRAIN")
