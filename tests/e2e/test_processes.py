@@ -93,8 +93,8 @@ def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str)
 
 
 @proves("supervisor_killed")
-def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(replicated) -> None:
-    pool = replicated("majority")
+def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(replicated, mode):
+    pool = replicated(mode)
     lab, leader = pool.lab, pool.running()
     before, (one, other) = lab.ran(), lab.peers(leader)
     with pool.frozen(one), pool.frozen(other):
