@@ -326,7 +326,12 @@ class Member:
         replication = self._replication
         rivals = RivalWarner(self.peers.rivals, self.log.warning)
         some = (self.recorder, events, self.watchers, self._pulse, self._ad, rivals, replication)
-        evidence = RunEvidence(lambda: self.rules, lambda: supervisor.killed_at, events.add)
+        evidence = RunEvidence(
+            lambda: self.rules,
+            lambda: supervisor.killed_at,
+            events.add,
+            is_external=self.config.controllee.external is not None,
+        )
         more = (self._address, self._drill, self._service, evidence)
         watching = tuple(one for one in (*some, *more) if one is not None)
         actions = self._service.attach(supervisor) if self._service else None

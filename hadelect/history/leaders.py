@@ -76,7 +76,8 @@ class Span:
 
     @property
     def outlived_lease(self) -> bool:
-        return any(one.kind in LATE for one in self.evidence)
+        """The time of the kill overrules an earlier report that the kill has failed."""
+        return any(one.kind in LATE for one in ((self.kill,) if self.kill else self.evidence))
 
     @property
     def planned_end(self) -> bool:
@@ -286,9 +287,7 @@ def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: 
         return span
     span, newest = replace(span, evidence=evidence), evidence[-1]
     if span.kill:
-        # A process that has survived SIGKILL may have been writing until its death was reported.
-        was_stuck = span.outlived_lease and span.kill.kind is Mark.KILLED_IN_TIME
-        end = max(span.begin, span.kill.at if was_stuck else span.kill.ended_at)
+        end = max(span.begin, span.kill.ended_at)
         is_recorded = span.last and span.last.kind is not Mark.STARTED and not span.outlived_lease
         last = replace(span.last if span.last and is_recorded else span.kill, ended_before=0.0)
         return replace(span, end=end, exact=True, heard=False, last=last)

@@ -42,8 +42,9 @@ def test_a_late_kill_is_a_split_however_short(first, written, at, seconds) -> No
 
 
 @ANY_AGE
-def test_a_kill_in_time_gives_the_true_gap(first) -> None:
-    events = [*first, *SECOND, *killed(Mark.KILLED_IN_TIME, 99.5)]
+@pytest.mark.parametrize("doubt", [[], [Milestone(200.5, "cm1", Mark.OUTLIVES_LEASE, 64)]])
+def test_a_kill_in_time_gives_the_true_gap(first, doubt) -> None:
+    events = [*first, *SECOND, *doubt, *killed(Mark.KILLED_IN_TIME, 99.5)]
     assert found(events) == []
     assert "500 ms without a scheduler" in takeover(events)
 

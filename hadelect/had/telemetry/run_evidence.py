@@ -30,8 +30,14 @@ class RunEvidence(Observer):
         rules: Callable[[], Rules],
         killed_at: Callable[[], int],
         write: Callable[[Emit], None],
+        *,
+        is_external: bool = False,
     ) -> None:
-        """`killed_at` returns when the last scheduler was killed, or 0 if that is not known."""
+        """`killed_at` returns when the last scheduler was killed, or 0 if that is not known.
+
+        For a scheduler of another manager, that is when its death was first verified.
+        """
+        self._is_external = is_external
         self._rules = rules
         self._killed_at = killed_at
         self._write = write
@@ -57,7 +63,10 @@ class RunEvidence(Observer):
         if self._outlives and state.controllee.state is ControlleeState.STOPPED:
             killed_at = killed_at or state.now  # The supervisor of release 0.5.0 names no time.
         if killed_at not in (0, self._last_kill):
-            self._last_kill, self._may_run, self._outlives = killed_at, False, False
+            self._last_kill = killed_at
+            if self._outlives and not self._is_external:
+                killed_at = state.now  # It has survived SIGKILL, and may have written until now.
+            self._may_run = self._outlives = False
             ago, late = state.now - killed_at, killed_at - self._lease_end
             if late > 0:
                 event = logged(Kind.KILLED_LATE, scheduler=name, late_ms=late, ended_ms=ago)

@@ -13,7 +13,7 @@ YEAR_MS = 365 * 86_400_000
 class Leader:
     """A leader whose scheduler runs, and whose lease ends at 7000."""
 
-    def __init__(self, mode: Arbitration = Arbitration.MAJORITY) -> None:
+    def __init__(self, mode: Arbitration = Arbitration.MAJORITY, **options) -> None:
         rules = rules_of(A, mode, (A, B))
         self.state = leader_of(rules, B).state
         self.killed_at, self.lines = 0, []
@@ -21,6 +21,7 @@ class Leader:
             lambda: rules,
             lambda: self.killed_at,
             lambda one: self.lines.append(one.event.as_dict()),
+            **options,
         )
         self.step(4000, until=7000)
 
@@ -57,6 +58,18 @@ def test_a_failed_kill_has_one_line_when_the_lease_has_ended() -> None:
     for at in (7000, 8000):
         leader.step(at, "stop_failed")
     assert [one["kind"] for one in leader.lines] == ["outlives_lease"]
+
+
+@pytest.mark.parametrize(
+    ("is_external", "kind"), [(True, "killed_in_time"), (False, "killed_late")]
+)
+def test_only_a_verified_death_overrules_a_failed_kill(is_external, kind) -> None:
+    leader = Leader(is_external=is_external)
+    leader.step(7000, "stop_failed")
+    leader.killed_at = 6500
+    for at in (9000, 9500):
+        leader.step(at, "stopped")
+    assert [one["kind"] for one in leader.lines] == ["outlives_lease", kind]
 
 
 def test_a_failed_kill_gets_its_end_even_if_the_supervisor_names_no_time() -> None:
