@@ -111,7 +111,10 @@ class Stream:
             yield
             self.seconds_until_served(time.monotonic())
         for call in calls:
-            call.result()
+            try:
+                call.result()
+            except subprocess.TimeoutExpired:  # The command has waited through a long outage.
+                self.failures += 1
         self.queue.schedulers.never_two()
 
     def _submit(self, *, is_held: bool) -> tuple[str, str]:
