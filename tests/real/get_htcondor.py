@@ -187,6 +187,10 @@ class Schedd(Batch):
         ports += [*firewall.named("schedd.md", f"| {own} | TCP and UDP |"), f"udp dport {own}"]
         firewall.allow(self.heads, ports + firewall.named("schedd.md", f"| {shadows} | TCP |"))
 
+    def reuse_claims(self) -> None:
+        """Return to HTCondor's default, with which a schedd keeps its claims between its jobs."""
+        self.login.sh(f"sed -i /^CLAIM_WORKLIFE/d {CONFIG}/20-*; condor_reconfig")
+
     def give_access(self) -> None:
         first, login = self.heads[0], self.login
         token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))

@@ -137,8 +137,7 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
         manual.install(site.machines, package)
         negotiator.add_central_manager()
         schedd.set_up(REPLICATED)
-        # With HTCondor's default, a schedd keeps claims between its jobs.
-        schedd.login.sh(f"sed -i /^CLAIM_WORKLIFE/d {CONFIG}/20-*; condor_reconfig")
+        schedd.reuse_claims()
         judge = Judges(schedd, negotiator)
         with judge.watching(), judge.matches.watching():
             judge.serves()

@@ -69,4 +69,5 @@ class TestOutages(OutageStories):
     def queue(cls, root, package, tmp_path_factory, quiet):
         home = tmp_path_factory.mktemp("outages")
         with quiet.busy(), users_of_a_pool(home, root, package) as users:
+            users.schedd.reuse_claims()
             yield ScheddQueue(users)
