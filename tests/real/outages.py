@@ -107,6 +107,7 @@ class Stream:
             repeated(begin_one, self.queue.pause),
         ):
             until(lambda: len(self.held) >= HELD_JOBS, RECOVERY_SECONDS, lambda: "no job is held")
+            self.seconds_until_served(0)
             time.sleep(random.uniform(2, 5))
             yield
             self.seconds_until_served(time.monotonic())
