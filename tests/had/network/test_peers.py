@@ -400,6 +400,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
         senior.peers.send(Name(members[1].name), alive)
         await until(lambda: junior.heard[-1] == Received(name, alive))
         first = junior.peers.link(name).session
+        junior.noted.clear()  # On busy cores, the first connection may have needed two attempts.
         firewall.forget()
 
         async def report() -> None:
