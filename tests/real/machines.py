@@ -20,7 +20,11 @@ from tests.e2e.lab import until
 DOMAIN = "example.org"
 SUBNET = "10.0.0"
 BOOT_SECONDS = 120
-JOURNAL = "journalctl --no-pager --no-hostname -n 80; hadelect status"
+JOURNAL = """
+journalctl --no-pager --no-hostname -n 80
+tail -v -n 30 /var/log/slurm/slurmctld.log /var/log/condor/ShadowLog 2>/dev/null || true
+hadelect status
+"""
 FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 ENVIRONMENT = (
     "HOME=/root",
