@@ -26,7 +26,7 @@ from hadelect.schedulers.service import (
     Survey,
 )
 from hadelect.startup import start_needs
-from tests.had.members import led, pool_of, until
+from tests.had.members import led, pool_of, slower, until
 from tests.had.test_member import unix
 
 FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
@@ -148,7 +148,7 @@ async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_pa
     async def examine(_):
         return "", ""
 
-    async with pool_of(tmp_path, 2) as pool:
+    async with pool_of(tmp_path, 2, slower) as pool:
         first = await led(pool)
         (second,) = (one for one in pool if one is not first)
         await until(lambda: first.member.driver.state.peer(second.name).peer_state.service)
@@ -265,7 +265,7 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
 @pytest.mark.ci
 async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
     """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
-    async with pool_of(tmp_path, 2) as pool:
+    async with pool_of(tmp_path, 2, slower) as pool:
         first = await led(pool)
         (second,) = (one for one in pool if one is not first)
         second.member._service._service = newer = Module()
@@ -295,7 +295,7 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
         Obstacle(Severity.UNABLE, "too old", FaultName.SCHEDULER_OLDER),
     ]
     module.obstacles = lambda *, leads, **_: [] if leads else found
-    async with pool_of(tmp_path, 2) as pool:
+    async with pool_of(tmp_path, 2, slower) as pool:
         leader = await led(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
         await until(lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER)
