@@ -30,7 +30,7 @@ In the names of metrics, `controllee` means the scheduler, `replica` means a cop
 HAD_LIST or HAD_WITNESS_LIST. A `timestamp` is a Unix time.
 
 [The glossary](glossary.md#causes-in-the-history) explains the label `cause` of elections and
-changes of role. [The JSON of `status`](json.md#status) explains `severity` and `effect`.
+changes of role. [The JSON of `status`](api.md#status) explains `severity` and `effect`.
 
 | metric | type | meaning |
 |---|---|---|
@@ -57,7 +57,7 @@ label `peer` are missing, and the others are 0.
 ## Replication daemon
 
 The replication daemon serves its own metrics if you set
-[REPLICATION_HTTP_ADDRESS](http.md#the-replication-daemon).
+[REPLICATION_HTTP_ADDRESS](api.md#the-replication-daemon).
 
 | metric | type | meaning |
 |---|---|---|

@@ -529,7 +529,7 @@ def _known(given: str, now: PoolProposal) -> str:
 class Result:
     """The pool after a change of its members, and what the administrator must still do.
 
-    Its fields are keys of the JSON output, which docs/reference/json.md explains.
+    Its fields are keys of the JSON output, which docs/reference/api.md explains.
     """
 
     dry_run: bool

@@ -15,7 +15,7 @@ HEAD = """\
 # Commands
 
 This page has the text of `hadelect COMMAND --help` for every command.
-[JSON output](json.md) explains the keys of `--format json`.
+[JSON output](api.md#json-output) explains the keys of `--format json`.
 
 <!-- `make docs` generates this page from the help texts, and from tests/cli/commands_page.py. -->
 
@@ -64,7 +64,7 @@ login name.
 ## Who may use them
 
 - Everyone who can connect to a member may use `status` and `leader`. Without a certificate, these
-  commands use [HTTP](http.md).
+  commands use [HTTP](api.md#http).
 - With TLS, `explain`, `history`, `lost`, `check pool` and `monitor` need a certificate of the pool.
   [`hadelect certs issue HOST --client`](#certs-issue) creates one for a machine that is no member.
 - `init`, `activate`, `deactivate`, `certs`, `state` and `lock` need root.
