@@ -9,7 +9,6 @@ import pytest
 from tests import metrics_page
 
 ROOT = Path(__file__).parents[1]
-POINTER = "# This page has moved\n"
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")
 
 
@@ -20,28 +19,24 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"\s", "-", heading) for heading in words}
 
 
-def has_moved(path: Path) -> bool:
-    """Such a page stays only for the links of earlier releases."""
-    return path.suffix == ".md" and path.read_text().startswith(POINTER)
-
-
 @pytest.mark.ci
 def test_every_link_leads_somewhere() -> None:
-    """To a file of the project that has not moved, and to a heading that is there."""
+    """To a file of the project, and to a heading that is there."""
     dead = []
     for page in (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/*/*.md")):
         for target, anchor in LINK.findall(page.read_text()):
             if "://" in target:
                 continue
             to = Path(os.path.normpath(page.parent / target)) if target else page
-            if not to.exists() or has_moved(to) or (anchor and anchor not in anchors(to)):
+            if not to.exists() or (anchor and anchor not in anchors(to)):
                 dead.append(f"{page.name}: {target}#{anchor}")
     assert dead == []
 
 
-def test_the_links_of_earlier_releases_lead_somewhere() -> None:
-    _, *pages = (ROOT / "tests/released_links.txt").read_text().splitlines()
-    assert [page for page in pages if not (ROOT / page).exists()] == []
+def test_the_index_lists_every_page() -> None:
+    index = ROOT / "docs/index.md"
+    listed = {index.parent / target for target, _ in LINK.findall(index.read_text())}
+    assert set(index.parent.rglob("*.md")) - listed == {index}
 
 
 def test_the_page_of_metrics_and_alerts_is_current() -> None:

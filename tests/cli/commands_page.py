@@ -16,6 +16,7 @@ HEAD = """\
 
 This page has the text of `hadelect COMMAND --help` for every command.
 [JSON output](api.md#json-output) explains the keys of `--format json`.
+[Security](../admin/security.md#who-may-use-the-commands) says who may use each command.
 
 <!-- `make docs` generates this page from the help texts, and from tests/cli/commands_page.py. -->
 
@@ -59,32 +60,7 @@ An **order** is a command that changes a running pool. It has one of these resul
 If you press Ctrl-C, the pool may still carry out the order.
 
 The history records who gave each order. It takes the name from `$SUDO_USER`, or else uses the
-login name.
-
-## Who may use them
-
-- Everyone who can connect to a member may use `status` and `leader`. Without a certificate, these
-  commands use [HTTP](api.md#http).
-- With TLS, `explain`, `history`, `lost`, `check pool` and `monitor` need a certificate of the pool.
-  [`hadelect certs issue HOST --client`](#certs-issue) creates one for a machine that is no member.
-- `init`, `activate`, `deactivate`, `certs`, `state` and `lock` need root.
-- The other orders, and `drill`, `member` and `reload`, work on any member. They need access to the
-  **control socket**, the Unix socket at HAD_CONTROL_SOCKET. Its owner and its group have access.
-
-To let the group `operators` give orders, do these steps on each member that the group will use:
-
-1. Add this line to hadelect.conf:
-
-       HAD_CONTROL_SOCKET = /run/hadelect/control.sock
-
-2. Write this line into `/etc/tmpfiles.d/hadelect.conf`:
-
-       d /run/hadelect 2750 root operators
-
-3. Create the directory, and restart HAD. On the leader, the restart moves the scheduler.
-
-       systemd-tmpfiles --create
-       systemctl restart hadelect-had"""
+login name."""
 
 SHARED = ("--config", "--set", "--format", "--pool-name")
 Option = tuple[str, str]  # How the option is typed, and its help.

@@ -493,7 +493,7 @@ def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.Mon
 
 # --- The manual ---
 
-PAGE = (ROOT / "docs/reference/monitor.md").read_text()
+PAGE = (ROOT / "docs/admin/monitor.md").read_text()
 
 
 @pytest.mark.full
