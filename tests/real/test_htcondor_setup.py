@@ -197,7 +197,7 @@ def test_changing_over_from_condor_master(site: Site) -> None:
     manual.all_ok(first)
 
     (leader,) = negotiators(site.machines)
-    ours = manual.typed("../../CHANGELOG.md", f"{manual.DEPLOY}/htcondor/99-hadelect.config")
+    ours = manual.typed("external.md", f"{manual.DEPLOY}/htcondor/99-hadelect.config")
     lines = (
         "NEGOTIATOR = /usr/sbin/condor_negotiator\nNEGOTIATOR_ARGS = -f\nHAD_SCHEDULER = htcondor"
     )
