@@ -47,8 +47,10 @@ Most of these metrics show what the peer last said about itself. Those are 0 whi
 
 ### Replicated state
 
-A value that is not known is `NaN`. If the pool does not replicate its state, the metrics with the
-label `peer` are missing, and the others are 0.
+A peer's metrics are `NaN` while this member has no report of the peer's copy. The member's own lag
+is `NaN` while it reports a problem and no version. A lag of a year or more means that a copy's age
+is not known. If the pool does not replicate its state, the metrics with the label `peer` are
+missing, and the others are 0.
 
 | metric | type | meaning |
 |---|---|---|

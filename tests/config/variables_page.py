@@ -12,38 +12,45 @@ HEAD = """# Configuration variables
 
 This page lists every variable that you can set in hadelect.conf.
 [How hadelect works](../admin/how-it-works.md) explains the words that are used here.
-[Changing a setting](../admin/configure.md) has the steps for a change.
 [Files](files.md) explains the syntax of hadelect.conf.
 
 `<X>` stands for the name of the scheduler, which HAD_CONTROLLEE sets.
 For example, with `HAD_CONTROLLEE = SLURMCTLD`, the variable `<X>_ARGS` is SLURMCTLD_ARGS.
 
-The column *change* says what you must do so that a new value takes effect:
-
-- **reload**: Run `hadelect reload` on the member. The new value takes effect at once.
-  For a variable of the replication daemon or a certificate, also run
-  `systemctl reload hadelect-replication`.
-- **next start of `<X>`**: Run `hadelect reload` on the member. The new value takes effect when
-  the scheduler next starts there, for example after `hadelect restart`.
-- **restart**: Restart the member's HAD. For STATE_FILE and the variables REPLICATION_*, restart
-  its replication daemon.
-- **`hadelect member`**: The members store this list themselves. Editing the file changes nothing
-  until you run `hadelect member apply`.
-- **all stopped**: Stop all members, change the value everywhere, and start the members again.
-  Members with different values refuse to work together.
+The column *change* says what a new value needs to take effect.
+[Reloading](../admin/configure.md#reloading) has the steps for each entry, and the exceptions.
 
 If the column *equal* says yes, the variable should have the same value on all members.
 `hadelect status` warns if the values differ.
 
 `make docs` generates this page from `hadelect/config/schema.py`, so do not edit the page itself.
-
-| name | default | allowed | change | equal | meaning |
+"""
+COLUMNS = """| name | default | allowed | change | equal | meaning |
 |---|---|---|---|---|---|
 """
+# Each heading, by the first variable below it.
+HEADINGS = {
+    "HAD_LIST": "The pool",
+    "HAD_PRESET": "Timing",
+    "HAD_SCHEDULER": "The scheduler",
+    "<X>_CHECK": "Probes",
+    "<X>_START": "A scheduler under another manager",
+    "HAD_FENCE_TREE": "Kills and restarts",
+    "HAD_PRE_START": "Hooks",
+    "HAD_STATE_DIR": "Files and addresses",
+    "HAD_TLS_CERT": "TLS",
+    "HAD_LOG": "Logs and records",
+    "HAD_MONITOR_MAIL_TO": "Mail",
+    "HAD_USE_REPLICATION": "Replication",
+}
 
 
 def table() -> str:
-    return HEAD + "".join(f"{_line(row)}\n" for row in VARIABLES)
+    return HEAD + "".join(f"{_heading(row)}{_line(row)}\n" for row in VARIABLES)
+
+
+def _heading(row: Variable) -> str:
+    return f"\n## {HEADINGS[row.name]}\n\n{COLUMNS}" if row.name in HEADINGS else ""
 
 
 def _line(row: Variable) -> str:
