@@ -4,6 +4,7 @@ The page is for users. The goals and the comparison with another commit are only
 the bench. The words are in report_texts.py.
 """
 
+import math
 import re
 import statistics
 import sys
@@ -82,12 +83,13 @@ def _growth(found: Results) -> Iterator[str]:
         return
     yield texts.GROWTH
     yield f"![CPU, packets and failover over the number of members]({GROWTH})\n"
-    yield from _head(
-        "members", "idle leader, % of a core", "idle standby, % of a core", "daemon killed, ms"
-    )
-    for size in found.sizes:
+    idle = ("idle leader, % of a core", "idle standby, % of a core")
+    yield from _head("members", *idle, "failover, against the fastest pool")
+    times = [statistics.median(size.failover) for size in found.sizes]
+    for size, time in zip(found.sizes, times, strict=True):
         costs = map(statistics.mean, (size.leader_cpu, size.standby_cpu))
-        yield _line(str(size.members), *map(number, (*costs, statistics.median(size.failover))))
+        ratio = f"{number(time / min(times))} x" if math.isfinite(time) else number(time)
+        yield _line(str(size.members), *map(number, costs), ratio)
 
 
 def _method(found: Results) -> Iterator[str]:

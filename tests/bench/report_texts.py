@@ -115,4 +115,21 @@ METHOD = """- Each machine is a network namespace on one kernel. A real network 
   the time of rsync includes a `sync`.
 - The queue of 100,000 jobs is on a tmpfs.
 
-`make bench` prints many more figures. [Testing](testing.md#benches) explains its options."""
+`make bench` prints many more figures. [Testing](testing.md#benches) explains its options.
+
+## Figures from separate runs
+
+`make performance` does not renew these figures.
+
+- **The steps of [a failover](architecture.md#one-failover)** (`python -m tests.bench.anatomy`, on
+  two cores). After a kill of the daemon, ending the old scheduler takes a quarter of the time, and
+  the news of its end a tenth. The votes take two fifths, and the next start a quarter.
+- **[Journals](replication.md#journals)** (`make bench BENCH='--only journal'`, on two cores). In a
+  journal of 200 MB, a new line costs 1.1 times the CPU time and 1.2 times the reading that it costs
+  with 2 MB. At ten lines a second, a line reaches the standby in 36 ms (median). It takes 56 ms
+  during a comparison of 100,000 other files, which lasts 102 s.
+- **A first copy** costs about 0.6 ms of CPU time for each small file. The leader's second copy
+  causes a fifth of that time.
+- **Locked memory** (`/proc/PID/smaps_rollup`, with Python 3.11). The supervisor, the init and the
+  daemon have 21, 21 and 73 MB resident, against 13, 11 and 58 MB without the lock. Most of the
+  difference is shared code."""

@@ -165,6 +165,11 @@ def test_growth_is_a_table(found: Results) -> None:
     assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "With more members")
 
 
+def test_growth_gives_no_second_figure_for_a_failover(found: Results) -> None:
+    sizes = (replace(SIZE, failover=(12.0,)), replace(SIZE, members=5, failover=(18.0,)))
+    assert "| 5 | 0.50 | 0.35 | 1.50 x |" in report.page(replace(found, sizes=sizes))
+
+
 @pytest.mark.full
 def test_the_page_and_its_pictures(found: Results, tmp_path: Path) -> None:
     """Every picture that the page shows is written beside it."""
