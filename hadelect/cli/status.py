@@ -66,7 +66,7 @@ _ROUTINE = {t.value for t in (Topic.PROMISED, Topic.MAJORITY, Topic.PRIORITY)}
 @format_option
 @config_options
 def status(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the leader, all members, and what is wrong with the pool.
+    """Show the leader, the mode, all members, and what is wrong with the pool.
 
     The command asks the member on this machine. If that member does not answer or knows no leader,
     the command asks all members. The answer comes within 2 s. Each fault has a name in brackets,
@@ -319,6 +319,8 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     """
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
+    if view.arbitration:
+        parts.append(_mode(view))
     parts += [Text(), Members(view, health, view.answered_by if local else "")]
     if proved := _last_drills(view):
         parts.append(Text(proved))
@@ -333,6 +335,13 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
         example = health.all[0].name
         problems.append(Text(f"For more on a fault, type its name: `{HADELECT} help {example}`"))
     return Group(*parts, Text(), *problems) if problems else Group(*parts)
+
+
+def _mode(view: StatusReply) -> Text:
+    text = f"the pool is in mode {view.arbitration}"
+    if view.arbitration == "none" and sum(not row.witness for row in view.members) > 1:
+        return Text(f"{text}, so a split network can give two schedulers (split brain)", "yellow")
+    return Text(text)
 
 
 def _last_drills(view: StatusReply) -> str:

@@ -29,6 +29,25 @@ def test_all_well(pool: Pool, hadelect: Terminal) -> None:
     assert "all members run hadelect 0.1.0" in answer.out
 
 
+@pytest.mark.parametrize("mode", ["majority", "lock", "none"])
+def test_the_mode_is_named_and_changes_no_exit_code(pool, hadelect, mode):
+    reply = healthy(pool.names, pool.names[1])
+    reply.arbitration = mode
+    pool.member(reply)
+    answer = hadelect("status")
+    assert answer.code == 0
+    assert f"the pool is in mode {mode}" in answer.out
+    assert ("a split network can give two schedulers" in answer.out) == (mode == "none")
+
+
+def test_a_single_head_node_is_not_warned_of_a_split_brain(pool, hadelect):
+    reply = healthy(pool.names, pool.names[0])
+    reply.arbitration = "none"
+    del reply.members[1:]
+    pool.member(reply)
+    assert "the pool is in mode none\n" in hadelect("status").out
+
+
 def test_json_is_the_contract(pool: Pool, hadelect: Terminal) -> None:
     """Every key that the interface promises is there, with its meaning."""
     pool.member(healthy(pool.names, pool.names[1]))
@@ -118,7 +137,7 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     pool.member(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
     first, _, problems = hadelect("status").out.split("\n\n")
     then, *others, more = problems.splitlines()
-    assert first.endswith(
+    assert first.splitlines()[0].endswith(
         "NO LEADER: 1 of 3 members are reachable, and 2 must be [too_few_members]"
     )
     assert then.startswith("what to do: start the members that are off")
