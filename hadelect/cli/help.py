@@ -1,4 +1,4 @@
-"""Explains a fault that `status` has named: `hadelect help`."""
+"""Explains a fault or a variable: `hadelect help`."""
 
 import difflib
 import re
@@ -7,12 +7,14 @@ import textwrap
 
 import click
 
+from hadelect.config.schema import VARIABLES, Variable
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.faults.explanations import explanations, groups
 from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
 WIDEST = 100
+SCHEDULER_NAME = re.compile("^(SCHEDULER|NEGOTIATOR|SCHEDD|SLURMCTLD|PBS_SERVER)")
 LINK = re.compile(r"\[([^]]*)\]\(([^)#]*)#?([^)]*)\)")
 
 
@@ -23,8 +25,8 @@ def help_(context: click.Context, name: str) -> None:
     """Explain the fault NAME, and say what to type.
 
     `hadelect status` shows the name of each fault in brackets. Without NAME, the command lists all
-    names. NAME may also be a command, whose options are then shown. The command needs neither a
-    configuration nor a running member.
+    names. NAME may also be a command, or a variable such as HAD_USE_PRIMARY. The command needs
+    neither a configuration nor a running member.
     """
     wanted, root = name.strip("[] ").lower().replace("-", "_"), context.find_root()
     assert isinstance(root.command, click.Group)
@@ -41,10 +43,20 @@ def help_(context: click.Context, name: str) -> None:
         command := root.command.get_command(root, wanted)
     ):
         click.echo(command.get_help(click.Context(command, root, wanted)))
+    elif variable := _variable(wanted.upper()):
+        default = variable.default or "empty"
+        text = f"{variable.help}\n\nValues: {variable.allowed}\nDefault: {default}"
+        click.echo(f"{variable.name}\n\n{for_terminal(text, width)}")
     else:
-        near = difflib.get_close_matches(wanted, explanations(), n=1)
+        names = {one.lower(): one for one in (*explanations(), *(row.name for row in VARIABLES))}
+        near = [names[one] for one in difflib.get_close_matches(wanted, names, n=1)]
         hint = f"did you mean {near[0]}?" if near else f"`{HADELECT} help` lists the names"
-        raise click.UsageError(f"no fault has the name {printable(name)}; {hint}")
+        raise click.UsageError(f"no fault or variable has the name {printable(name)}; {hint}")
+
+
+def _variable(name: str) -> Variable | None:
+    general = SCHEDULER_NAME.sub("<X>", name)
+    return next((row for row in VARIABLES if row.name in {name, general}), None)
 
 
 def for_terminal(markdown: str, width: int) -> str:

@@ -202,7 +202,8 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     if commands.is_external(settings):
         commands.check_external(settings, config)
         return
-    program = settings.text(name)
+    program, meant = settings.text(name), _meant_scheduler(settings)
+    choose = f"to run {meant} instead, add HAD_CONTROLLEE = {meant}"
     if not program:
         settings.error(name, "required: the path of the scheduler's program", f"{name} = /PATH")
     elif not program.startswith("/"):
@@ -210,13 +211,25 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
         settings.error(name, "must be an absolute path", remedy)
     elif not is_file(Path(program)):
         remedy = f"install it on this machine, or correct {name}; arguments go to {name}_ARGS"
-        if not settings.is_set(name):
+        if meant:
+            remedy = choose
+        elif not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
         settings.absence_error(name, "this program does not exist", remedy)
     elif why := commands.why_not_runnable(program):
         settings.error(name, f"this program {why}", f"chmod +x {program}")
+    elif meant:
+        settings.warn(name, f"hadelect runs this program, although {meant} names another", choose)
     _check_fence(settings, config)
     _check_user(settings, config)
+
+
+def _meant_scheduler(settings: Settings) -> str:
+    """Return a variable such as SCHEDULER that names a program, but has no effect."""
+    if settings.is_set("HAD_CONTROLLEE") or settings.is_set(settings.controllee):
+        return ""
+    found = filter(None, map(settings.macros.find, ("SCHEDULER", "SLURMCTLD", "PBS_SERVER")))
+    return next((one.name for one in found if one.text.startswith("/")), "")
 
 
 def _check_fence(settings: Settings, config: Config) -> None:

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from hadelect.cli.check import check
 from tests.certificates import certify
+from tests.processes import script
 
 GOOD = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001
@@ -86,6 +87,18 @@ def test_any_machine_may_check(good: Path, there: str) -> None:
     assert "here hadelect had would not start" in second
     code, output = run("--config", str(good), *sets, "--set", "NEGOTIATOR=/none")
     assert (code, output.count("error: ")) == (2, 2)
+
+
+@pytest.mark.parametrize("name", ["SCHEDULER", "SLURMCTLD"])
+@pytest.mark.parametrize("has_htcondor", [False, True])
+def test_a_program_without_had_controllee_is_not_ignored_in_silence(good, name, has_htcondor):
+    good.write_text(good.read_text().replace("NEGOTIATOR", name) + f"\nSBIN = {good.parent}\n")
+    if has_htcondor:
+        script(good.with_name("condor_negotiator"), "")
+    code, output = run("--config", str(good))
+    assert code == (1 if has_htcondor else 2)
+    assert f"add HAD_CONTROLLEE = {name}" in output
+    assert run("--config", str(good), "--set", f"HAD_CONTROLLEE={name}")[0] == 0
 
 
 def test_the_ports_of_replication_are_named_too(good: Path) -> None:

@@ -65,3 +65,15 @@ def test_a_wrong_name_gets_a_suggestion():
     said = helped("unreachible")
     assert said.exit_code
     assert "did you mean unreachable?" in said.output
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [
+        ("HAD_USE_PRIMARY", "Values: true or false\nDefault: false"),
+        ("negotiator_stop_timeout", "<X>_STOP_TIMEOUT\n"),
+        ("HAD_USE_PRIMRY", "did you mean HAD_USE_PRIMARY?"),
+    ],
+)
+def test_a_variable_is_explained(name, shown):
+    assert shown in helped(name).output
