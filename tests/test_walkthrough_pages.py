@@ -64,7 +64,7 @@ def test_a_backslash_continues_a_command() -> None:
 
 @pytest.mark.parametrize(
     "page",
-    ["<!-- test: reboot cm1 -->", "```console\n$ squeue\n```", "    root@cm1:~# sync"],
+    ["<!-- test: reboot cm1 -->", "```console\n% squeue\n```", "    root@cm1:~# sync"],
 )
 def test_no_step_is_skipped_silently(page: str) -> None:
     with pytest.raises(ValueError, match="is not understood"):
@@ -109,7 +109,7 @@ def ours_in(page: Path) -> list[list[str]]:
 
 @pytest.mark.parametrize("page", [README, *TRANSCRIPTS], ids=lambda page: page.name)
 def test_the_commands_of_a_walkthrough_exist(page: Path) -> None:
-    assert ["status"] in ours_in(page)
+    assert ours_in(page)
     assert [words for words in ours_in(page) if unknown_in(words)] == []
 
 

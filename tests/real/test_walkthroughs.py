@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import textwrap
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -47,7 +48,8 @@ class Reader:
 
     def do(self, step: Block | Power) -> None:
         if isinstance(step, Block):
-            self._type_block(step)
+            if not step.is_local:
+                self._type_block(step)
         elif step.is_on:
             self._machines[step.machine].boot()
         else:
@@ -88,7 +90,6 @@ class Reader:
 def follow(page: Path, site: Site, look: Callable[[], None]) -> None:
     """Type the page, and call `look` all the while."""
     text, reader = page.read_text(), Reader(site)
-    give_root_ssh(site.machines)
     with journals_shown(site.machines):
         try:
             with repeated(look, LOOK_SECONDS * 5):
@@ -104,6 +105,7 @@ def follow_transcript(name: str, site: Site, package: Path, scheduler: str) -> N
     """The long job is the only `sleep` on the last machine. It must start only once."""
     *heads, login = site.machines
     shutil.copy(package, heads[0].path("/root"))
+    give_root_ssh(site.machines)
     schedulers, long_jobs = Schedulers(heads, scheduler), set[int]()
 
     def look() -> None:
@@ -119,9 +121,10 @@ def follow_transcript(name: str, site: Site, package: Path, scheduler: str) -> N
 
 
 def leaders_by_prometheus(machine: Machine) -> str:
-    """Run Prometheus with the README's configuration, and ask it the README's query."""
-    (config,) = re.findall(r"```yaml\n(.*?)```", README.read_text(), re.DOTALL)
-    machine.write("/root/prometheus.yml", config)
+    """Run Prometheus with the manual's configuration, and ask it who leads."""
+    page = (CHECKOUT / "docs/admin/monitor.md").read_text()
+    (config,) = re.findall(r" +rule_files:.*?\n\n", page, re.DOTALL)
+    machine.write("/root/prometheus.yml", textwrap.dedent(config).replace("login", "cm3"))
     for name in ("prometheus", "promtool"):
         shutil.copy(program(name), machine.site.shared)
     machine.sh(f"""
@@ -130,7 +133,7 @@ def leaders_by_prometheus(machine: Machine) -> str:
             --storage.tsdb.path /root/data""")
     ask = "/shared/promtool query instant http://localhost:9090"
     machine.wait_for(f"{ask} 'sum(up) == 3' | grep 3", 120)
-    return machine.sh(f"{ask} '{manual.typed(IN_README, 'hadelect_is_leader == 1')}'")
+    return machine.sh(f"{ask} 'hadelect_is_leader == 1'")
 
 
 def test_readme(root: Path, package: Path, tmp_path: Path) -> None:
@@ -141,9 +144,13 @@ def test_readme(root: Path, package: Path, tmp_path: Path) -> None:
         firewall.allow(site.machines, [had, had.replace("tcp", "udp"), *http, "tcp dport 22"])
         for machine in site.machines:
             shutil.copy(package, machine.path("/root"))
+        install = manual.typed(IN_README, "apt-get install ./hadelect_*.deb")
+        on_all(site.machines, f"cd /root; {install}")
+        give_root_ssh(site.machines)
         programs = Schedulers(site.machines, "sleep")
         try:
             follow(README, site, programs.look)
+            follow(CHECKOUT / "tests/real/transcripts/after-readme.md", site, programs.look)
         finally:
             programs.never_two()
         assert programs.running() == site.machines[:1]

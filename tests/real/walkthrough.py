@@ -2,6 +2,7 @@
 
 In a `console` block, a line such as `root@cm1:~# hadelect status` is a command, which a backslash
 continues. The lines below it are its output, in which a line `…` stands for any number of lines.
+The prompt `$` stands for a shell on the reader's own machine (see tests/shell.py).
 What the prose tells the reader to do, a comment tells the test:
 
     <!-- test: power off cm1 -->
@@ -15,7 +16,7 @@ import re
 from dataclasses import dataclass, field
 
 CUT = "…"
-PROMPT = re.compile(r"(\w+)@(\w+):(\S+)[#$] (.+)")
+PROMPT = re.compile(r"(?:(\w+)@(\w+):(\S+)[#$]|\$) (.+)")
 # A number, a time or a size, with its unit. `cm1`, `Timeout=30` and 10.0.0.100 are not among them.
 NUMBER = re.compile(
     r"(?<![\w=.])(?!10\.0\.0\.)\d[\w.:+~/-]*(?<![.:])(?: (?:ms|s|min|[kKM]i?B|B)\b)?"
@@ -38,6 +39,10 @@ class Block:
     commands: list[Command] = field(default_factory=list)
     until: str | None = None
 
+    @property
+    def is_local(self) -> bool:
+        return not self.commands[0].machine
+
 
 @dataclass
 class Power:
@@ -57,7 +62,7 @@ def steps_of(page: str) -> list[Block | Power]:
             steps.append(block)
             block, code, is_inside = Block(), 0, False
         elif is_inside and (typed := PROMPT.fullmatch(line)):
-            block.commands.append(Command(typed[1], typed[2], typed[3], typed[4], number))
+            block.commands.append(Command(*typed.groups(""), number))
         elif is_inside and block.commands and block.commands[-1].text.endswith("\\"):
             begun = block.commands[-1]
             begun.text, begun.line = begun.text[:-1] + line.strip(), number

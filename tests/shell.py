@@ -1,0 +1,64 @@
+"""Types the commands of a page that have the prompt `$` into one bash."""
+
+import contextlib
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.processes import children, is_alive, our_environment, signal_each, until
+from tests.real.walkthrough import Block, Command, steps_of
+
+END = "The command has ended with"
+
+
+def local_blocks(page: str) -> list[Block]:
+    return [step for step in steps_of(page) if isinstance(step, Block) and step.is_local]
+
+
+def descendants(pid: int) -> Iterator[int]:
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        for child in children(pid):
+            yield child
+            yield from descendants(child)
+
+
+class Shell:
+    def __init__(self, bash: subprocess.Popen[str]) -> None:
+        self.pid, self._bash = bash.pid, bash
+
+    def type(self, text: str) -> tuple[int, list[str]]:
+        """Return the exit code and the lines of the standard output."""
+        print(f"{text}\necho {END} $?", file=self._bash.stdin, flush=True)
+        lines = []
+        while not (line := self._bash.stdout.readline()).startswith(END):
+            assert line, f"the shell has ended during `{text}`"
+            lines.append(line.rstrip("\n"))
+        print(f"$ {text}", *lines, sep="\n")
+        return int(line.removeprefix(END)), lines
+
+    def follow(self, command: Command) -> None:
+        """A command with an output is a question, and is repeated until it prints that output."""
+        if command.shown:
+            until(lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__)
+        else:
+            assert self.type(command.text) == (0, []), command.text
+
+
+@contextlib.contextmanager
+def bash_in(directory: Path, **environment: str) -> Iterator[Shell]:
+    """All processes that the shell has started are killed at the end."""
+    with subprocess.Popen(
+        ["bash", "--norc"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        cwd=directory,
+        env=our_environment(**environment),
+    ) as bash:
+        try:
+            yield Shell(bash)
+        finally:
+            left = [bash.pid, *descendants(bash.pid)]
+            signal_each(left, signal.SIGKILL)
+            until(lambda: not any(map(is_alive, left)))

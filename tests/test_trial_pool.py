@@ -1,0 +1,107 @@
+"""The recipes for one machine work as the README and the manual show them."""
+
+import random
+import re
+import shlex
+import shutil
+import socket
+import tempfile
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from tests import needs
+from tests.processes import ROOT, command_line, command_of, script, until
+from tests.shell import bash_in, descendants, local_blocks
+
+pytestmark = needs.program("bash").mark
+PORT_START = re.compile("(?<=:)74[56]")
+OWN_NETWORK = needs.Need(
+    "user namespaces, ip and pgrep",
+    lambda: needs.succeeds(
+        "PATH=$PATH:/usr/sbin; pgrep --version;"
+        " unshare --map-root-user --net --pid --fork --mount-proc sh -ec"
+        " 'mount -t tmpfs tmpfs /run; ip netns add far; ip netns exec far ip link add type veth'"
+    ),
+)
+
+
+@pytest.fixture
+def clone():
+    """A directory with the files that the recipes use. Its path is short enough for a socket."""
+    with tempfile.TemporaryDirectory() as name:
+        clone = Path(name)
+        (clone / "deploy").mkdir()
+        shutil.copy(ROOT / "deploy/trial.conf", clone / "deploy")
+        (clone / ".venv/bin").mkdir(parents=True)
+        script(clone / ".venv/bin/hadelect", f'exec {shlex.join(command_line())} "$@"')
+        yield clone
+
+
+def begins_free_ports(start):
+    try:
+        for member, kind in product("123", (socket.SOCK_STREAM, socket.SOCK_DGRAM)):
+            with socket.socket(type=kind) as trial:
+                trial.bind(("127.0.0.1", int(f"{start}{member}")))
+    except OSError:
+        return False
+    return True
+
+
+def on_free_ports(page, config):
+    """Replace the trial's ports in the file `config`, and return the page with the same ports."""
+    # Other tests take only ports above 10,000.
+    free = filter(begins_free_ports, random.SystemRandom().sample(range(200, 1000), 100))
+    new = {"745": str(next(free)), "746": str(next(free))}
+    config.write_text(PORT_START.sub(lambda old: new[old[0]], config.read_text()))
+    return PORT_START.sub(lambda old: new[old[0]], page)
+
+
+def members_with_a_scheduler(shell):
+    _, (pids,) = shell.type("echo $cm1 $cm2 $cm3")
+    return [
+        number
+        for number, had in enumerate(pids.split(), 1)
+        for pid in descendants(int(had))
+        if command_of(pid)[:1] == ["/bin/sleep"]
+    ]
+
+
+def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
+    page = on_free_ports((ROOT / "README.md").read_text(), clone / "deploy/trial.conf")
+    start, ask, kill, restart, stop = local_blocks(page)
+    with bash_in(clone, HOME=str(clone)) as shell:
+
+        def follow(*blocks, scheduler_on):
+            for command in (command for block in blocks for command in block.commands):
+                if shutil.which("curl") or not command.text.startswith("curl"):
+                    shell.follow(command)
+            until(lambda: members_with_a_scheduler(shell) == scheduler_on)
+
+        follow(start, ask, scheduler_on=[1])
+        follow(kill, scheduler_on=[2])
+        follow(restart, scheduler_on=[1])
+        until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
+        follow(stop, scheduler_on=[])
+        assert not list(descendants(shell.pid))
+    assert not (clone / "hadelect-trial").exists()
+
+
+@pytest.mark.ci
+@OWN_NETWORK.mark
+def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
+    none, majority = (ROOT / "docs/admin/split-brain.md").read_text().split("## Mode majority")
+    enter, *commands = (command for block in local_blocks(none) for command in block.commands)
+    with bash_in(clone, HOME=str(clone)) as shell:
+        shell.follow(enter)
+        assert shell.type("echo $$") == (0, ["1"]), "the shell is not in its own namespaces"
+        for command in commands:
+            shell.follow(command)
+        until(lambda: shell.type("hadelect status | grep '^note.*split'")[0] == 0)
+
+        shell.type("(while true; do pgrep --count sleep; done >/run/counts &)")
+        for block in local_blocks(majority):
+            for command in block.commands:
+                shell.follow(command)
+        assert shell.type("sort -u /run/counts") == (0, ["0", "1"])
