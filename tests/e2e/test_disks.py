@@ -14,6 +14,7 @@ from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
 from tests.e2e.lab import Lab, Pool, until
+from tests.net.reflection_client import methods_at
 
 Build = Callable[[Pool], Lab]
 
@@ -196,6 +197,8 @@ def test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it(replicated, tm
         assert leader.get(page)[0] == 200
     for command in ("explain", "history", "reload", "handover"):
         assert leader.cli(command).returncode == 0
+    assert "hadelect.v1.Control.Status" in methods_at(f"unix:{leader.home}/state/control.sock")
+    assert "hadelect.v1.State.List" in methods_at(f"unix:{leader.home}/state/replication.sock")
     leader = lab.settled()
     leader.replication.send_signal(signal.SIGSTOP)  # As if it waited for a stalled disk.
     time.sleep(2 * SILENT_SECONDS)

@@ -21,6 +21,7 @@ from hadelect.had.network.peers import Peers
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.knock import ELECTION
 from hadelect.net.ports import PortError, add_socket
+from hadelect.net.reflection import add_reflection
 from hadelect.net.transport import server_options, strict_server
 from hadelect.pb.control_pb2 import CommandReply
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
@@ -36,7 +37,7 @@ from hadelect.system.threads import in_a_daemon_thread
 # to 250 ms late.
 IDLE_SLIP_MS = 50
 SOCKET_CHECK_SECONDS = 2.0  # The server checks this often whether its Unix socket exists.
-SERVICES = ("", ELECTION, "hadelect.v1.Control")
+SERVICES = (ELECTION, "hadelect.v1.Control")
 
 
 class GrpcServer:
@@ -57,8 +58,8 @@ class GrpcServer:
         self._second: grpc.aio.Server | None = None
 
     def _build(self) -> grpc.aio.Server:
-        refused = self._metrics.message
-        server = strict_server(server_options(), lambda: refused("unknown", "in", "refused"))
+        refused = partial(self._metrics.message, "unknown", "in", "refused")
+        server = strict_server(server_options(), refused)
         # Connect takes raw bytes, so that this member itself refuses and counts invalid messages.
         calls = {
             "Connect": grpc.stream_stream_rpc_method_handler(self._peers.accept),
@@ -71,6 +72,7 @@ class GrpcServer:
         server.add_registered_method_handlers(ELECTION, calls)
         add_ControlServicer_to_server(self._control, server)
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
+        add_reflection(server, (*SERVICES, "grpc.health.v1.Health"), refused)
         return server
 
     async def start(self) -> None:
@@ -98,7 +100,7 @@ class GrpcServer:
 
     async def health(self, *, serving: bool) -> None:
         status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
-        for service in SERVICES:
+        for service in ("", *SERVICES):
             await self._health.set(service, status)
 
     async def stop(self, grace: float) -> None:

@@ -35,6 +35,7 @@ from hadelect.core.vocabulary import Millis, Name
 from hadelect.log import Log
 from hadelect.net import ports, tls, transport
 from hadelect.net.ports import ListenAddress, PortError
+from hadelect.net.reflection import add_reflection
 from hadelect.net.tls import Credentials, TlsError, credentials
 from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
@@ -104,7 +105,8 @@ def build_server(
     peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
 ) -> grpc.aio.Server:
     """Return a gRPC server with all services. The caller adds the port or the socket."""
-    server = strict_server(server_options(), lambda: metrics.refused("junk"))
+    refused = partial(metrics.refused, "junk")
+    server = strict_server(server_options(), refused)
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.
     calls: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
@@ -123,6 +125,8 @@ def build_server(
     }
     server.add_registered_method_handlers("hadelect.v1.Local", follow)
     add_StateServicer_to_server(state_service, server)
+    services = pb.DESCRIPTOR.services_by_name.values()
+    add_reflection(server, [service.full_name for service in services], refused)
     return server
 
 
