@@ -33,6 +33,7 @@ DEBIAN := btrfs-progs e2fsprogs git iproute2 nftables openssl procps rsync util-
 MORE := faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
+CLIENTS := curl jq protobuf-compiler  # For the examples in docs/reference/api.md.
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
 MACHINES := debootstrap gdb lintian rpm systemd-container
 GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
@@ -92,9 +93,6 @@ check: dev  ## Check the format, lint, types, imports and generated code.
 	$(BIN)/lint-imports
 	scripts/proto-current $(BIN)/python
 
-# Generated modules lie flat in hadelect/pb, imported as `from hadelect.pb import control_pb2`.
-# The mapped include path (-Ihadelect/pb=…) makes protoc itself write that import path, so that
-# nothing is edited afterwards. A proto that imports another says `import "hadelect/pb/x.proto"`.
 proto: dev  ## Generate hadelect/pb from the files in proto/.
 	scripts/make-proto $(BIN)/python .
 
@@ -106,12 +104,14 @@ docs: dev  ## Generate those pages of the manual that come from the code.
 	$(BIN)/python -m tests.e2e.fault_page docs/developer/faults.md
 
 test-ci: check  ## Run what every change must pass: check, test, and some slower tests.
-	scripts/debian-packages $(DEBIAN) $(BROWSER) || true
+	scripts/debian-packages $(DEBIAN) $(BROWSER) $(CLIENTS) || true
+	scripts/conda-program $(VENV)/conda grpcurl || true
 	PYTEST_ADDOPTS='$(STRICT)' $(MAKE) --no-print-directory test
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
 
 test-all: check  ## Run the slow tests and every end-to-end story, too. Needs root.
-	scripts/debian-packages $(DEBIAN) $(MORE) $(SLURM) $(BROWSER)
+	scripts/debian-packages $(DEBIAN) $(MORE) $(SLURM) $(BROWSER) $(CLIENTS)
+	scripts/conda-program $(VENV)/conda grpcurl || true
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) tests/core --cov --cov-report= $(PYTEST)
 	scripts/core-coverage $(BIN)/coverage

@@ -76,6 +76,16 @@ def require_ipv6() -> None:
         excuse("the IPv6 address ::1")
 
 
+def require_grpcurl() -> Path:
+    """Return the path of grpcurl, which the Makefile takes from conda-forge."""
+    __tracebackhide__ = True
+    found = shutil.which("grpcurl") or shutil.which(f"{sys.prefix}/conda/grpcurl/bin/grpcurl")
+    if not (found or shutil.which("micromamba") or shutil.which("conda")):
+        excuse("grpcurl, or micromamba or conda to install it")
+    Need("grpcurl, which `make test-ci` installs", lambda: found).require()
+    return Path(found)
+
+
 def program(*names: str) -> Need:
     return Need(f"{', '.join(names)} on the PATH", lambda: all(map(shutil.which, names)))
 

@@ -54,6 +54,11 @@ def install_from_debian(site: Site, name: str) -> None:
     site.machines[0].sh(f"DEBIAN_FRONTEND=noninteractive apt-get install -y /shared/{name}/*.deb")
 
 
+def test_the_package_has_the_protos(site: Site) -> None:
+    found = site.machines[0].sh("ls /usr/share/hadelect/proto/hadelect/v1")
+    assert found.split() == ["control.proto", "election.proto", "replication.proto"]
+
+
 def test_lintian_finds_errors_only_in_bundled_libraries(package: Path) -> None:
     options = ("--allow-root", "--fail-on", "none", "--tag-display-limit", "0")
     errors = re.findall("^E: .*", run("lintian", *options, package), re.MULTILINE)

@@ -28,6 +28,7 @@ hadelect --pool-name b init --scheduler '/bin/sleep 9877' --members 127.0.0.1,10
 test -e /usr/lib/systemd/system/hadelect-had@.service
 test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect-had.service
 test -e /usr/lib/firewalld/services/hadelect.xml -a -e /usr/share/zsh/site-functions/_hadelect
+(cd /usr/share/hadelect/proto/hadelect/v1 && ls control.proto election.proto replication.proto)
 rpm --query --configfiles hadelect | grep needrestart
 rpm --erase hadelect
 test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadelect.conf
