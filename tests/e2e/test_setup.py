@@ -1,5 +1,6 @@
 """From `hadelect init` to a proven pool with TLS, and what `hadelect certs` does to it later."""
 
+import contextlib
 import json
 import re
 import shutil
@@ -7,6 +8,8 @@ import subprocess
 import sys
 from collections.abc import Callable
 
+from tests import needs
+from tests.api_reader import Reader, wait_for_text
 from tests.e2e.administrator import status_ok, typed
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
 from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
@@ -87,6 +90,32 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
 def options(lab: Lab) -> tuple[str, ...]:
     scheduler = f"{sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain"
     return ("--scheduler", scheduler, "--members", f"{lab[0].address},{lab[1].address}")
+
+
+@needs.module("grpc_tools").mark
+def test_the_api_pages_examples_work_with_the_certificates_of_init(build: Build) -> None:
+    lab = build(Pool("none", hosts=2, preset=""))
+    first, second = lab.hosts
+    with contextlib.closing(Reader(first.home, first.inside())) as reader:
+        reader.find_grpcurl()
+        init(first, *options(lab))
+        init(second, "--from", carried(first, second))
+        lab.start(first, second)
+        leader = lab.settled()
+        reader.places = {"cm1:51450": leader.name, "/etc/": f"{first.home}/etc/"}
+        transcript, channel = reader.blocks("With TLS")
+        reader.follow(transcript)
+        for no_certificate in ("-plaintext", "-cacert etc/hadelect/tls/ca.pem"):
+            reader.type(f"grpcurl -connect-timeout 3 {no_certificate} {leader.name} list", code=1)
+        assert "Control" in reader.type("grpcurl -plaintext unix://$HOME/state/control.sock list")
+
+        generate, program, _ = reader.blocks("Ask and wait in Python")
+        reader.type(generate)
+        (reader.home / "leader.py").write_text(re.sub("channel = .*\n", channel, program))
+        _, output = reader.start("python leader.py")
+        wait_for_text(output, f"The leader is {leader.name}\n")
+        typed(leader, "handover")
+        wait_for_text(output, f"The new leader is {lab.peers(leader)[0].name}\n")
 
 
 def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
