@@ -51,7 +51,7 @@ help:  ## List the targets.
 	@echo
 	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
 
-demo: install  ## Show failovers between three daemons on this machine.
+demo: install  ## Show an election and failovers on this machine.
 	$(BIN)/hadelect demo
 
 test: $(STAMP).testable  ## Run the quick tests. They need no root.

@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from hadelect.demo.journal import Blow, judge, recent
-from hadelect.demo.pool import DemoPool
+from hadelect.demo.journal import judge, recent
+from hadelect.demo.pool import Blow, DemoPool
 from tests.ports import free_ports
 from tests.processes import PATIENCE_S, ROOT, typed, until
 

@@ -1,4 +1,4 @@
-"""Analyses the journal that the demo's toy schedulers write, and summarises the result of the demo.
+"""Analyses the journal that the demo's toy schedulers write.
 
 The journal shows which scheduler ran when, whether two ran at once, and for how long none ran. All
 times are nanoseconds of CLOCK_MONOTONIC. They can be compared, because all schedulers run on one
@@ -6,16 +6,11 @@ machine.
 """
 
 import os
-import signal
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from enum import Enum
 from itertools import combinations, pairwise
 from pathlib import Path
-from statistics import median
-from typing import Any, NamedTuple
-
-from hadelect.cli.output import counted
+from typing import NamedTuple
 
 Nanos = int
 QUIET = 50_000_000  # If the journal gets no line for longer than this, that time is a gap.
@@ -168,72 +163,6 @@ def _gaps(lines: list[JournalLine], runs: Mapping[tuple[str, int, int], Run]) ->
             yield Gap(before, after, line.at, then.at)
 
 
-# --- The result of `hadelect demo`: the faults, the failover after each, and the summary ---
-
-MS = 1_000_000
-
-
-class Blow(Enum):
-    """A fault that the demo causes on the leader: a signal, and the process that gets it."""
-
-    KILL_DAEMON = (signal.SIGKILL, "daemon")
-    KILL_SUPERVISOR = (signal.SIGKILL, "supervisor")
-    FREEZE_DAEMON = (signal.SIGSTOP, "daemon")
-    TERMINATE = (signal.SIGTERM, "supervisor")
-
-    def __str__(self) -> str:
-        number, process = self.value
-        return f"{number.name} to the {process}"
-
-
-# These phrases describe the causes in the history. Every cause except "silence" proves that the old
-# scheduler has ended.
-_CAUSES = {
-    "notice": "by proof (death notice)",
-    "resign": "by proof (it resigned)",
-    "handover": "by proof (it resigned)",
-    "shutdown": "by proof (it resigned)",
-    "primary": "by proof (handed over)",
-    "silence": "by time (lease ran out)",
-}
-
-
-@dataclass(frozen=True, slots=True)
-class Failover:
-    """One fault that the demo has caused, together with its result."""
-
-    blow: Blow
-    struck: str  # The member that got the signal.
-    gap: Gap | None  # None if no scheduler started in time.
-    released: str = ""
-
-    @property
-    def happened(self) -> bool:
-        return self.gap is not None and self.gap.moved
-
-    @property
-    def text(self) -> str:
-        if self.gap is None:
-            return f"NOBODY took over from {self.struck}"
-        where = self.gap.after.member
-        place = where if self.gap.moved else f"{where} again"
-        return f"{place} after {milliseconds(self.gap.length)} without a scheduler, {self.released}"
-
-    def as_dict(self) -> dict[str, Any]:
-        return {
-            "blow": str(self.blow),
-            "struck": self.struck,
-            "leader": self.gap.after.member if self.gap else None,
-            "gap_ms": self.gap.length / MS if self.gap else None,
-            "released": self.released,
-        }
-
-
-def describe_cause(cause: str) -> str:
-    """Say how the new leader knew that the old scheduler was dead, from its history's `cause`."""
-    return _CAUSES.get(cause, f"cause: {cause}" if cause else "its history does not say how")
-
-
 def gap_after(verdict: Verdict, old: Run) -> Gap | None:
     """Return the gap between the scheduler `old` and the next one, or None if none has started."""
     # The Runs are not compared as a whole, because `old` has written more lines since it was read.
@@ -241,63 +170,3 @@ def gap_after(verdict: Verdict, old: Run) -> Gap | None:
     changes = (gap for gap in verdict.gaps if gap.after != gap.before)
     ended = (gap for gap in changes if (gap.before.member, gap.before.term, gap.before.pid) == who)
     return next(ended, None)
-
-
-@dataclass(frozen=True, slots=True)
-class Summary:
-    failovers: tuple[Failover, ...]
-    verdict: Verdict
-
-    @property
-    def good(self) -> bool:
-        happened = all(failover.happened for failover in self.failovers)
-        return bool(self.failovers) and happened and not self.verdict.overlaps
-
-    def lines(self) -> list[str]:
-        gaps = [f.gap.length for f in self.failovers if f.gap is not None]
-        happened = sum(failover.happened for failover in self.failovers)
-        lines = [
-            f"{counted(len(self.failovers), 'fault')}, {counted(happened, 'failover')}"
-            + (f"; median gap {milliseconds(round(median(gaps)))}" if gaps else "")
-            + (f", longest {milliseconds(max(gaps))}" if gaps else "")
-        ]
-        lines += [line for blow in Blow if (line := self._summary_of(blow))]
-        overlaps = self.verdict.overlaps
-        lines.append(
-            f"overlaps of two schedulers: {len(overlaps)}"
-            + (f", {milliseconds(self.verdict.overlap_ns)} in all" if overlaps else "")
-        )
-        lines += [
-            f"  {one.one.who} and {one.other.who}: {milliseconds(one.length)}" for one in overlaps
-        ]
-        return [*lines, self._other_gaps()]
-
-    def as_dict(self) -> dict[str, Any]:
-        return {
-            "failovers": [failover.as_dict() for failover in self.failovers],
-            "overlaps": len(self.verdict.overlaps),
-            "overlap_ms": self.verdict.overlap_ns / MS,
-        }
-
-    def _summary_of(self, blow: Blow) -> str:
-        gaps = [f.gap.length for f in self.failovers if f.blow is blow and f.gap is not None]
-        if not gaps:
-            return ""
-        named = f"{blow} ({len(gaps)}x)"
-        return f"  {named:<30} median gap {milliseconds(round(median(gaps)))}"
-
-    def _other_gaps(self) -> str:
-        """Return the line that lists the gaps that the demo has not caused.
-
-        Such a gap means that a scheduler was delayed, or was restarted on the same member.
-        """
-        explained = {(f.gap.start, f.gap.end) for f in self.failovers if f.gap is not None}
-        others = [gap for gap in self.verdict.gaps if (gap.start, gap.end) not in explained]
-        if not others:
-            return "other gaps: none"
-        lengths = ", ".join(milliseconds(gap.length) for gap in others)
-        return f"other gaps: {len(others)} ({lengths})"
-
-
-def milliseconds(length: Nanos) -> str:
-    return f"{length / MS:.0f} ms" if length >= 10 * MS else f"{length / MS:.1f} ms"

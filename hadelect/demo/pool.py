@@ -7,7 +7,6 @@
    belong to another process.
 """
 
-import asyncio
 import json
 import os
 import secrets
@@ -18,19 +17,28 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
-from itertools import chain
+from enum import Enum
+from functools import cached_property
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
+from hadelect.cli.options import ConfigSource
 from hadelect.cli.output import Exit, Failure
+from hadelect.cli.targets import on_this_machine, pool_of
+from hadelect.config.model import PoolView
 from hadelect.demo import toy_scheduler
-from hadelect.demo.journal import Blow
 from hadelect.history.history_file import FILE, excerpt
 from hadelect.startup.fence_check import try_fences
+from hadelect.supervisor import previous_run
+from hadelect.supervisor.fence import remove_cgroup
 from hadelect.system import proc
+from hadelect.system.commands import run_command
 
+HADELECT = (sys.executable, "-P", "-m", "hadelect.cli.main")
+ANSWER_SECONDS = 60.0
 EXIT_SECONDS = 10.0  # After a fatal signal, the demo waits this long for the supervisor to exit.
 END_SECONDS = 8.0  # SIGKILL follows this long after SIGTERM. A normal stop takes milliseconds.
 # If the path of the temporary directory is longer than this, /tmp is used instead. The path of a
@@ -38,11 +46,25 @@ END_SECONDS = 8.0  # SIGKILL follows this long after SIGTERM. A normal stop take
 LONGEST_HOME = 50
 
 
+class Blow(Enum):
+    """A fault that the demo causes on the leader: a signal, and the process that gets it."""
+
+    KILL_DAEMON = (signal.SIGKILL, "daemon")
+    KILL_SUPERVISOR = (signal.SIGKILL, "supervisor")
+    FREEZE_DAEMON = (signal.SIGSTOP, "daemon")
+    TERMINATE = (signal.SIGTERM, "supervisor")
+
+    def __str__(self) -> str:
+        number, process = self.value
+        return f"{number.name} to the {process}"
+
+
 @dataclass
 class Member:
     """One member of the demo's pool, with its `hadelect had` process once that is started."""
 
-    name: str
+    name: str  # Its entry of HAD_LIST.
+    label: str  # What the demo calls it, such as cm1. No resolver knows this name.
     config: Path
     directory: Path
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
@@ -50,7 +72,7 @@ class Member:
     def start(self) -> None:
         with (self.directory / "stderr").open("ab") as stderr:
             self.process = subprocess.Popen(
-                [sys.executable, "-P", "-m", "hadelect.cli.main", "had", "--config", self.config],
+                [*HADELECT, "had", "--config", self.config],
                 stdin=subprocess.DEVNULL,
                 stdout=stderr,
                 stderr=stderr,
@@ -75,7 +97,7 @@ class Member:
         if pid is not None:  # The daemon may have just exited by itself.
             _signal(pid, number)
 
-    async def recover(self, blow: Blow) -> None:
+    def recover(self, blow: Blow) -> None:
         """Bring the member back after the fault `blow`.
 
         A frozen daemon is continued. If the fault has ended the supervisor, the member is started
@@ -85,13 +107,33 @@ class Member:
             _signal(pid, signal.SIGCONT)
         if blow in {Blow.KILL_SUPERVISOR, Blow.TERMINATE}:
             assert self.process is not None
-            await asyncio.to_thread(self.process.wait, EXIT_SECONDS)
+            self.process.wait(EXIT_SECONDS)
             self.start()
 
-    def cause(self, term: int) -> str:
-        """Return why this member became the leader in `term`, or "" if its history does not say."""
+    @cached_property
+    def view(self) -> PoolView:
+        return pool_of(ConfigSource(str(self.config)))
+
+    def ask_for_leader(self) -> str:
+        """Run `hadelect leader`, and return what it prints."""
+        done = run_command([*HADELECT, "leader", "--config", str(self.config)], ANSWER_SECONDS)
+        return (done.stdout or done.stderr).strip()
+
+    def metric(self, name: str) -> str:
+        """Return the value of this metric in /metrics, or "" if the member does not answer."""
+        if address := self.view.http_address:
+            link = HTTPConnection(*on_this_machine(address), timeout=ANSWER_SECONDS)
+            with closing(link), suppress(OSError, HTTPException):
+                link.request("GET", "/metrics")
+                for line in link.getresponse().read().decode().splitlines():
+                    if line.startswith((f"{name} ", f"{name}{{")):
+                        return line.split()[-1].removesuffix(".0")
+        return ""
+
+    def cause(self, term: int, role: str = "LEADER") -> str:
+        """Return why this member took this role in `term`, or "" if its history does not say."""
         for entry in map(json.loads, excerpt(self.directory / FILE).lines):
-            if (entry["term"], entry["role"]) == (term, "LEADER"):
+            if (entry["term"], entry["role"]) == (term, role):
                 return str(entry.get("cause") or "")
         return ""
 
@@ -110,11 +152,12 @@ class DemoPool:
         self.directory = Path(tempfile.mkdtemp(prefix="hadelect-demo-", dir=home))
         self.journal = self.directory / "journal"
         self.journal.touch()
-        names = [f"127.0.0.1:{port}" for port in free_ports(count)]
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(2 * count)]
+        names, http = addresses[:count], addresses[count:]
         (self.directory / "pool.conf").write_text(
             "".join(f"{line}\n" for line in self._pool(names, arbitration, settings))
         )
-        self.members = tuple(self._member(name, n) for n, name in enumerate(names, start=1))
+        self.members = tuple(self._member(names[n], f"cm{n + 1}", http[n]) for n in range(count))
         # If True, the directory is not deleted, so that a failure can be examined.
         self.keep = False
 
@@ -139,11 +182,11 @@ class DemoPool:
             if not member.is_up():
                 assert member.process is not None
                 output = (member.directory / "stderr").read_text(errors="replace").splitlines()
-                last = output[-1] if output else "it said nothing"
+                last = output[-1] if output else "it printed nothing"
                 self.keep = True
                 raise Failure(
-                    f"{member.name} ended with {member.process.returncode}: {last}"
-                    f" (all of it: {self.directory})",
+                    f"{member.label} exited with code {member.process.returncode}: {last}"
+                    f" (the logs are in {self.directory})",
                     Exit.REFUSED,
                 )
 
@@ -161,12 +204,24 @@ class DemoPool:
             try:
                 member.process.wait(max(0.0, deadline - time.monotonic()))
             except subprocess.TimeoutExpired:
-                self.keep = True
                 _signal(member.supervisor, signal.SIGKILL)
                 member.process.wait()
-        leftovers = [processes_with("hadelect.daemon", member.config) for member in self.members]
-        for pid in chain(processes_with(toy_scheduler.__file__, self.journal), *leftovers):
-            _signal(pid, signal.SIGKILL)
+        deadline = time.monotonic() + END_SECONDS
+        while (leftovers := self._processes()) and time.monotonic() < deadline:
+            for pid in leftovers:
+                _signal(pid, signal.SIGKILL)
+            time.sleep(0.1)
+        for member in self.members:  # A killed supervisor leaves its empty cgroup.
+            with suppress(OSError, ValueError):
+                tree = previous_run.read(str(member.directory / previous_run.FILE))
+                remove_cgroup(str(tree["cgroup"]))
+
+    def _processes(self) -> list[int]:
+        found = processes_with(toy_scheduler.__file__, self.journal)
+        for member in self.members:
+            for program in ("hadelect.daemon", "hadelect.supervisor"):
+                found += processes_with(program, member.config)
+        return found
 
     def _pool(self, names: list[str], arbitration: str, settings: tuple[str, ...]) -> list[str]:
         words = ("-I", "-S", toy_scheduler.__file__, self.journal)
@@ -177,7 +232,6 @@ class DemoPool:
             f"HAD_ARBITRATION = {arbitration}",
             f"HAD_LOCK_FILE = {self.directory / 'had.lock' if arbitration == 'lock' else ''}",
             "HAD_PRESET = fast",
-            "HAD_HTTP_ADDRESS = off",
             "HAD_ADVERTISE =",
             f"HAD_ALLOW_UNFENCED = {not self.fenced}",
             f"NEGOTIATOR = {sys.executable}",
@@ -185,17 +239,18 @@ class DemoPool:
             *(setting.replace("=", " = ", 1) for setting in settings),
         ]
 
-    def _member(self, name: str, number: int) -> Member:
-        directory = self.directory / f"cm{number}"
+    def _member(self, name: str, label: str, http: str) -> Member:
+        directory = self.directory / label
         directory.mkdir()
-        config = self.directory / f"cm{number}.conf"
+        config = self.directory / f"{label}.conf"
         config.write_text(
+            f"HAD_HTTP_ADDRESS = {http}\n"
             f"include : {self.directory / 'pool.conf'}\n"
             f"HAD_MEMBER = {name}\n"
             f"HAD_STATE_DIR = {directory}\n"
             f"HAD_LOG = {directory / 'log'}\n"
         )
-        return Member(name, config, directory)
+        return Member(name, label, config, directory)
 
 
 def _quoted(word: str | Path) -> str:

@@ -3,43 +3,82 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from hadelect.cli.output import Exit
+from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge
-from hadelect.demo.pool import DemoPool
-from tests.processes import command_line, our_environment, typed, until
+from hadelect.demo.pool import Blow, DemoPool
+from hadelect.supervisor import previous_run
+from tests.processes import command_line, our_environment, processes, typed, until
 
 pytestmark = pytest.mark.full
 
 SETTLED_SECONDS = 60.0
 
 
+STORY = (
+    r"It lasts 3 s here\. Real pools use 3 s by default, or 12 s",
+    r"cm\d has won the election",
+    r'`hadelect leader` answers "127\.0\.0\.1:\d+", which is cm1',
+    r"hadelect_is_leader is 1 on cm1, 0 on cm2 and 0 on cm3",
+    r"kills the supervisor of the leader cm1",
+    r"(cm[23]) took over",
+    r"which is \1",
+    r"hadelect_is_leader is unavailable on cm1, [^.]*1 on \1",
+    r"starts cm1 again",
+    r"\1 handed over, because HAD_USE_PRIMARY",
+    r"cm1 took over",
+    r"freezes the daemon of the leader cm1",
+    r"cm[23] took over",
+    r"wakes cm1 up",
+    r"cm1 took over",
+    r"after 2 of 2 faults",
+    r"two never ran at once",
+)
+
+
+def directory_in(told: str) -> Path:
+    return Path(re.findall(r"(\S+)/cm1\.conf", told)[0])
+
+
+def assert_nothing_is_left(told: str) -> None:
+    directory = directory_in(told)
+    assert not directory.exists()
+    assert not [words for _, words in processes("cmdline") if bytes(directory) in b"".join(words)]
+
+
+def test_the_demo_tells_its_story_as_plain_text() -> None:
+    answer = typed("demo", within=110, FORCE_COLOR="1")
+    assert (answer.returncode, answer.stderr) == (0, ""), answer.stdout
+    assert re.search(".*".join(STORY), " ".join(answer.stdout.split())), answer.stdout
+    assert all(line.isprintable() for line in answer.stdout.split("\n"))
+    assert_nothing_is_left(answer.stdout)
+
+
 @pytest.mark.parametrize(
     "arbitration",
     ["majority", *(pytest.param(one, marks=pytest.mark.release) for one in ("none", "lock"))],
 )
-def test_the_demo(arbitration: str) -> None:
-    """A failover follows each kind of blow, schedulers never overlap, and nothing is left."""
+def test_a_failover_follows_each_fault_of_a_series(arbitration: str) -> None:
     words = ("--for", "20", "--kill-every", "1", "--arbitration", arbitration)
-    answer = typed("demo", *words, within=110)
+    answer = typed("demo", *words, "--format", "json", within=110)
     assert answer.returncode == 0, answer.stdout + answer.stderr
-    assert "overlaps of two schedulers: 0" in answer.stdout
-    found = re.search(r"(\d+) faults, (\d+) failovers", answer.stdout)
-    assert found is not None
-    assert found[1] == found[2]
-    for blow in ("SIGKILL to the daemon", "SIGKILL to the supervisor"):
-        assert f"  {blow} (" in answer.stdout
-    told = re.search(r"hadelect status --config (\S+)/cm1.conf", answer.stdout)
-    assert told is not None
-    assert not Path(told[1]).exists()
+    told = json.loads(answer.stdout)
+    assert told["overlaps"] == 0
+    assert all(one["leader"] not in (None, one["struck"]) for one in told["failovers"])
+    assert [one["blow"] for one in told["failovers"][:2]] == list(map(str, Blow))[:2]
+    assert "It lasts 1 s here." in " ".join(answer.stderr.split())
+    assert_nothing_is_left(answer.stderr)
 
 
 def test_a_short_demo_shows_one_failover(tmp_path: Path) -> None:
@@ -55,29 +94,55 @@ def test_a_short_demo_shows_one_failover(tmp_path: Path) -> None:
     assert failover["gap_ms"] > 0
 
 
-def test_the_demo_interrupted() -> None:
-    """Ctrl-C ends the demo and all its members, and leaves no directory."""
-    demo = subprocess.Popen(
-        command_line("demo"),
-        env=our_environment(PYTHONUNBUFFERED="1"),
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-    assert demo.stdout is not None
-    with demo.stdout as lines:
-        told = "".join(_until_leads(lines))
-        demo.send_signal(signal.SIGINT)
-        assert demo.wait(30) == Exit.INTERRUPTED
-    config = re.search(r"--config (\S+)", told)
-    assert config is not None
-    assert not Path(config[1]).parent.exists()
+@contextmanager
+def demo_that_has_said(text: str, *words: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
+    command = command_line("demo", *words)
+    with subprocess.Popen(
+        command, env=our_environment(), stdout=subprocess.PIPE, text=True
+    ) as demo:
+        try:
+            told = ""
+            while text not in told:
+                line = demo.stdout.readline()
+                assert line, told
+                told += line
+            yield demo, told
+        finally:
+            demo.terminate()
 
 
-def _until_leads(lines: Iterator[str]) -> Iterator[str]:
-    for line in lines:
-        yield line
-        if " leads: " in line:
-            return
+@pytest.mark.parametrize("moment", ["cm1.conf", "SIGKILL", "SIGSTOP"])
+def test_ctrl_c_leaves_nothing_behind_however_often_it_is_pressed(moment: str) -> None:
+    with demo_that_has_said(moment) as (demo, told):
+        until(lambda: not directory_in(told).exists() or demo.send_signal(signal.SIGINT))
+        assert demo.wait(60) == Exit.INTERRUPTED
+    assert_nothing_is_left(told)
+
+
+def test_a_closed_pipe_leaves_nothing_behind() -> None:
+    with demo_that_has_said("cm1.conf") as (demo, told):
+        demo.stdout.close()
+        assert demo.wait(60) == Exit.BROKEN_PIPE
+    assert_nothing_is_left(told)
+
+
+def test_a_second_scheduler_makes_the_demo_fail() -> None:
+    with demo_that_has_said("won the election", "--for", "1") as (demo, told):
+        journal = directory_in(told) / "journal"
+        member = judge(journal.read_text()).runs[0].member
+        command = [sys.executable, "-IS", toy_scheduler.__file__, journal]
+        with subprocess.Popen(command, env={"HADELECT_MEMBER": member}) as second:
+            rest = demo.stdout.read()
+            second.kill()
+        assert demo.wait(60) == Exit.REFUSED
+    shutil.rmtree(journal.parent)  # The demo keeps its logs after a failure.
+    assert "TWO RAN AT ONCE" in rest
+
+
+def test_a_wrong_setting_is_named_before_any_member_starts() -> None:
+    answer = typed("demo", "--set", "HAD_LEASE_DURATION=0.01")
+    assert (answer.returncode, answer.stdout) == (Exit.REFUSED, "")
+    assert "HAD_LEASE_DURATION = 0.01" in answer.stderr
 
 
 @pytest.fixture
@@ -166,6 +231,14 @@ def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
         return answer.stdout if answer.returncode == Exit.NO_LEADER and known else None
 
     assert json.loads(until(told, SETTLED_SECONDS))["answered_by"] == last.name
+
+
+def test_the_cgroup_of_a_killed_member_is_removed(demo_pool: DemoPool) -> None:
+    leader = demo_pool.member(settled(demo_pool))
+    cgroup = previous_run.read(str(leader.directory / previous_run.FILE))["cgroup"]
+    leader.hit(Blow.KILL_SUPERVISOR)
+    demo_pool.end()
+    assert not (cgroup and Path(cgroup).exists())
 
 
 def test_a_configuration_that_had_refuses(demo_pool: DemoPool) -> None:

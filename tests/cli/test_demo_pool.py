@@ -32,7 +32,8 @@ def test_every_member_has_a_configuration_that_loads(demo_pool: DemoPool) -> Non
         config = load(member.config, environ={})
         assert config.me.name == member.name
         assert config.members[number] == config.me
-        assert (config.arbitration, config.lease, config.http_address) == ("majority", 2.0, None)
+        assert (config.arbitration, config.lease) == ("majority", 2.0)
+        assert config.http_address[0] == "127.0.0.1"
         assert config.controllee.argv[1:] == (
             "-I",
             "-S",

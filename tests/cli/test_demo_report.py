@@ -1,15 +1,8 @@
 """The result of the demo, from given journals."""
 
-from hadelect.demo.journal import (
-    MS,
-    Blow,
-    Failover,
-    Summary,
-    describe_cause,
-    gap_after,
-    judge,
-    milliseconds,
-)
+from hadelect.demo.journal import gap_after, judge
+from hadelect.demo.pool import Blow
+from hadelect.demo.result import MS, Failover, Result, duration
 
 
 def journal(*runs: tuple[str, int, int, int]) -> str:
@@ -39,62 +32,55 @@ def test_a_scheduler_held_up_is_no_take_over() -> None:
     assert gap_after(verdict, verdict.runs[0]) is None
 
 
-def story(text: str, blow: Blow = Blow.KILL_DAEMON) -> Summary:
+def result_of(text: str, faults: int = 1) -> Result:
     verdict = judge(text)
-    gap = gap_after(verdict, verdict.runs[0])
-    return Summary((Failover(blow, "a", gap, describe_cause("notice")),), verdict)
+    failovers = (
+        Failover(Blow.KILL_DAEMON, run.member, gap_after(verdict, run), "notice")
+        for run in verdict.runs[:faults]
+    )
+    return Result(tuple(failovers), verdict)
 
 
-def test_a_good_story() -> None:
-    """A failover without overlap is good, and the summary has all its numbers."""
-    told = story(MOVED)
-    assert told.good
-    assert told.lines() == [
-        "1 fault, 1 failover; median gap 27 ms, longest 27 ms",
-        "  SIGKILL to the daemon (1x)     median gap 27 ms",
-        "overlaps of two schedulers: 0",
-        "other gaps: none",
+def test_a_failover_without_an_overlap_passes() -> None:
+    result = result_of(MOVED)
+    assert result.good
+    assert result.lines() == [
+        "Another member took over after 1 of 1 fault.",
+        "The schedulers' own time stamps show that two never ran at once.",
     ]
-    words = told.failovers[0].text
-    assert words == "b after 27 ms without a scheduler, by proof (death notice)"
 
 
-def test_an_overlap_is_bad() -> None:
-    """Two schedulers at once are named, with the length."""
-    told = story(journal(("a", 1, 0, 100), ("b", 65, 127, 300), ("c", 66, 250, 400)))
-    assert not told.good
-    assert "overlaps of two schedulers: 1, 47 ms in all" in told.lines()
+def test_the_json_has_the_released_keys_and_values() -> None:
+    failover = {
+        "blow": "SIGKILL to the daemon",
+        "struck": "a",
+        "leader": "b",
+        "gap_ms": 27,
+        "released": "by proof (death notice)",
+    }
+    assert result_of(MOVED).as_dict() == {"failovers": [failover], "overlaps": 0, "overlap_ms": 0}
 
 
-def test_nobody_took_over() -> None:
-    """A blow without a failover is bad."""
-    told = story(journal(("a", 1, 0, 100)))
-    assert not told.good
-    assert told.failovers[0].text == "NOBODY took over from a"
-    assert told.lines()[0] == "1 fault, 0 failovers"
+def test_an_overlap_fails() -> None:
+    result = result_of(MOVED + journal(("c", 66, 250, 400)))
+    assert not result.good
+    assert result.lines()[-1].endswith("TWO RAN AT ONCE for 47 ms.")
 
 
-def test_the_same_member_again_is_no_failover() -> None:
-    """A restart on the same member is not counted as a failover."""
-    told = story(journal(("a", 1, 0, 100), ("a", 67, 200, 300)))
-    assert not told.good
-    assert told.failovers[0].text.startswith("a again after 100 ms")
+def test_a_fault_without_a_failover_fails() -> None:
+    result = result_of(journal(("a", 1, 0, 100)))
+    assert not result.good
+    assert "after 0 of 1 fault" in result.lines()[0]
 
 
-def test_other_gaps_are_not_hidden() -> None:
-    """A gap without a blow is listed."""
-    told = story(journal(("a", 1, 0, 100), ("b", 65, 127, 300), ("b", 65, 500, 600)))
-    assert told.lines()[-1] == "other gaps: 1 (203 ms)"
+def test_a_restart_on_the_same_member_is_no_failover() -> None:
+    assert not result_of(journal(("a", 1, 0, 100), ("a", 67, 200, 300))).good
 
 
-def test_no_blow_at_all_proves_nothing() -> None:
-    """A demo without a blow is not good."""
-    assert not Summary((), judge(MOVED)).good
+def test_a_series_gets_its_median_and_its_longest_gap() -> None:
+    result = result_of(MOVED + journal(("a", 128, 337, 400), ("b", 129, 1597, 1600)), faults=3)
+    assert result.lines()[1].endswith("was 40 ms, and the longest was 1.2 s.")
 
 
-def test_words() -> None:
-    """The release is by proof, by time or not known; it is never guessed."""
-    assert describe_cause("silence") == "by time (lease ran out)"
-    assert describe_cause("") == "its history does not say how"
-    assert describe_cause("cold_start") == "cause: cold_start"
-    assert [milliseconds(n) for n in (3_400_000, 27_200_000)] == ["3.4 ms", "27 ms"]
+def test_a_short_time_is_not_rounded_to_zero() -> None:
+    assert duration(400_000) == "0.4 ms"

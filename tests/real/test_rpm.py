@@ -41,4 +41,4 @@ def test_it_installs_runs_and_goes(tmp_path: Path) -> None:
     apart = ("unshare", "--mount", "--net", "--pid", "--fork")
     printed = run(*apart, "sh", "-ec", IN_A_COPY, "-", tmp_path, LIFE)
     assert "check config: OK" in printed
-    assert "overlaps of two schedulers: 0" in printed
+    assert "two never ran at once" in printed
