@@ -234,7 +234,7 @@ class Process:
 
         The supervisor then kills the scheduler's process tree, and tells the other members.
         """
-        self._last_words(f"ends without a clean stop: {because}")
+        self._last_words(f"HAD exits without a clean stop: {because}")
         end(1)
 
     def _lost(self) -> None:
@@ -245,7 +245,7 @@ class Process:
         """
         assert self._member is not None
         self._is_lost = True
-        self._member.note("ends: the supervisor is gone", warning=True)
+        self._member.note("HAD exits, because the supervisor is gone", warning=True)
         self._member.driver.shut_down("the supervisor is gone")
         self._loop.call_later(LAST_WORDS_SECONDS, self._resign_now)
 
@@ -277,7 +277,9 @@ class Process:
         words = traceback.format_exc()
         self._hang_up()
         to_stderr(words)
-        self._last_words(f"ends: a bug of ours: {words.strip().splitlines()[-1]}")
+        self._last_words(
+            f"HAD exits because of a bug in hadelect: {words.strip().splitlines()[-1]}"
+        )
         end(BUG)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -292,7 +294,7 @@ class Process:
             return
         self._hang_up()
         to_stderr("".join(traceback.format_exception(error)))
-        self._last_words(f"ends: a bug of ours: {error!r}")
+        self._last_words(f"HAD exits because of a bug in hadelect: {error!r}")
         end(BUG)
 
     def _last_words(self, because: str) -> None:

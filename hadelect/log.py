@@ -161,7 +161,10 @@ class LogWriter(threading.Thread):
                 return
             why = self._write(record)
         was, self._stuck = self._stuck, ""
-        self.recovered(f"{self.sink.place} takes lines again; lost: {self._lost}: {was}")
+        self.recovered(
+            f"{self.sink.place} can be written again; lines lost: {self._lost}; the error was:"
+            f" {was}"
+        )
 
     @property
     def _lost(self) -> int:
@@ -172,7 +175,10 @@ class LogWriter(threading.Thread):
         """Return a warning with the remedy if lines cannot be written at present, or else ""."""
         if not self._stuck:
             return ""
-        return f"{self.sink.place} takes no lines: {self._stuck}; lost: {self._lost}; make room"
+        return (
+            f"{self.sink.place} cannot be written: {self._stuck}; lines lost: {self._lost}; make"
+            " room"
+        )
 
     def stop_within(self, seconds: float) -> None:
         """Let the thread write the queued lines and exit, and wait for that.

@@ -91,7 +91,7 @@ def enumerated(kind: type[Enum]) -> Codec:
 
     def read(plain: Any, where: str) -> Any:
         if not isinstance(plain, str) or plain not in members:
-            raise NotPlain(f"{where or 'it'} is {plain!r}, no {kind.__name__}")
+            raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
         return members[plain]
 
     return Codec(lambda value: value.value, read)
@@ -109,7 +109,7 @@ def sequence(arguments: tuple[Any, ...]) -> Codec:
 
     def read(plain: Any, where: str) -> Any:
         if not isinstance(plain, list) or not (many or len(plain) == len(each)):
-            raise NotPlain(f"{where or 'it'} is {plain!r}, no list of {len(each)}")
+            raise NotPlain(f"{where or 'it'} is {plain!r}, not a list of {len(each)}")
         codecs = each * len(plain) if many else each
         return tuple(
             codec.decode(one, f"{where}[{place}]")
@@ -130,7 +130,7 @@ def structured(kind: type) -> Codec:
 
     def read(plain: Any, where: str) -> Any:
         if not isinstance(plain, Mapping):
-            raise NotPlain(f"{where or 'it'} is {plain!r}, no {kind.__name__}")
+            raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
         if odd := set(plain) ^ set(names):
             what = ", ".join(sorted(map(str, odd)))
             raise NotPlain(f"{where or kind.__name__}: missing or unknown here: {what}")
@@ -375,7 +375,10 @@ class Replay:
         # A decision that differs is an error only in a file of our own release. If we could not
         # replay the previous file to its end, its rules and state are of no use.
         if head.format > FORMAT:
-            raise ValueError(f"format {head.format} is not {FORMAT}: another version's")
+            raise ValueError(
+                f"the file has format {head.format}, but this release reads only up to format"
+                f" {FORMAT}"
+            )
         self._is_ours = head.format == FORMAT and self._software in {None, head.software}
         if self._as_recorded:
             self._as_recorded, self._rules, self._state = False, None, None
@@ -415,7 +418,7 @@ class Replay:
         decision = member.boot(line.rules, line.found, line.same_boot, line.now)
         self._rules, self._state = line.rules, decision.state
         differs = digest(decision.effects) != line.digest
-        words = "the member would begin otherwise" if differs else ""
+        words = "the member's start differs from the record" if differs else ""
         return Played(line, line.now, decision.effects, words)
 
     def _snapshot(self, line: Snapshot) -> Played:

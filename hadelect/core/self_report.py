@@ -54,9 +54,9 @@ PROOF_MS, LONGEST_PROOF_MS = 10_000, 60_000
 # The texts for the fault GIVES_NO_VOTE. MUTE needs none, because `role` or `vote_embargoed` in the
 # report already shows it.
 DENIALS: dict[VoteDenial | None, str] = {
-    VoteDenial.PROMISED: "its own scheduler is not verified dead yet",
+    VoteDenial.PROMISED: "its own scheduler may still be running",
     VoteDenial.INCOMPATIBLE: "an incompatible member might lead",
-    VoteDenial.BLANK: "it has lost its record, and has not heard enough members since",
+    VoteDenial.BLANK: "it has lost its election.record, and has not reached enough members since",
 }
 
 
@@ -183,7 +183,7 @@ def leaders_faults(
     elif leading.failure and not state.leaving and is_failing(state, now):
         yield FaultName.SCHEDULER_EXITS, f"{scheduler} has failed on {me}: {leading.failure}"
     if fitness.is_unable and not why_stopped(state):
-        text = f"{me} leads, but its scheduler is of no use there: {fitness.unready}"
+        text = f"{me} leads, but its scheduler cannot serve users there: {fitness.unready}"
         yield FaultName.LEADER_CANNOT_SERVE, text
     for peer in state.peers if fitness.unready and fitness.has_made_way else ():
         if peer.peer_state and peer.peer_state.has_made_way:

@@ -35,7 +35,9 @@ class Activator:
         """Change the stage in the core and on disk. Return why that has failed, or ""."""
         me, before = self._driver.rules.me, self.current
         if wanted.home and before.home not in {"", wanted.home}:
-            return f"{me} was deactivated in favour of {before.home}"
+            return (
+                f"{me} was deactivated, so that {before.home} runs the scheduler without hadelect"
+            )
         if wanted.event().because:
             self._put_in_force(wanted)
             if self._driver.state.leading and wanted.home != me:

@@ -157,7 +157,7 @@ class LockDirectory:
         self.make(why)
         lock = id_in(self.names())
         if not lock or not any(map(lock_state_in, self.names())):
-            raise LockError(f"{self.path} is there, but is no whole lock: remove it first")
+            raise LockError(f"{self.path} exists, but is not a complete lock: remove it first")
         self._known.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
         self.remember(lock)
 
@@ -286,7 +286,7 @@ class LockFiles:
                 self._make()
         raise LockError(f"{self.directory} has no lock in it. {self._remedy(remove=True)}")
 
-    def _remedy(self, case: str = "it is gone for good", *, remove: bool = False) -> str:
+    def _remedy(self, case: str = "the lock is lost permanently", *, remove: bool = False) -> str:
         exported = " --exported" if is_private(self._lock_file, self._config.members) else ""
         share = ", this machine exports the directory" if exported else ""
         first = f"remove {self.directory}, then " if remove else ""
@@ -303,9 +303,9 @@ class LockFiles:
         """
         known = self._lock.known()
         if not found:
-            raise LockError(f"{self.directory} is no whole lock. {self._remedy(remove=True)}")
+            raise LockError(f"{self.directory} is not a complete lock. {self._remedy(remove=True)}")
         if known not in ("", found):
-            remedy = self._remedy("that one is gone for good")
+            remedy = self._remedy("that file system is lost permanently")
             raise LockError(
                 f"{self.directory} is not the pool's lock: mount the right file system. {remedy}"
             )
@@ -338,7 +338,7 @@ class LockFiles:
         except OSError as error:
             # A full disk does not matter, because renaming the lock needs no free space.
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
-                why = f"{self.directory} takes no writes ({error.strerror})"
+                why = f"{self.directory} cannot be written ({error.strerror})"
                 raise LockError(f"{why}: mount it writable for this user") from error
 
     def _rename(self, old: LockState, new: LockState) -> bool:
@@ -390,10 +390,12 @@ class LockFiles:
         try:
             body = json.loads(place.read_text())
             if body["format"] > FORMAT:
-                raise LockError(f"{place} is of a newer release: install that one here, too")
+                raise LockError(
+                    f"{place} was written by a newer release: install that release here, too"
+                )
             return config_from(body)
         except (ValueError, KeyError, TypeError) as error:
-            remedy = self._remedy("it stays so", remove=True)
+            remedy = self._remedy("the damage remains", remove=True)
             raise LockError(f"{place} is damaged ({error}). {remedy}") from None
 
     def _write(self, config: PoolConfig) -> None:

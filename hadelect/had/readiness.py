@@ -176,7 +176,7 @@ async def _ask(config: Config, leader: str) -> str:
     try:
         return await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
     except OSError as error:
-        return f"it cannot be asked: {error}"
+        return f"the readiness check could not run: {error}"
 
 
 def _is_asked(config: Config) -> bool:

@@ -208,7 +208,9 @@ class ReplicationClient(Observer):
 
         The comparison only makes the later copy quicker, so the stop goes on without it.
         """
-        give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
+        give_up = partial(
+            self._end, number, Outcome.UNKNOWN, "the state files were not compared in time"
+        )
         # Wait longer for a temporary daemon. If it missed the scheduler's exit, it could not tell
         # that the last writes are the scheduler's, and would have to make a saved copy.
         if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
@@ -376,7 +378,7 @@ def parsed(data: bytes) -> pb.ToHad:
     try:
         return pb.ToHad.FromString(data)
     except DecodeError:
-        raise ProtocolError("not a word of a replication daemon") from None
+        raise ProtocolError("the message is not from a replication daemon") from None
 
 
 def put_leader_update(update: LeaderUpdate) -> pb.Told:

@@ -163,7 +163,9 @@ class KernelAddress:
         (until, lease_ms), now = authority, boottime_ms()
         seconds = lifetime(until - now, lease_ms)
         if not seconds and now >= self._expires_at:
-            raise PlaceError("the lease is renewed too late for it: raise HAD_LEASE_DURATION")
+            raise PlaceError(
+                "the lease is renewed too late to keep this address: raise HAD_LEASE_DURATION"
+            )
         if not seconds or now + 1000 * seconds < self._expires_at <= until - LATE_MS:
             return  # There is no new lifetime, or the present one is longer and ends in time.
         netlink.add(self._address.packed, place.prefix, place.device.index, seconds)

@@ -90,7 +90,10 @@ class StandIn:
     def _start_if_missing(self) -> None:
         if self._needed and not self._answers and self._run is None and self._attempts_left:
             self._attempts_left -= 1
-            self._note("no replication daemon answers: a stand-in is started for the last copy")
+            self._note(
+                "no replication daemon answers, so a temporary one is started to copy the last"
+                " changes"
+            )
             self._run = in_a_daemon_thread("stand-in", self._start_and_wait)
             self._run.add_done_callback(self._ended)
 
@@ -124,10 +127,10 @@ class StandIn:
         try:
             code = run.result()
         except OSError as error:
-            self._note(f"the stand-in cannot be started: {error}")
+            self._note(f"the temporary replication daemon cannot be started: {error}")
         else:
             how = describe_exit(code << 8 if code >= 0 else -code)
-            self._note(f"the stand-in for the replication daemon has ended: {how}")
+            self._note(f"the temporary replication daemon has ended: {how}")
             if code == CONFIGURATION:  # The next stand-in would fail in the same way.
                 self._attempts_left = 0
         self._start_if_missing()

@@ -299,7 +299,7 @@ class HistoryReader:
         Raises HistoryBusy if too many readers wait already, and OSError if the file cannot be read.
         """
         if self._waiting >= WAITING:
-            raise HistoryBusy("too many are reading the history; try again")
+            raise HistoryBusy("too many clients are reading the history; try again")
         read = for_operator if whole else for_anybody
         self._waiting += 1
         loop = asyncio.get_running_loop()

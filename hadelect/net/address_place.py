@@ -55,7 +55,9 @@ def place_of(
         if one.ip == address.packed and one.is_fixed:
             return AddressPlace(_if_up(devices[one.device]), one.prefix, is_fixed=True)
     if owner:
-        raise PlaceError(f"it is the address of {owner}, so it is not taken: choose a free one")
+        raise PlaceError(
+            f"it is the address of {owner}, so hadelect does not use it: choose a free one"
+        )
     near = [(devices[one.device], one.prefix) for one in assigned if _is_in_subnet(address, one)]
     named = [device for device in devices.values() if device.name == address.device]
     if address.device and not named:

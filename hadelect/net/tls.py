@@ -89,10 +89,10 @@ def expiry_warning(expires_at: float, now: float) -> str:
         return ""
     day = datetime.fromtimestamp(expires_at, UTC).strftime("%Y-%m-%d %H:%M UTC")
     days = int(left // DAY)
-    ends = f"ends in {days} day{'' if days == 1 else 's'}" if left > 0 else "has ended"
+    ends = f"expires in {days} day{'' if days == 1 else 's'}" if left > 0 else "has expired"
     return (
-        f"the certificate (HAD_TLS_CERT, HAD_TLS_CA) {ends} ({day}), and members"
-        f" take no new connection with it then; renew it, then {HADELECT} reload"
+        f"the certificate (HAD_TLS_CERT, HAD_TLS_CA) {ends} ({day}), and members cannot connect"
+        f" with an expired certificate; renew it, then run `{HADELECT} reload`"
     )
 
 
@@ -392,8 +392,8 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
         context.load_verify_locations(cadata=_ascii(pair.ca))
     except (ssl.SSLError, ValueError) as error:
         raise TlsError(
-            f"HAD_TLS_CA: it holds no certificate ({_error_text(error)}); install that of the"
-            " authority that signed the members'"
+            f"HAD_TLS_CA: it holds no certificate ({_error_text(error)}); install the certificate"
+            " of the authority that signed the members' certificates"
         ) from None
     with os.fdopen(memory_file("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
         both.write(pair.cert + b"\n" + pair.key)

@@ -320,7 +320,7 @@ def _short_cause(details: str) -> str:
     if "handshake failed" in details:
         return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
     if _hung_up(details):
-        return "it hung up: no hadelect, or TLS on one side only"
+        return "the other side closed the connection: it is not hadelect, or only one side uses TLS"
     return cause
 
 
@@ -356,7 +356,7 @@ async def read(stream: Any) -> bytes:
     except STREAM_ERRORS as error:
         raise StreamEnded(error) from None
     if not isinstance(data, bytes):
-        raise StreamEnded("the peer ended the stream")
+        raise StreamEnded("the other side closed the connection")
     return data
 
 
@@ -460,7 +460,9 @@ class Strict(grpc.aio.ServerInterceptor):
 
     async def _refuse(self, context: Any) -> None:
         self._refused()
-        await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "not a request of this method")
+        await context.abort(
+            grpc.StatusCode.INVALID_ARGUMENT, "the request is not valid for this method"
+        )
 
     def _answering(self, method: Any) -> Any:
         async def answer(request: Any, context: Any) -> Any:

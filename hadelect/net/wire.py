@@ -159,7 +159,7 @@ class Wire:
         try:
             envelope = pb.Envelope.FromString(data)
         except DecodeError:
-            raise ProtocolError("not an envelope of hadelect") from None
+            raise ProtocolError("the data is not a message of hadelect") from None
         opened = Opened(
             pool=text(envelope.pool, "pool"),
             sender=Name(text(envelope.sender, "sender")),
@@ -175,9 +175,9 @@ class Wire:
 
     def _check_membership(self, opened: Opened) -> None:
         if not self.knows(opened.sender):
-            raise ProtocolError(f"{opened.sender} is no member of this pool")
+            raise ProtocolError(f"{opened.sender} is not a member of this pool")
         if opened.pool != self.identity.pool:
-            raise ProtocolError("another pool than in its Hello")
+            raise ProtocolError("the message names another pool than the sender's first message")
 
 
 # --- Limits for texts and numbers. The replication daemon uses them, too. ---
@@ -281,7 +281,7 @@ def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
     """
     if len(warnings) > MAX_WARNINGS:
         shown = warnings[: MAX_WARNINGS - 1]
-        more = f"{len(warnings) - len(shown)} more warnings are shown when these are mended"
+        more = f"{len(warnings) - len(shown)} more warnings are shown when these are repaired"
         warnings = [*shown, more]
     return tuple([_shortened(printable(warning)) for warning in warnings])
 
@@ -720,7 +720,7 @@ def take_short(envelope: pb.Envelope) -> core.Message:
             reply = envelope.probe_reply
             return core.ProbeReply(millis(reply.sent_at, "sent_at"), term(reply.leads, "leads"))
         case _:
-            raise UnknownMessage("no message that this version knows")
+            raise UnknownMessage("this release does not know this kind of message")
 
 
 # --- From protobuf: messages ---
@@ -787,14 +787,14 @@ def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
         raise ProtocolError("config: no list of members, each with its own term offset")
     if len(term_offsets) > len(voters) or max(term_offsets) >= TERM_STRIDE:
         raise ProtocolError(
-            f"config: term offsets {term_offsets}, at most {TERM_STRIDE - 1} can be"
+            f"config: term offsets {term_offsets}, at most {TERM_STRIDE - 1} is allowed"
         )
     held = take_hold(message.hold) if message.HasField("hold") else None
     if held and held.holder not in members:
-        raise ProtocolError(f"config: held by {held.holder}, which is no member")
+        raise ProtocolError(f"config: paused or disabled on {held.holder}, which is not a member")
     machines = {Name(one.member): take_machine(one.machine) for one in message.machines}
     if not machines.keys() <= set(voters):
-        raise ProtocolError("config: a counted machine belongs to no member")
+        raise ProtocolError("config: a machine is listed for a name that is not a member")
     lease_ms = lease(message.lease_ms)
     return PoolSettings(members, witnesses, term_offsets, lease_ms, held, tuple(machines.items()))
 
@@ -902,7 +902,7 @@ def peer_state_in(data: bytes) -> core.PeerState:
     # During a change of the members, a peer may name the members of two lists.
     if len(peer_state.hears) > 2 * TERM_STRIDE:
         raise ProtocolError(
-            f"hears: {len(peer_state.hears)} names, at most {2 * TERM_STRIDE} can be"
+            f"hears: {len(peer_state.hears)} names, at most {2 * TERM_STRIDE} are allowed"
         )
     return core.PeerState(
         role=take_enum(ROLES, peer_state.role, "role", Role.ELECTION),
@@ -1035,7 +1035,7 @@ def take_enum(
     """
     member = known.get(number, later if number else None)
     if member is None:
-        raise ProtocolError(f"{what}: {number} is none that this version knows")
+        raise ProtocolError(f"{what}: {number} is not a value that this release knows")
     return member
 
 

@@ -226,7 +226,7 @@ class Command:
 
     def _last_line(self) -> str:
         if self._output < 0:
-            return "it had no descriptor"
+            return "its output was not captured"
         end = os.lseek(self._output, 0, os.SEEK_CUR)  # We share the file offset with the child.
         read = os.pread(self._output, 4 * _MAX_LINE, max(0, end - 4 * _MAX_LINE))
         lines = read[:end].decode("utf-8", "replace").strip("\0 \r\n\t").splitlines()

@@ -119,7 +119,10 @@ class CommandRunner:
         if not self.is_idle:
             because = "a command of an earlier daemon cannot be killed"
         elif stuck.count(command.name) >= MAX_STUCK:  # Another one would hang, too.
-            end, because = "limit", f"{MAX_STUCK} before it hang and cannot be killed: {REMEDY}"
+            end, because = (
+                "limit",
+                f"{MAX_STUCK} earlier runs of this command hang and cannot be killed: {REMEDY}",
+            )
         elif len(self._running) - len(stuck) >= MAX_RUNNING:
             because = f"{MAX_RUNNING} commands run already"
         else:
@@ -372,11 +375,14 @@ class CommandMonitor:
 
     def _describe_kill(self) -> str:
         if self._killed_as == "cancelled":
-            return "killed: nobody waits for it any more"
+            return "killed, because its result is no longer needed"
         seconds = self._command.limit_ms / 1000
         if self._killed_as == "asleep":
-            return f"not ended after {seconds:g} s, but this machine did not run meanwhile: killed"
-        return f"not ended after {seconds:g} s: killed"
+            return (
+                f"killed, because it had not ended after {seconds:g} s; this machine was frozen"
+                " meanwhile"
+            )
+        return f"killed, because it had not ended after {seconds:g} s"
 
     def _report(self, end: str, number: int, because: str) -> NoReturn:
         # The number of reads is limited, because background processes may go on writing.

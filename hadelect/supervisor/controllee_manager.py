@@ -172,7 +172,7 @@ class ControlleeManager:
     def _adjust(self, body: Body) -> None:
         """Apply reloaded settings here and in the init. Raises JunkError if they are invalid."""
         if self.spec is None:
-            raise JunkError("adjust comes after configure")
+            raise JunkError("the supervisor is not configured yet")
         self.spec.adjust(body)
         if self._tree:
             self._tree.send(**body)
@@ -183,7 +183,10 @@ class ControlleeManager:
         assert leftover
         clean_up(spec.state_dir, self._children)
         if was_found(leftover.fence):
-            self.report("warned", because=f"{spec.controllee} ran here at the start: it was killed")
+            self.report(
+                "warned",
+                because=f"{spec.controllee} was already running when HAD started, so it was killed",
+            )
         self._get_ready()
 
     def _get_ready(self) -> None:
@@ -234,7 +237,9 @@ class ControlleeManager:
     def _on_retry(self) -> None:
         self._retry_is_due = False
         if self._announced_init < 0 and (pending := self._pending_kill()):
-            because = f"what runs here already cannot be killed{why_not_gone(pending.fence)}"
+            because = (
+                f"a scheduler that already runs here cannot be killed{why_not_gone(pending.fence)}"
+            )
             self.report("leftover", because=because)
         self._get_ready()
 
@@ -257,14 +262,14 @@ class ControlleeManager:
         """Return why the scheduler cannot start in `term` now, or "" if it can."""
         tree = self._tree
         if tree and tree.kill_loop:
-            return "the scheduler before it is not gone yet"
+            return "the previous scheduler has not ended yet"
         if tree and tree.term:
-            return f"term {tree.term} runs here"
+            return f"the scheduler of term {tree.term} still runs here"
         if because := self._terms.refusal(term):
             return because
         if tree is None:
             return "the supervisor has no child process to start it"
-        return "its deadline has passed" if deadline <= boottime_ms() else ""
+        return "the lease has already run out" if deadline <= boottime_ms() else ""
 
     def _watch_deadline(self, tree: Tree) -> None:
         """Set a timer that kills the scheduler's process tree shortly after its deadline.
@@ -279,7 +284,10 @@ class ControlleeManager:
             if boottime_ms() < tree.deadline + _GUARD_MS:
                 self._watch_deadline(tree)
                 return
-            tree.end_reason = "its deadline passed and the supervisor's child did not act"
+            tree.end_reason = (
+                "the lease was not renewed in time, and the supervisor's child did not kill the"
+                " scheduler, so the supervisor did"
+            )
             self._kill(tree)
 
         self._loop.at(tree.deadline + _GUARD_MS, check)
@@ -288,7 +296,9 @@ class ControlleeManager:
         """Move the deadline of `term`. The daemon gets the answer `extended`, or a refusal."""
         tree = self._tree
         if term != self._terms.term:
-            self._refuse("extend", term, f"the term in force here is {self._terms.term or 'none'}")
+            self._refuse(
+                "extend", term, f"the supervisor's current term is {self._terms.term or 'none'}"
+            )
         # Normally the init acknowledges the deadline. If no scheduler runs, the supervisor does.
         elif tree is None or not tree.term:
             self.report("extended", term=term, deadline=deadline)
@@ -312,7 +322,7 @@ class ControlleeManager:
             self._report_released(term, because)
         elif term < self._terms.term or term <= self._terms.released or running not in (0, term):
             in_force = running or self._terms.term or "none"
-            self._refuse("stop", term, f"the term in force here is {in_force}")
+            self._refuse("stop", term, f"the supervisor's current term is {in_force}")
         # The init has started no scheduler, but its process tree is being killed. For example,
         # somebody else has started the scheduler's unit. The secret is revealed only when that kill
         # is complete.
@@ -507,7 +517,7 @@ class Terms:
         The caller must have checked that no scheduler runs.
         """
         if term <= self.released:
-            return f"term {term} is over: term {self.released} was released here"
+            return f"term {term} is over: term {self.released} has already ended here"
         if term < self.term:
             return f"term {term} is over: term {self.term} was started here"
         return ""
@@ -528,7 +538,7 @@ class Terms:
         The scheduler keeps running, and the secret stays the same.
         """
         if not self.term or term != self.term:
-            return f"term {term} is not the one in force here ({self.term or 'none'})"
+            return f"term {term} is not the supervisor's current term ({self.term or 'none'})"
         if to <= term:
             return f"term {to} is not above {term}"
         self.term = to

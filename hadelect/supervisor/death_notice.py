@@ -90,7 +90,7 @@ def decode(datagram: bytes) -> Datagram:
     if not isinstance(body, dict):
         raise ValueError("not a JSON object")  # noqa: TRY004 - one error for all junk
     if body.get("v") != VERSION or isinstance(body.get("v"), bool):
-        raise ValueError(f"version {body.get('v')!r}, we speak {VERSION}")
+        raise ValueError(f"version {body.get('v')!r}, but this release uses {VERSION}")
     kind = body.get("kind")
     if not isinstance(kind, str) or kind not in _TEXTS:
         raise ValueError(f"unknown kind {kind!r}")

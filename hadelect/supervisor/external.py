@@ -116,7 +116,7 @@ class ExternalFence:
         if self._cgroup_has_processes():
             # `was_running` is not set, because the process may be only the unit's ExecStartPre.
             self.was_found = True
-            self.because = f"{self._external.cgroup} holds a process"
+            self.because = f"{self._external.cgroup} still has a process"
         self._check_kill_command()
         if not self._is_init_gone():
             self.because = self.because or "a command of hadelect's own has not ended"
@@ -285,14 +285,14 @@ class ExternalInit(Init):
         self._term = packets.number(body, "term")
         self._started_at = boottime_ms()
         if packets.number(body, "deadline") <= self._started_at:
-            self._end("its deadline had passed before it was started")
+            self._end("the lease ran out before the scheduler was started")
         self._extend(body)
         self._wait_for_state()
 
     def _launch(self) -> None:
         assert self._deadline
         if self._deadline.due <= boottime_ms():  # A slow disk delayed us.
-            self._end("its deadline passed before it was started")
+            self._end("the lease ran out before the scheduler was started")
         self._phase = STARTING
         self._run_action(
             self._external.start, self._spec.start_grace_ms, self._on_start_ended, start_tied
@@ -355,9 +355,7 @@ class ExternalInit(Init):
     def _on_not_started(self) -> None:
         if self._phase == STARTING:
             seconds = self._spec.start_grace_ms / 1000
-            self._end(
-                f"START ended well, but nothing runs after {seconds:g} s{self._status_hint()}"
-            )
+            self._end(f"START succeeded, but nothing runs after {seconds:g} s{self._status_hint()}")
 
     def _on_stop_ended(self, stop: Command) -> None:
         if stop.code != 0:
@@ -400,7 +398,9 @@ class ExternalInit(Init):
     def _on_status(self, status: Command) -> None:
         self._last_status = status.code
         if self._last_status not in (RUNS, STOPPED):
-            self._warn(f"STATUS {status.describe_end()}: that is unknown, not stopped")
+            self._warn(
+                f"STATUS {status.describe_end()}, so it is unknown whether the scheduler runs"
+            )
         elif self._external.cgroup:
             self._compare_status()
         else:
@@ -421,7 +421,10 @@ class ExternalInit(Init):
         # If the scheduler is gone, its end is orderly even if STOP then exceeds its time limit.
         self._is_orderly = not runs
         if self._phase == WARM and runs:
-            self._end(f"{name} runs here although this member does not lead: not started by us")
+            self._end(
+                f"{name} runs here although this member does not lead, and hadelect did not start"
+                " it"
+            )
         elif self._phase == STARTING and runs and self._action is None:
             self._phase = RUNNING
             self._main_pid = self._external.main_pid()
@@ -429,7 +432,7 @@ class ExternalInit(Init):
             self._report_main("started")
         elif self._phase == RUNNING and not runs:
             seconds = (boottime_ms() - self._started_at) / 1000
-            because = f"it was stopped or ended after {seconds:.1f} s, not by us"
+            because = f"it ended after {seconds:.1f} s, and hadelect did not stop it"
             # Without a cgroup, we cannot tell whether the manager is about to restart the
             # scheduler.
             self._end_stopped(because, manager_knows=self._external.cgroup != "")
@@ -465,7 +468,7 @@ class ExternalInit(Init):
             and self._last_status == STOPPED
             and self._external.has_processes()
         ):
-            self._warn(f"STATUS says stopped, but {self._external.cgroup} holds a process")
+            self._warn(f"STATUS says stopped, but {self._external.cgroup} still has a process")
         else:
             self._last_warning = ""
 

@@ -167,7 +167,7 @@ class Init:
         self._prelude = packets.texts(body, "prelude") if "prelude" in body else []
         self._started_at = boottime_ms()
         if deadline <= self._started_at:
-            self._end("its deadline had passed before it was started")
+            self._end("the lease ran out before the scheduler was started")
         # The deadline is set before anything starts, so that every process is killed in time.
         self._set_deadline(deadline)
         packets.send(self._channel, {**body, "do": "extended"})
@@ -213,7 +213,7 @@ class Init:
         self._deadline = self._loop.at(at_ms, self._on_deadline)
 
     def _on_deadline(self) -> None:
-        self._end("its deadline passed: nobody extended it")
+        self._end("the lease was not renewed in time, so the supervisor killed the scheduler")
 
     def _stop(self) -> None:
         """Send the stop signal now, and SIGKILL after the stop timeout."""
@@ -294,7 +294,7 @@ class Init:
         seconds = (boottime_ms() - self._started_at) / 1000
         others = self._tree_pids()
         in_grace = seconds * 1000 <= self._spec.start_grace_ms
-        killed = f"SIGKILL to the processes that it left: {len(others)}"
+        killed = f"remaining processes killed with SIGKILL: {len(others)}"
         if not others:
             self._is_clean = status == 0 and self._main_is_root
             self._is_orderly = os.WIFEXITED(status) or os.WTERMSIG(status) == self._spec.stop_signal
@@ -436,7 +436,7 @@ def _signal(pid: int, number: int) -> None:
 REMEDIES = {
     errno.ENOENT: "set {name} to the full path of an existing program",
     errno.EACCES: "make it executable for its user, or correct {name} and {name}_USER",
-    errno.ENOEXEC: "it is no program for this machine; a script needs a #! line",
+    errno.ENOEXEC: "this machine cannot execute it; a script needs a #! line",
     errno.EPERM: "{name}_USER needs hadelect to run as root",
 }
 

@@ -130,7 +130,7 @@ def _ancillary_data(ancillary: list[tuple[int, int, bytes]]) -> tuple[list[int],
 
 def _parse(read: bytearray, *, is_cut: bool) -> Body:
     if is_cut:
-        raise JunkError("longer than any packet of ours")
+        raise JunkError("the packet is too long")
     try:
         body = _decode(read.decode())
     except (ValueError, RecursionError) as error:

@@ -242,7 +242,8 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     for kind in kinds:
         if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:
             reasons.append(
-                "subreaper: cannot be sure of all processes, which modes majority and lock need"
+                "subreaper: it may miss processes of the scheduler, so the modes majority and"
+                " lock refuse it"
             )
             continue
         try:
@@ -252,8 +253,8 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
     raise NoFenceError(
-        f"HAD_FENCE_TREE = {spec.fence}: no fence for the scheduler ({'; '.join(reasons)}); "
-        + _remedy(spec.fence)
+        f"HAD_FENCE_TREE = {spec.fence}: no way to kill all processes of the scheduler"
+        f" ({'; '.join(reasons)}); " + _remedy(spec.fence)
     )
 
 
@@ -318,8 +319,8 @@ def _open_lock(spec: Spec) -> int:
         return state_lock.open_lock(spec.state_lock)
     except OSError as error:
         raise UnrecordedError(
-            f"{spec.state_lock} cannot be opened ({error.strerror}), and without it another version"
-            " of the state could be installed under what runs; make HAD_STATE_DIR writable"
+            f"{spec.state_lock} cannot be opened ({error.strerror}), and without this lock the"
+            " state could be replaced while the scheduler runs; make HAD_STATE_DIR writable"
         ) from None
 
 
@@ -328,9 +329,9 @@ def _record(spec: Spec, kind: str, tree: Tree) -> None:
         previous_run.record(spec.state_dir, kind, tree.pid, tree.cgroup, spec.external)
     except OSError as error:
         raise UnrecordedError(
-            f"HAD_STATE_DIR {spec.state_dir}: {previous_run.FILE} cannot be written "
-            f"({error.strerror}), and what is not on record must not start; make room, or replace "
-            "the disk"
+            f"HAD_STATE_DIR {spec.state_dir}: {previous_run.FILE} cannot be written"
+            f" ({error.strerror}), and the scheduler may not start without this file; make room,"
+            " or replace the disk"
         ) from None
 
 

@@ -110,9 +110,9 @@ class LockWaiter:
             self._loop.after(GAP_MS, self.check)
         else:
             self._on_failed(
-                f"state.lock is held for {LIMIT_MS / 1000:g} s and more by whoever installs a"
-                " version of the state: look at the log of the replication daemon, and restart it"
-                " if it hangs"
+                f"state.lock has been locked for {LIMIT_MS / 1000:g} s by a process that installs"
+                " a version of the state: look at the log of the replication daemon, and restart"
+                " it if it hangs"
             )
 
 
@@ -210,13 +210,16 @@ def precheck(path: str) -> str:
     except FileNotFoundError:
         return ""
     except (OSError, ValueError, TypeError, LookupError) as error:
-        return f"{path} cannot be read ({error}): restart the replication daemon, it writes it anew"
+        return (
+            f"{path} cannot be read ({error}): restart the replication daemon, which writes the"
+            " file again"
+        )
     for root in roots:
         if is_missing(root):
-            return f"the state is gone: {root} is not there, and it was a moment ago"
+            return f"the state is gone: {root} is not there any more"
     for log in filled:
         if not has_content(log, [MAX_ENTRIES]):
-            return f"the state is damaged: {log} is empty since this machine was started anew"
+            return f"the state is damaged: {log} has been empty since this machine rebooted"
     if content and roots and not any(has_content(root, [MAX_ENTRIES]) for root in roots):
         return f"the state is gone: nothing is left in {', '.join(roots)}"
     return ""

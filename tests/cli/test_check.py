@@ -176,7 +176,7 @@ def test_json(good: Path) -> None:
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
     assert report["survives_failures"] == 2
     assert report["failover_bound_seconds"] == 3.53
-    assert "within one partition" in report["promise"]
+    assert "each side may run a scheduler" in report["promise"]
     assert "majority" in report["advice"][0]
     assert report["variables"]["HAD_LEASE_DURATION"] == "3"
     assert "HAD_LOG" not in report["variables"]

@@ -155,7 +155,7 @@ def test_list_on_a_machine_that_is_no_member(agreed: Agreed, hadelect: Terminal)
         each.reachable = False
     agreed.local.change(deaf)
     answer = hadelect("member list")
-    assert f"{one} is no member of this pool" in answer.err
+    assert f"{one} is not a member of this pool" in answer.err
     assert [line.split()[2] for line in answer.out.splitlines()[2:]] == ["yes"] * 3
 
 

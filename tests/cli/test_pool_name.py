@@ -91,7 +91,7 @@ def test_a_unit_may_name_another_file_for_its_pool(etc: Path) -> None:
 
 @pytest.mark.parametrize("name", ["../a", "A", "a.b", "-a", "a b", "a" * 33, "a\n"])
 def test_a_bad_name_is_refused(name: str) -> None:
-    assert "is no name of a pool" in typed(f"retry '--pool-name={name}'").stderr
+    assert "is not a valid name for a pool" in typed(f"retry '--pool-name={name}'").stderr
     assert typed("retry", **{NAME: name}).exit_code == 78
 
 

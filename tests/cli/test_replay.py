@@ -38,9 +38,9 @@ def test_the_decisions_in_words(flight: Path) -> None:
     code, out, err = typed(str(flight))
     assert code == 0
     words = [line.split("  ", 1)[1] for line in out.splitlines()]
-    assert words[0] == "PRE, term 0: starts"
+    assert words[0] == "PRE, term 0: HAD starts"
     assert words[1].startswith("PASSIVE (was PRE), term 0: ready")
-    assert words[-1].startswith("LEADER (was ELECTION), term 64: votes of a:1")
+    assert words[-1].startswith("LEADER (was ELECTION), term 64: elected by the votes of a:1")
     assert "the same decisions as recorded: 1 file, 4 events" in err
 
 
@@ -78,7 +78,7 @@ def test_from_and_until_show_a_part(flight: Path) -> None:
     assert typed(str(flight), "--until", "2000-01-01")[1] == ""
     code, out, _ = typed(str(flight), "--format", "json")
     assert code == 0
-    assert json.loads(out.splitlines()[0])["text"] == "PRE, term 0: starts"
+    assert json.loads(out.splitlines()[0])["text"] == "PRE, term 0: HAD starts"
 
 
 def test_another_decision_exits_1_and_says_where(flight: Path) -> None:

@@ -182,7 +182,7 @@ def test_a_new_leader_that_only_a_peer_hears_is_known_by_hearsay() -> None:
     said = peer_state(Role.LEADER, term=Term(130), leader=C)
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert (member.state.leader, member.state.term) == (C, 130)
-    assert f"no more word of {C}, which only others heard" in reasons(member.wait(3500))
+    assert f"no more reports of the leader {C}, which only" in reasons(member.wait(3500))
 
 
 def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
@@ -634,7 +634,7 @@ def test_a_candidate_of_mode_none_that_slept_for_a_lease_stands_no_more() -> Non
     member = survivor(NONE)
     told = member.late(9000)
     assert member.state.role is Role.PASSIVE
-    assert "it was not scheduled for" in reasons(told)
+    assert "this HAD did not run for" in reasons(told)
     assert not sent(told, VoteRequest)
 
 
@@ -750,7 +750,7 @@ def test_a_leader_known_by_rumour_only_falls_silent() -> None:
     member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(0))))
     assert member.state.leader == A
     told = member.wait(4000)
-    assert "which only others heard" in reasons(told)
+    assert "which only other members could reach" in reasons(told)
 
 
 def test_a_member_that_waits_for_its_own_tree_does_not_stand() -> None:
@@ -759,7 +759,7 @@ def test_a_member_that_waits_for_its_own_tree_does_not_stand() -> None:
     member.wait(3000)
     assert "supervisor" in blocker(member.rules, member.state, member.now)
     member.feed(SupervisorReady(hash_of("thawed")))
-    assert "not verified dead" in blocker(member.rules, member.state, member.now)
+    assert "may still be running" in blocker(member.rules, member.state, member.now)
     ending = Member(rules_of(B))
     ending.state = replace(ending.state, ending=True)
     assert blocker(ending.rules, ending.state, ending.now) == "shutting down"
@@ -828,7 +828,7 @@ def test_a_member_that_is_mute_for_longer_looks_again_at_that_instant() -> None:
     """An earlier life promised silence to it knows not whom, for a lease longer than ours."""
     member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(9111)))
     member.wait(9110)
-    assert "does not count yet" in blocker(member.rules, member.state, member.now)
+    assert "may not vote yet" in blocker(member.rules, member.state, member.now)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION

@@ -403,7 +403,7 @@ def test_well_again_is_told_once() -> None:
     assert reasons(probe(member, DONE)) == ""
     assert "the probe of NEGOTIATOR failed" in reasons(probe(member, FAILED))
     assert reasons(probe(member, FAILED)) == ""
-    assert "well again" in reasons(probe(member, DONE))
+    assert "passes its probe again" in reasons(probe(member, DONE))
 
 
 @pytest.mark.timeout(5)  # With the fault it guards against it would never end.
@@ -411,7 +411,7 @@ def test_unknown_is_not_failed() -> None:
     """A probe that cannot be run never counts, however often; it is told."""
     member = checked()
     told = tuple(effect for _ in range(20) for effect in probe(member, UNKNOWN, "no such file"))
-    assert reasons(told) == "the probe of NEGOTIATOR tells nothing: no such file"
+    assert reasons(told) == "the probe of NEGOTIATOR gave no result: no such file"
     assert not of(told, EndRun)
 
 
@@ -513,7 +513,7 @@ def test_a_fence_that_fails_puts_the_take_over_off() -> None:
     for wait in (2, 4):
         assert member.state.candidacy
         told = member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
-        assert f"tried again in {wait:.1f} s" in reasons(told)
+        assert f"tries again in {wait:.1f} s" in reasons(told)
         assert member.role() is Role.PASSIVE
         member.wait(wait * 1000 - 10)
         assert member.role() is Role.PASSIVE
@@ -595,7 +595,7 @@ def test_explains_the_fence() -> None:
     member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
     for _ in range(2):  # While it waits, and when it asks the silent leader again.
         told = explain(member.rules, member.state, member.now)
-        assert "HAD_FENCE_COMMAND failed, 1 in a row: no take-over from cm1:51450" in [
+        assert "HAD_FENCE_COMMAND failed (1 in a row), so it does not take over from cm1:51450" in [
             because(line) for line in told if line.holds_back
         ]
         member.wait(2000)
@@ -701,7 +701,7 @@ def test_why_nothing_is_restarted() -> None:
     assert "does not run at the moment: " in answered(restart(starting))
     leaving = running_with()
     leaving.feed(Shutdown("an upgrade"))
-    assert answered(restart(leaving)) == f"{A} is leaving: an upgrade"
+    assert answered(restart(leaving)) == f"{A} is handing over: an upgrade"
 
 
 # --- a scheduler that hadelect did not start ---

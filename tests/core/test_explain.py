@@ -106,10 +106,13 @@ def test_a_healthy_follower() -> None:
     """Who leads, what would have to happen, and when silence would count."""
     assert lines(follower()) == [
         "cm2:51450 does not lead: cm1:51450 leads term 64, heard 0.4 s ago",
-        "! cm1:51450 counts as alive; after 3 s of silence it is suspected (2.6 s left)",
+        (
+            "! the leader cm1:51450 is alive; an election begins after 3 s without a heartbeat"
+            " (2.6 s left)"
+        ),
         "! votes for no other member while cm1:51450 leads (term 64) (2.6 s left)",
-        "hears 3 of 3 members, itself included; 2 must agree",
-        "it would lead after cm1:51450 fell silent, died or resigned; now: " + MOVE,
+        "reaches 3 of 3 members, itself included; an election needs 2",
+        "it can take over if cm1:51450 fails or resigns; to move the scheduler now, run " + MOVE,
         "priority 1: entry 2 of 3 in HAD_LIST",
     ]
 
@@ -122,10 +125,13 @@ def test_a_healthy_leader() -> None:
     ack(member, B)
     ack(member, C)
     said = lines(member)
-    assert said[0] == "cm1:51450 leads term 64, for 1 s now: no leader was known"
+    assert said[0] == "cm1:51450 leads term 64, for 1 s now: it found no other leader"
     assert "NEGOTIATOR is running; restarts here: 0" in said
-    assert "acked within the last lease by cm2:51450, cm3:51450: 3 with itself, 2 needed" in said
-    assert "if it fails, cm2:51450 takes over: the most senior that could" in said
+    assert (
+        "its heartbeats within the last lease were answered by cm2:51450, cm3:51450: that makes 3"
+        " with itself, and it needs 2" in said
+    )
+    assert "if it fails, cm2:51450 takes over, as the first of the head nodes that can lead" in said
     assert any("killed 0.5 s before the lease ends (3.0 s left)" in line for line in said)
     assert not any(line.startswith("!") for line in said)
 
@@ -133,7 +139,7 @@ def test_a_healthy_leader() -> None:
 def test_a_leader_whose_failover_is_held_back() -> None:
     """Nobody fit, too few voters: each is said, first."""
     member = leader_of(rules_of(), B, C)
-    unfit = peer_state(fit=False, unfit_because="the state directory does not take writes")
+    unfit = peer_state(fit=False, unfit_because="HAD_STATE_DIR cannot be written")
     member.wait(2000)
     ack(member, B)
     member.hear(B, Report(unfit))
@@ -141,11 +147,11 @@ def test_a_leader_whose_failover_is_held_back() -> None:
     said = lines(member)
     assert said[1:3] == [
         "! if it fails, nobody could take over",
-        "! without it, 1 of 3 members would be left: too few, 2 must agree",
+        "! without it, only 1 of 3 members would be left; an election needs 2",
     ]
     assert "NEGOTIATOR is starting; restarts here: 0" in said
-    assert "cm2:51450 could not lead: the state directory does not take writes" in said
-    assert "cm3:51450 is unreachable: no word for 3.5 s" in said
+    assert "cm2:51450 could not lead: HAD_STATE_DIR cannot be written" in said
+    assert "cm3:51450 is unreachable: no message for 3.5 s" in said
 
 
 def test_a_leader_with_trouble_of_its_own() -> None:
@@ -158,17 +164,17 @@ def test_a_leader_with_trouble_of_its_own() -> None:
     member.feed(stopped)
     said = lines(member)
     assert "NEGOTIATOR is started again here (0.2 s left)" in said
-    assert any(line.startswith("ends of NEGOTIATOR within 300 s: 2; at 3") for line in said)
-    assert any(line.endswith("it stays fit and tries again") for line in said)
+    assert any(line.startswith("failures of NEGOTIATOR within 300 s: 2; at 3") for line in said)
+    assert any(line.endswith("it tries again here") for line in said)
     assert Topic.ACKS not in topics(member)  # Arbitration none counts none.
     higher = peer_state(leader=A, term=member.state.term, known_term=Term(640))
     ack(member, B, known_term=higher.known_term)
     assert Topic.HIGHER_TERM in topics(member)
     runs(member)
     member.feed(Handover(1, B, "kernel"))
-    assert "! is leaving in favour of cm2:51450: kernel" in lines(member)
+    assert "! is handing over to cm2:51450: kernel" in lines(member)
     member.state = replace(member.state, leaving=replace(member.state.leaving, successor=None))  # type: ignore[type-var]
-    assert "! is leaving in favour of whoever is fit: kernel" in lines(member)
+    assert "! is handing over to any head node that can lead: kernel" in lines(member)
     stuck = ControlleeChanged(member.state.term, ControlleeState.STOP_FAILED, because="state D")
     member.feed(stuck)
     assert "stop_failed: NEGOTIATOR cannot be killed" in lines(member)[1]
@@ -178,7 +184,7 @@ def test_two_leaders_are_the_first_thing_that_is_said() -> None:
     """By a leader, by a follower, by a witness."""
     member = leader_of(rules_of(A, Arbitration.NONE), B, C)
     member.hear(B, Report(peer_state(Role.LEADER, leader=B, term=Term(65), hears=(A,))))
-    assert lines(member)[1] == "! 2 members say that they lead: cm1:51450, cm2:51450"
+    assert lines(member)[1] == "! split brain: 2 members say that they lead: cm1:51450, cm2:51450"
     other = follower(C)
     other.hear(B, Report(peer_state(Role.LEADER, leader=B, term=Term(65))))
     assert Topic.TWO_LEADERS in topics(other)
@@ -188,7 +194,7 @@ def test_a_member_that_starts() -> None:
     """PRE: not ready, or something of an earlier life is left."""
     member = Member(rules_of(B), ready=False)
     assert lines(member)[:2] == [
-        "cm2:51450 does not lead: it does not take part yet (PRE)",
+        "cm2:51450 does not lead: its HAD is still starting (PRE)",
         "! not ready yet",
     ]
     member.feed(OrphanStillRunning("pid 99 does not die"))
@@ -200,16 +206,22 @@ def test_a_member_without_memory_in_mode_none() -> None:
     """Mute and until when, whose terms it misses, whom it has not heard since it started."""
     member = Member(rules_of(B, Arbitration.NONE), found=None)
     said = lines(member)
-    assert said[0] == "cm2:51450 does not lead, nor does anybody that it hears"
+    assert said[0] == "cm2:51450 does not lead, and reaches no leader"
     assert (
-        "! its vote does not count yet: after a first start, a reboot or a lost disk, a leader"
-        " that it has forgotten may still count on it (3.0 s left)" in said
+        "! it may not vote yet: after a first start, a reboot or a lost disk, it waits until any"
+        " earlier lease has ended (3.0 s left)" in said
     )
-    assert "! it has just started and not heard cm1:51450, cm3:51450 yet (3.0 s left)" in said
-    assert "mode none: all that it hears must agree: nobody" in said
+    assert (
+        "! it has just started, and has had no message from cm1:51450, cm3:51450 yet (3.0 s left)"
+        in said
+    )
+    assert "in mode none, it needs the votes of all members that it reaches: nobody" in said
     assert "cm1:51450 is unreachable: not heard since this member started" in said
     blank = Member(rules_of(B), found=None)
-    assert "! it lost its memory and has not yet learned the others' terms" in lines(blank)
+    assert (
+        "! it has no election.record, and has not yet learned the terms of the other members"
+        in lines(blank)
+    )
 
 
 def test_a_drained_member_that_ends() -> None:
@@ -243,24 +255,26 @@ def test_an_unfit_member_says_how_much_longer() -> None:
         controllee=replace(member.state.controllee, state=ControlleeState.STOPPING),
         promise_serial=99,
     )
-    assert "! its own scheduler is not verified dead yet" in lines(member)
-    assert "! its disk has not taken its last promise yet" in lines(member)
+    assert "! its own scheduler may still be running" in lines(member)
+    assert "! its last vote or promise is not written to its disk yet" in lines(member)
 
 
 def test_silence_the_turn_and_the_questions() -> None:
     """Seniors first, then probes, pre-vote, votes: grants, refusals and their reasons."""
     member = follower(C)
     member.hear(B, Report(peer_state()))
-    assert "others that could lead go first: cm2:51450" in lines(member)
+    assert "these head nodes would be elected first: cm2:51450" in lines(member)
     member.wait(2450)
-    assert "asks the silent cm1:51450 once more, question 1 of 3" in lines(member)
+    assert "asks the silent leader cm1:51450 whether it is alive, attempt 1 of 3" in lines(member)
     member.wait(150)
     member.hear(B, Report(peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(5000))))
     while member.state.role is Role.PASSIVE:
         assert member.state.stand_at is None or Topic.STANDS_AT in topics(member)
         member.wait(10)
-    assert lines(member)[0].startswith("cm3:51450 stands for leader: no heartbeat from cm1:51450")
-    assert "asks all whether they would vote for it" in lines(member)
+    assert lines(member)[0].startswith(
+        "cm3:51450 is a candidate in an election: no heartbeat from cm1:51450"
+    )
+    assert "asks all members whether they would vote for it" in lines(member)
     assert "! has 1 of 2 votes: cm3:51450" in lines(member)
     assert "! cm2:51450 follows cm1:51450 (term 64) and votes for nobody else" in lines(member)
     candidacy = member.state.candidacy
@@ -274,10 +288,10 @@ def test_silence_the_turn_and_the_questions() -> None:
     term = member.state.candidacy.term  # type: ignore[union-attr]
     member.hear(B, Refused(term, VoteDenial.MUTE, peer_state(vote_embargoed=True)))
     assert any(
-        "! cm2:51450 refuses: its vote does not count yet after a first start" in line
+        "! cm2:51450 refuses: it may not vote yet after a first start" in line
         for line in lines(member)
     )
-    assert any("cm2:51450 could not lead: its vote does not" in line for line in lines(member))
+    assert any("cm2:51450 could not lead: it may not vote" in line for line in lines(member))
     assert Topic.OWN_VOTE_UNWRITTEN not in topics(member)
 
 
@@ -291,7 +305,7 @@ def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
         member.wait(10)
     assert "! has 1 of 2 votes: cm1:51450" in lines(member)
     member.state = replace(member.state, candidacy=None)  # Between two phases.
-    assert lines(member)[0] == "cm1:51450 stands for leader: "
+    assert lines(member)[0] == "cm1:51450 is a candidate in an election: "
 
 
 def test_enough_grants_hold_nothing_back() -> None:
@@ -307,14 +321,14 @@ def test_enough_grants_hold_nothing_back() -> None:
     member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state()))
     member.hear(C, PreVoteReply(candidacy.since, None, peer_state()))
     assert "has 2 of 2 votes: cm2:51450, cm3:51450" in lines(member)
-    assert any("objects once" in line for line in lines(member))
+    assert any("wants to lead itself" in line for line in lines(member))
 
 
 def test_no_majority() -> None:
     """A minority says that it is one, how many it hears and how many must agree."""
     member = Member(rules_of(B))
     member.wait(5000)
-    assert "! hears 1 of 3 members, itself included: too few, 2 must agree" in lines(member)
+    assert "! reaches only 1 of 3 members, itself included; an election needs 2" in lines(member)
 
 
 def test_a_leader_that_only_others_hear() -> None:
@@ -323,7 +337,10 @@ def test_a_leader_that_only_others_hear() -> None:
     heard = peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(100))
     member.wait(1000)
     member.hear(B, Report(heard))
-    assert lines(member)[0] == "cm3:51450 does not lead: others hear cm1:51450 lead term 64"
+    assert (
+        lines(member)[0]
+        == "cm3:51450 does not lead: other members report that cm1:51450 leads term 64"
+    )
 
 
 def test_a_busy_member_says_that_it_waits_longer() -> None:
@@ -331,7 +348,7 @@ def test_a_busy_member_says_that_it_waits_longer() -> None:
     member = follower()
     member.wait(2000)
     member.feed(Tick(Millis(member.now - 300)))
-    assert any(line.startswith("it was not scheduled for") for line in lines(member))
+    assert any(line.startswith("this HAD did not run for") for line in lines(member))
 
 
 def test_a_vote_holds_back_until_its_time() -> None:
@@ -373,7 +390,7 @@ def test_the_primary() -> None:
     primary = Member(rules)
     primary.follow(B, 65)
     primary.wait(500)
-    asks = "it is the primary: it asks cm2:51450 for its place"
+    asks = "it is the primary: it asks cm2:51450 to hand over"
     assert any(line.startswith(asks) for line in lines(primary))
     other = Member(replace(rules_of(C), use_primary=True))
     other.follow(B, 65)
@@ -385,7 +402,10 @@ def test_the_primary() -> None:
     assert Topic.PRIMARY_ASKS not in topics(waits)
     senior = Member(rules_of(A))
     senior.follow(B, 65)
-    words = "more senior than cm2:51450, but without HAD_USE_PRIMARY nothing moves back"
+    words = (
+        "it has a higher priority than cm2:51450, but without HAD_USE_PRIMARY the scheduler does"
+        " not move back"
+    )
     assert words in lines(senior)
 
 
@@ -424,7 +444,7 @@ def test_a_silent_leader_as_its_follower_knows_it() -> None:
     member.wait(9000)
     said = of_peer(member, A)
     assert said[0].startswith("cm1:51450 did not answer; cm2:51450 heard it 9.4 s ago: LEADER")
-    assert said[1:] == ["! cm1:51450 is unreachable: no word for 9.4 s"]
+    assert said[1:] == ["! cm1:51450 is unreachable: no message for 9.4 s"]
 
 
 def test_a_leader_seen_by_hearsay_peers() -> None:
@@ -451,7 +471,7 @@ def test_a_machine_that_is_no_member() -> None:
     member = Member(rules_of(B))
     told = explain(replace(member.rules, me=D), member.state, member.now)
     assert [explained(line) for line in told if line.holds_back] == [stranger(D)]
-    assert not any("must agree" in explained(line) for line in told)
+    assert not any(" needs " in explained(line) for line in told)
 
 
 def test_a_paused_leader_misses_no_voters() -> None:

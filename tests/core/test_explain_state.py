@@ -31,7 +31,10 @@ def test_where_nothing_is_replicated_nothing_is_said() -> None:
 def test_a_leader_says_what_its_start_waits_for() -> None:
     """Whose version; after a failure, why it failed."""
     member, _ = elected(copy_of(5), copy_of(6, ready=False))
-    waits = "! NEGOTIATOR does not start yet: waits for state 64.6 from cm2:51450, here is 64.5"
+    waits = (
+        "! NEGOTIATOR does not start yet: waits for version 64.6 from cm2:51450; this head node"
+        " has version 64.5"
+    )
     assert waits in lines(member)
     assert member.state.gate.run is not None
     member.feed(ActionFinished(member.state.gate.run.id, Outcome.FAILED, "64.6 is out of reach"))
@@ -60,7 +63,7 @@ def test_a_replication_daemon_that_cannot_be_talked_to_is_named() -> None:
     for own, theirs in (((B, "no answer"), ()), ((), (A, "no answer"))):
         member = running(copy_of(5), said=copy_of(5, unreachable=(theirs,) if theirs else ()))
         member.feed(ReplicaChanged(copy_of(5, unreachable=(own,) if own else ())))
-        assert f"! its replication daemon and {B}'s cannot talk: no answer" in lines(member)
+        assert f"! its replication daemon and {B}'s cannot connect: no answer" in lines(member)
 
 
 def test_the_last_copy_of_a_leader_that_leaves() -> None:

@@ -214,7 +214,7 @@ def test_the_holder_cannot_give_its_place_away(order):
     leader = holding(PAUSE)
     answer = of(leader.feed(order), Answer)[0]
     assert not answer.ok
-    assert answer.text == f"paused: {A} keeps the scheduler; first: `hadelect resume`"
+    assert answer.text == f"paused: {A} keeps the scheduler; first run `hadelect resume`"
 
 
 def refused(member, asked):
@@ -228,7 +228,9 @@ def test_what_is_refused():
     assert "neither paused nor" in refused(leader, HoldPool(1, None, "why"))
     assert "neither paused nor" in refused(leader, HoldPool(1, None, "why", lost=B))
     leader.feed(HoldPool(1, PAUSE, "why"))
-    assert "a change is under way" in refused(leader, HoldPool(2, PAUSE, "why"))
+    assert "a change of the pool's settings is under way" in refused(
+        leader, HoldPool(2, PAUSE, "why")
+    )
     agree(leader, B, C)
     assert "already" in refused(leader, HoldPool(3, DISABLE, "why"))
     assert "type `hadelect resume`" in refused(leader, HoldPool(3, None, "why", lost=B))
@@ -236,26 +238,30 @@ def test_what_is_refused():
     assert "does not lead" in refused(standby, HoldPool(1, PAUSE, "why"))
     leader = agreed(rules_of(), B, C)
     leader.feed(Handover(4, B, "why"))
-    assert "the leader is leaving" in refused(leader, HoldPool(5, PAUSE, "why"))
+    assert "the leader is handing over" in refused(leader, HoldPool(5, PAUSE, "why"))
 
 
 def test_a_pause_does_not_end_beside_a_scheduler_that_was_started_by_hand():
     leader = holding(PAUSE)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
     leader.feed(ForeignControllee("somebody runs slurmctld, pid 9"))
-    assert "end it first" in refused(leader, HoldPool(2, None, "done"))
+    assert "stop that process first" in refused(leader, HoldPool(2, None, "done"))
 
 
 def test_others_go_on_without_a_holder_that_is_lost():
     other = Member(replace(rules_of(), me=B), Record(config=held_by(PAUSE, A, B, C)))
-    assert "may still run: ask again in 15 s" in refused(other, HoldPool(1, None, "why", lost=A))
+    assert "may still run the scheduler: ask again in 15 s" in refused(
+        other, HoldPool(1, None, "why", lost=A)
+    )
     assert f"{A} keeps the scheduler, not {C}" in refused(other, HoldPool(1, None, "why", lost=C))
     other.hear(A, Report(peer_state()))
     assert "it is not lost" in refused(other, HoldPool(1, None, "why", lost=A))
     other.wait(2 * LONGEST_LEASE_MS)
     assert "too few members answer" in refused(other, HoldPool(1, None, "why", lost=A))
     other.hear(C, Report(peer_state(term=64, leader=A)))
-    assert f"others hear that {A} leads" in refused(other, HoldPool(1, None, "why", lost=A))
+    assert f"other members report that {A} leads" in refused(
+        other, HoldPool(1, None, "why", lost=A)
+    )
     other.wait(4000)
     other.hear(C, Report(peer_state()))
     told = other.feed(HoldPool(1, None, "its board has burnt", lost=A))

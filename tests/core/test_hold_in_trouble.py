@@ -69,8 +69,8 @@ def test_a_hold_begins_without_a_lost_member(hold):
 
 def test_who_cannot_be_called_lost():
     leader = without_c()
-    assert "is heard" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B, C)))
-    assert "is no member" in refused(leader, HoldPool(1, PAUSE, "why", absent=(D,)))
+    assert "answers, so it is not lost" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B, C)))
+    assert "is not a member" in refused(leader, HoldPool(1, PAUSE, "why", absent=(D,)))
     leader = without_c(rules_of(arbitration=Arbitration.NONE))
     assert "in mode none" in refused(leader, HoldPool(1, PAUSE, "why", absent=(C,)))
     assert "member remove" in refused(leader, HoldPool(1, PAUSE, "why"))
@@ -80,7 +80,7 @@ def test_in_mode_lock_the_lock_must_say_it():
     leader = agreed(rules_of(A, Arbitration.LOCK, (A, B)), LOCK)
     assert answer_in(leader.feed(HoldPool(1, PAUSE, "why", absent=(B,), dry_run=True))).ok
     leader.state = with_peer(leader.state, replace(leader.state.peer(LOCK), gone=True))
-    assert "mount it" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B,)))
+    assert "mount the file system" in refused(leader, HoldPool(1, PAUSE, "why", absent=(B,)))
 
 
 def test_a_dry_run_judges_for_the_next_leader_and_changes_nothing():
@@ -181,7 +181,7 @@ def test_one_half_of_the_voters_may_disable_and_the_other_may_not():
     first, second = (leaderless(Arbitration.MAJORITY, me=me) for me in (A, B))
     assert answer_in(first.feed(HoldPool(1, DISABLE, "why", absent=(B,))) + confirms(first, B)).ok
     order = HoldPool(1, replace(DISABLE, holder=B), "why", absent=(A,))
-    assert f"only the half with {A}" in refused(second, order)
+    assert f"only the members that reach {A}" in refused(second, order)
 
 
 def test_lost_members_that_might_lead():

@@ -429,7 +429,7 @@ def test_an_operator_says_that_the_cause_is_repaired() -> None:
     told = member.feed(Retry(1, "slurm.conf is corrected"))
     (answer,) = of(told, Answer)
     assert answer.ok
-    assert answer.text.startswith(f"the failures of {A} are forgotten, it counts as fit; ")
+    assert answer.text.startswith(f"the failures of {A} are forgotten, so it may lead again; ")
     member.wait(3000)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
@@ -549,7 +549,7 @@ def test_a_handover_sends_alive_until_the_tree_is_dead() -> None:
     assert member.role() is Role.LEADER
     assert drop(keep_leading(member, 1000, B), Send)
     again = of(member.feed(Handover(6, None, "me too")), Answer)[0]
-    assert "leaving already" in again.text
+    assert "already handing over" in again.text
     told = member.feed(dead(64))
     assert {resign.successor for resign in sent(told, Resign)} == {C}
     assert of(told, Answer)[0].ok
@@ -559,7 +559,7 @@ def test_a_handover_sends_alive_until_the_tree_is_dead() -> None:
     "asked, words",
     [
         (Handover(1, A, ""), "leads already"),
-        (Handover(1, D, ""), "no member of this pool"),
+        (Handover(1, D, ""), "not a member of this pool"),
         (Handover(1, C, ""), "not reachable"),
     ],
 )

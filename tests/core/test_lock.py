@@ -366,7 +366,7 @@ def test_a_member_without_the_lock_is_unfit():
     alone.hear(LOCK, Report(peer_state()))
     assert lock_trouble(RULES, alone.state) == ""
     alone.follow(B, 65)
-    assert "is it the shared one?" in lock_trouble(RULES, alone.state)
+    assert "is it on the shared file system?" in lock_trouble(RULES, alone.state)
     alone.hear(LOCK, Report(peer_state(term=Term(65))))
     assert peer_state_of(RULES, alone.state, alone.now).fit
 

@@ -96,7 +96,7 @@ def test_our_own_disk_counts_only_when_it_has_the_mark() -> None:
 
 def test_explain_says_that_the_voters_are_waited_for() -> None:
     member = waiting_for_voters()
-    assert "the members have not stored its start yet" in str(
+    assert "the members have not recorded this start yet" in str(
         explain(member.rules, member.state, member.now)
     )
 

@@ -74,7 +74,7 @@ def test_mode_none_misfits_that_are_a_majority_could_lead() -> None:
     member = Member(rules_of(A, NONE))
     one, other = (misfit(name, MAJORITY, Role.PASSIVE, "NEGOTIATOR") for name in (B, C))
     assert "can take over" not in reasons(member.feed(one))
-    assert f"no other head node can take over while {C} is there" in reasons(member.feed(other))
+    assert f"no other head node can take over while {C} runs" in reasons(member.feed(other))
     member.wait(LISTEN)
     assert member.role() is Role.PASSIVE
 
@@ -91,7 +91,8 @@ def test_a_misfit_of_which_nothing_is_known(mode: Arbitration) -> None:
     assert member.role() is (Role.PASSIVE if mode is NONE else Role.ELECTION)
     if mode is NONE:
         assert (
-            sent(told, Report, C)[-1].peer_state.unfit_because == f"{B} might lead beside us: {WHY}"
+            sent(told, Report, C)[-1].peer_state.unfit_because
+            == f"{B} is incompatible, and might become a second leader: {WHY}"
         )
     member.wait(700)
     assert member.role() is Role.ELECTION
@@ -123,7 +124,7 @@ def test_two_leaders_that_refuse_each_other(
     told = leader.feed(misfit(name, theirs, Role.LEADER))
     assert (leader.role() is Role.LEADER) is stays
     assert bool(of(told, EndLeadership)) is not stays
-    assert ("leads, too, and refuses us" in reasons(told)) is not stays
+    assert ("also leads, with an incompatible configuration" in reasons(told)) is not stays
 
 
 @pytest.mark.parametrize(

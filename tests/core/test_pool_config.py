@@ -260,19 +260,22 @@ def test_why_a_change_is_refused():
     def refusal(asked):
         return of(leader.feed(asked), Answer)[0].text
 
-    assert refusal(order(leader, A, B, D, dry_run=True)).startswith("would be list 3: ")
+    assert refusal(order(leader, A, B, D, dry_run=True)).startswith("would be member list 3: ")
     assert "changed meanwhile" in refusal(replace(order(leader, A, B), seen=(Term(1), 1)))
     assert refusal(order(leader, B, C)) == f"{A} leads: hand over first"
     assert refusal(order(leader, A, B, B)) == "a member is named twice"
     with_witness = agreed(rules_of(members=(A, B), witnesses=(C,)), B, C)
     raised = of(with_witness.feed(order(with_witness, A, B, C)), Answer)[0].text
-    assert raised.startswith(f"{C}: a witness has no state")
+    assert raised.startswith(f"{C}: a witness has no copy of the state")
     many = [Name(f"cm{number}:1") for number in range(TERM_STRIDE)]
     assert refusal(order(leader, A, *many)).startswith(f"at most {TERM_STRIDE} members")
     leader.feed(order(leader, A, B))
-    assert refusal(order(leader, A)) == f"a change is under way; it waits for {B} {C}"
+    assert (
+        refusal(order(leader, A))
+        == f"a change of the pool's settings is under way; it waits for {B} {C}"
+    )
     leader.feed(Shutdown("an operator asks"))
-    assert refusal(order(leader, A)).startswith("the leader is leaving")
+    assert refusal(order(leader, A)).startswith("the leader is handing over")
     follower = Member(rules_of(), Record(clean=True, config=config_of(A, B, C)))
     assert "does not lead" in of(follower.feed(order(follower, A)), Answer)[0].text
 
@@ -307,7 +310,7 @@ def test_why_nobody_is_given_up():
     assert refusal(member, B).startswith(f"{C} does not answer either")
     assert "ask again in" in refusal(member, B, C)
     member.hear(C, Report(peer_state()))
-    assert refusal(member, B).startswith("a majority is there")
+    assert refusal(member, B).startswith("the remaining members are a majority")
     member.follow(B, 65)
     assert refusal(member, B) == f"{B} leads: use `hadelect member remove`"
 
@@ -406,7 +409,7 @@ def test_a_newer_number_of_the_same_list_is_no_news():
 def test_who_is_removed_follows_nobody_and_never_stands():
     follower = follower_of(A, B, C)
     told = follower.hear(B, OffersConfig(config_of(B, C, number=3)))
-    assert f"says {B}" in reasons(told)
+    assert f"received from {B}" in reasons(told)
     assert unfit_because(with_config(follower.rules, config_of(B, C)), follower.state)
     assert with_config(follower.rules, config_of(B, C)).term_offset(A) == -1
 
@@ -577,7 +580,7 @@ def test_a_leader_with_an_outdated_list_yields_to_another_leader():
     assert leader.role() is Role.LEADER  # It may be an offer that came to nothing.
     told = leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.LEADER, newer))
     assert leader.role() is Role.PASSIVE
-    assert "outdated list" in reasons(told)
+    assert "list of members was outdated" in reasons(told)
     assert leader.state.record.config == newer
 
 

@@ -26,6 +26,6 @@ def test_the_words_name_the_chosen_pool(name, words):
 
 @pytest.mark.parametrize("name", ["Q", "-q", "a b", "../q", "q" * 33])
 def test_a_name_that_would_need_quoting_is_refused(name):
-    with pytest.raises(ValueError, match="is no name of a pool"):
+    with pytest.raises(ValueError, match="is not a valid name for a pool"):
         pool_name.choose(name)
     assert pool_name.chosen() == ""

@@ -94,11 +94,11 @@ def test_explain_says_that_it_is_not_ready():
     member.follow(B, 65)
     said = [because(line) for line in explain(member.rules, member.state, member.now)]
     assert f"not ready yet: {EMPTY}; it leads only if no other head node can" in said
-    assert f"it is the primary: once it is ready, it asks {B} for its place" in said
+    assert f"it is the primary: once it is ready, it asks {B} to hand over" in said
     leader = leader_of(rules_of(), B, C)
     leader.hear(B, Report(peer_state(unready_because=EMPTY)))
     said = [because(line) for line in explain(leader.rules, leader.state, leader.now)]
-    assert f"{B} is not ready yet: {EMPTY}; others go first" in said
+    assert f"{B} is not ready yet: {EMPTY}; other head nodes are preferred" in said
 
 
 def test_it_leads_if_there_is_no_other():

@@ -127,7 +127,7 @@ def test_a_life_that_begins_otherwise_is_a_difference() -> None:
     begun = tape.lines[1]
     assert isinstance(begun, Beginning)
     tape.lines[1] = replace(begun, digest="0")
-    assert differences(tape.lines)[0] == "the member would begin otherwise"
+    assert differences(tape.lines)[0] == "the member's start differs from the record"
 
 
 def test_a_step_that_never_returned_is_no_difference() -> None:
@@ -165,7 +165,10 @@ def test_new_rules_decide_what_comes_after() -> None:
 @pytest.mark.parametrize(
     ("lines", "says"),
     [
-        ([Head(9, "9", "", Millis(0))], f"format 9 is not {FORMAT}"),
+        (
+            [Head(9, "9", "", Millis(0))],
+            f"format 9, but this release reads only up to format {FORMAT}",
+        ),
         ([Step(Millis(1), Persisted(1), "", "", ())], "the beginning of the file is missing"),
         ([NewRules(rules_of())], "the beginning of the file is missing"),
     ],

@@ -58,13 +58,13 @@ def test_every_field_is_written_and_read() -> None:
 @pytest.mark.parametrize(
     ("changes", "says"),
     [
-        ({"leaves": None}, ".leaves is None, no list of 1"),
+        ({"leaves": None}, ".leaves is None, not a list of 1"),
         ({"leaves": [{"number": True, "colour": "red", "name": None}]}, ".number is True, not int"),
-        ({"leaves": [{"number": 1, "colour": "blue", "name": None}]}, "'blue', no Colour"),
-        ({"leaves": [{"number": 1, "colour": 7, "name": None}]}, "is 7, no Colour"),
+        ({"leaves": [{"number": 1, "colour": "blue", "name": None}]}, "'blue', not Colour"),
+        ({"leaves": [{"number": 1, "colour": 7, "name": None}]}, "is 7, not Colour"),
         ({"leaves": [{"number": 1, "colour": "red"}]}, "missing or unknown here: name"),
-        ({"leaves": [3]}, ".leaves[0] is 3, no Leaf"),
-        ({"pair": ["a"]}, ".pair is ['a'], no list of 2"),
+        ({"leaves": [3]}, ".leaves[0] is 3, not Leaf"),
+        ({"pair": ["a"]}, ".pair is ['a'], not a list of 2"),
         ({"one": {"is": "Tree"}}, ".one is 'Tree', none of Leaf, Other"),
         ({"one": 5}, ".one is None, none of Leaf, Other"),
         ({"more": 1}, "missing or unknown here: more"),

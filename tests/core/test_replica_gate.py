@@ -329,11 +329,16 @@ def test_state_that_is_current_needs_a_permit_too(
 @pytest.mark.parametrize(
     "own, said, voted, why",
     [
-        (copy_of(5), copy_of(6), None, "waits for state 64.6 from cm2:51450, here is 64.5"),
-        (copy_of(5), copy_of(5), copy_of(6), "waits for state 64.6 from cm2:51450"),
-        (copy_of(5), copy_of(4, known=version(64, 6)), None, "waits for state 64.6, here is"),
-        (copy_of(5, known=version(65, 1)), copy_of(5), None, "waits for state 65.1, here is"),
-        (copy_of(5, version=None, known=None), copy_of(6), None, "here is none"),
+        (
+            copy_of(5),
+            copy_of(6),
+            None,
+            "waits for version 64.6 from cm2:51450; this head node has version 64.5",
+        ),
+        (copy_of(5), copy_of(5), copy_of(6), "waits for version 64.6 from cm2:51450"),
+        (copy_of(5), copy_of(4, known=version(64, 6)), None, "waits for version 64.6; this"),
+        (copy_of(5, known=version(65, 1)), copy_of(5), None, "waits for version 65.1; this"),
+        (copy_of(5, version=None, known=None), copy_of(6), None, "this head node has no copy"),
         (copy_of(5, ready=False), copy_of(5), None, "its replication daemon checks the state"),
     ],
 )
@@ -393,7 +398,7 @@ def test_prepared_state_is_started_on() -> None:
     member.feed(ReplicaChanged(copy_of(6)))
     effects = ended(member, DONE, "12 s of changes are lost")
     assert asked(effects).action is ActionKind.PRE_START
-    assert "its state is ready after 0.0 s: 64.6; 12 s of changes" in reasons(effects)
+    assert "its state is ready after 0.0 s (version: 64.6); 12 s of changes" in reasons(effects)
     hook = member.state.hooks.running
     assert hook is not None
     assert of(member.feed(ActionFinished(hook.id, DONE)) + stored(member), Start)
@@ -510,8 +515,10 @@ def away() -> Member:
 def test_with_the_newest_state_it_is_fit_again() -> None:
     """Before its cooldown is over; not for a change that brings it no nearer."""
     member = away()
-    assert "fit again" not in reasons(member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(1)))))
-    assert "fit again" in reasons(member.feed(ReplicaChanged(copy_of(6))))
+    assert "may lead again" not in reasons(
+        member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(1))))
+    )
+    assert "may lead again" in reasons(member.feed(ReplicaChanged(copy_of(6))))
     assert unfit_because(member.rules, member.state) == ""
     assert member.state.fitness.until is None
 
@@ -765,7 +772,7 @@ def test_the_last_state_goes_to_the_successor_before_the_last_word() -> None:
     member.feed(ReplicaChanged(copy_of(6)))
     effects = ended(member, DONE, "")
     assert sent(effects, Resign, B)
-    assert "its last state, 64.6, is at cm2:51450" in reasons(effects)
+    assert "its last version of the state, 64.6, has reached cm2:51450" in reasons(effects)
 
 
 def test_hooks_come_before_the_last_copy() -> None:
@@ -789,7 +796,7 @@ def test_a_last_copy_that_fails_holds_nothing_up(outcome: Outcome) -> None:
     effects = ended(member, outcome, "not done in 30 s")
     (word,) = sent(effects, Resign, B)
     assert word.unflushed == word.proof.term
-    assert "may be nowhere else" in reasons(effects)
+    assert "may not have reached a standby" in reasons(effects)
 
 
 def test_only_a_planned_stop_names_the_writes_that_it_could_not_copy() -> None:
@@ -822,7 +829,7 @@ def test_nobody_in_particular_takes_the_last_copy() -> None:
     member.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     member.feed(Drain(1, True, "maintenance", force=True))
     assert asked(member.feed(dead(member))).new is None
-    assert "is at another head node" in reasons(ended(member, DONE, ""))
+    assert "has reached another head node" in reasons(ended(member, DONE, ""))
 
 
 def test_a_planned_end_drops_the_preparation() -> None:
@@ -888,7 +895,9 @@ def test_a_handover_to_who_cannot_have_the_last_changes_is_refused(
     """Whichever of the two replication daemons says so: the other may be of an earlier release."""
     member = running(copy_of(5), said=theirs)
     member.feed(ReplicaChanged(ours))
-    refused = f"{B} would not get its last changes, the replication daemons of both cannot talk"
+    refused = (
+        f"{B} would not get the last changes, because the two replication daemons cannot connect"
+    )
     for event in (Handover(1, B, "an upgrade"), Handover(1, None, ""), Drain(1, True, "")):
         assert f"{refused}: no answer" in refusal(member, event)
     member.feed(Handover(1, B, "an upgrade", force=True))
@@ -1039,10 +1048,10 @@ def test_trouble_with_the_state_is_told_at_once_and_once() -> None:
     assert "no room" in reasons(effects)
     assert sent(member.wait(1), Report, C)
     assert member.feed(ReplicaChanged(copy_of(5, problem="no room", lag_ms=Millis(1)))) == ()
-    assert "well: 64.5" in reasons(member.feed(ReplicaChanged(copy_of(5))))
+    assert "no problem now (version: 64.5" in reasons(member.feed(ReplicaChanged(copy_of(5))))
     nothing = copy_of(5, version=None)
     member.feed(ReplicaChanged(replace(nothing, problem="no room")))
-    assert "well: none yet" in reasons(member.feed(ReplicaChanged(nothing)))
+    assert "no problem now (version: none yet" in reasons(member.feed(ReplicaChanged(nothing)))
 
 
 def test_what_the_daemon_did_is_passed_on_to_people() -> None:

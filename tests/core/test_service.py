@@ -104,5 +104,5 @@ def test_each_event_has_its_words():
     assert [happening(event).rpartition(": ")[2] for event in events] == [
         STUCK.because,
         "no munge",
-        "starts",
+        "HAD starts",
     ]

@@ -147,7 +147,7 @@ def test_people_hear_of_nonsense_once() -> None:
     """And of another one no more often than every ten seconds."""
     member = member_of()
     word = Report(peer_state(known_term=BEYOND))
-    assert f"knows term {BEYOND}, which cannot be" in reasons(member.hear(B, word))
+    assert f"impossibly high term {BEYOND}," in reasons(member.hear(B, word))
     assert not of(member.hear(B, word), Emit)
     other = Report(peer_state(known_term=MAX_TERM))
     assert not of(member.hear(B, other), Emit)

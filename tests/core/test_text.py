@@ -100,7 +100,7 @@ T64 = Term(64)
 PAUSE = Hold(A, is_pause=True, because="why", since=1)
 CONFIG = PoolConfig(T64, 3, PoolSettings((A, B), (), (0, 1), Millis(3000)))
 EVENTS: list[tuple[Event, str]] = [
-    (Tick(Millis(7)), "time: its tick of 7 ms"),
+    (Tick(Millis(7)), "its timer for 7 ms is due"),
     (Received(A, Withdraw(T64)), "hears cm1:51450: withdraws from term 64"),
     (PeerRefused(A, "HAD_POOL differs"), "refuses cm1:51450: HAD_POOL differs"),
     (HandshakeFailed(A, "no TLS"), "cannot verify cm1:51450: no TLS"),
@@ -131,11 +131,11 @@ EVENTS: list[tuple[Event, str]] = [
         ChangePool(1, (A, B), (C,), "why", (T64, 1)),
         f"command: the members shall be {A} {B} {C}: why",
     ),
-    (ForcePool(1, (B, C), "why"), f"command: gone for good: {B} {C}: why"),
+    (ForcePool(1, (B, C), "why"), f"command: remove as lost: {B} {C}: why"),
     (HoldPool(1, PAUSE, "why"), f"command: paused: {A} keeps the scheduler: why"),
     (HoldPool(1, None, "why"), "command: resume: why"),
-    (ReadinessChanged("no ads"), "whether its scheduler would be of use here: no ads"),
-    (ReadinessChanged(""), "whether its scheduler would be of use here: yes"),
+    (ReadinessChanged("no ads"), "whether its scheduler could serve users here: no ads"),
+    (ReadinessChanged(""), "whether its scheduler could serve users here: yes"),
 ]
 NOW = Millis(5)
 IDENTITY = rules_of().identity
@@ -143,7 +143,10 @@ MESSAGES: list[tuple[Message, str]] = [
     (Hello(IDENTITY, "0.1.0", "x"), "hello from version 0.1.0"),
     (Report(peer_state()), "report: PASSIVE term 0"),
     (say_alive(A, 64), "alive, term 64"),
-    (AliveAck(T64, NOW, Millis(3000), peer_state()), "heard alive of term 64, follows nobody"),
+    (
+        AliveAck(T64, NOW, Millis(3000), peer_state()),
+        "answers the heartbeat of term 64, follows nobody",
+    ),
     (Leader(T64, NOW, ""), "I am leader of term 64"),
     (PreVote(NOW, None, None, peer_state()), "would you vote for me?"),
     (PreVoteReply(NOW, None, peer_state()), "would"),
@@ -155,8 +158,8 @@ MESSAGES: list[tuple[Message, str]] = [
     (Resign(proof_of(A, 64), B, "why"), f"resigns from term 64 in favour of {B}: why"),
     (Resign(proof_of(A, 64), None, "why"), "resigns from term 64: why"),
     (AskHandover(T64, "back"), "asks for a handover of term 64: back"),
-    (AskState(Millis(7), peer_state()), "how do you stand now?"),
-    (StateReply(Millis(7), peer_state(drained=True)), "stands as PASSIVE, drained"),
+    (AskState(Millis(7), peer_state()), "what is your role now?"),
+    (StateReply(Millis(7), peer_state(drained=True)), "has the role PASSIVE, drained"),
     (OffersConfig(CONFIG), "the pool has list 3 of term 64"),
     (HoldsConfig(CONFIG.id), "has list 3 of term 64 on disk"),
     (ProposesLease(Millis(2500), "its file has changed"), "proposes a lease of 2.5 s"),
@@ -238,7 +241,7 @@ def test_which_promise_holds_is_said() -> None:
     assert "survives no failures now" in promise_in_words(rules_of(), 0)
     witnessed = rules_of(members=(A, B), witnesses=(C, D, Name("cm5:1")))
     assert "survives 1 failure " in promise_in_words(witnessed)  # Somebody must be left to lead.
-    assert "each side of a partition leads" in promise_in_words(
+    assert "each side may run a scheduler" in promise_in_words(
         rules_of(arbitration=Arbitration.NONE)
     )
     held = replace(rules_of(), hold=PAUSE)

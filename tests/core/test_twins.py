@@ -63,7 +63,7 @@ def test_the_pool_counts_the_machine_that_the_leader_hears():
     assert counted(leader) == {C: "c"}
     rules = rules_in_force(leader.rules, leader.state)
     assert not twins.objection(rules, C, hello("c"))
-    assert "counts the vote of the other one" in twins.objection(rules, C, hello("d"))
+    assert "accepts only the vote of the other machine" in twins.objection(rules, C, hello("d"))
 
 
 def test_the_pool_is_degraded_only_while_the_twin_calls():

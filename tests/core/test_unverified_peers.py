@@ -20,7 +20,7 @@ def test_a_new_member_does_not_lead_while_another_pool_answers():
         told += member.feed(FAILED) + member.wait(500)
     assert member.role() is Role.PASSIVE
     assert reasons(told).count("hadelect init --force --from") == 1
-    assert "no leader is known" in reasons(member.wait(30_000)), "nobody answers there any more"
+    assert "has found no leader" in reasons(member.wait(30_000)), "nobody answers there any more"
 
 
 def test_a_verified_majority_is_enough():

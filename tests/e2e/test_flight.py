@@ -58,7 +58,7 @@ def test_a_failover_is_recorded_and_decides_the_same(build: Build, tmp_path: Pat
             won = next(e for e in map(json.loads, told) if e["term"] == after.term)
             shown = next(line for line in done.stdout.splitlines() if won["because"] in line)
             assert abs(seconds(shown[:24]) - seconds(won["time"])) < 10, "one wall clock"
-            assert f"LEADER (was ELECTION), term {after.term}: votes of" in done.stdout
+            assert f"LEADER (was ELECTION), term {after.term}: elected by" in done.stdout
     found = replay(lab.host(after.member).home / "state" / "flight", mutated(tmp_path / "mutated"))
     assert found.returncode == 1
     assert "DIFFERENT" in found.stdout

@@ -46,7 +46,7 @@ def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
     assert lab.ran().pid == before.pid, "it was started again"
     typed(other, "restart", "--reason", "it shall read the file")
     assert lab.moved(before).member == leader.name
-    assert "first: `hadelect resume`" in typed(other, "handover", code=1)
+    assert "first run `hadelect resume`" in typed(other, "handover", code=1)
     leader.end()
     leader.start()
     kept_by(lab, leader)

@@ -94,7 +94,7 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
     assert leader.cli("handover", "--to", unable.name, "--wait", "20").returncode == 0
     assert lab.settled() is unable
     moved = lab.ran()
-    until(lambda: "tells nothing" in check_of(unable)["because"], lab.pool.bound, unable.tail)
+    until(lambda: "gave no result" in check_of(unable)["because"], lab.pool.bound, unable.tail)
     time.sleep(2)  # Several probes.
     assert lab.alone().pid == moved.pid
     assert check_of(unable)["failures"] == 0

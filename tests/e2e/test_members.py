@@ -117,7 +117,7 @@ def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     assert not leader.controllees()
     assert "its machine is sold" in rest[0].cli("history").stdout
     told = leader.cli("status").stdout
-    assert f"{leader.name} is no member of this pool" in told
+    assert f"{leader.name} is not a member of this pool" in told
     assert "the pool survives no failures" in told, "its own vote counts no more"
     written = {host: lines(host) for host in lab.hosts}
     time.sleep(2)
@@ -216,7 +216,7 @@ def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
     lab.settled(*lab.hosts[1:])
     first.start()
     assert lab.settled(first) is first
-    out = f"{lab.hosts[2].name} is no member of this pool"
+    out = f"{lab.hosts[2].name} is not a member of this pool"
     until(lambda: out in lab.hosts[2].cli("status").stdout, lab.pool.bound, lab.story)
     lab.never_two()
 
@@ -449,7 +449,7 @@ def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
     leader.power_off()
     other.power_off()
     said = member(survivor, *words, code=1)
-    assert "leads" in said or "one of them may still lead" in said
+    assert "leads" in said or "a lost member may still lead" in said
 
     def forced() -> bool:
         return survivor.cli("member", *words).returncode == 0

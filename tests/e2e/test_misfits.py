@@ -91,7 +91,10 @@ def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
         for host in lab.hosts:
             warned(host, HELD_BACK)
         assert f"{HELD_BACK} {misfit.name}" in leader.cli("explain").stdout
-        assert f"{misfit.name} might lead beside us" in other.cli("explain").stdout
+        assert (
+            f"{misfit.name} is incompatible, and might become a second"
+            in other.cli("explain").stdout
+        )
         leader.power_off()
         time.sleep(4 * lab.lease)
         assert lab.ran().pid == before.pid

@@ -97,7 +97,9 @@ def start_clone(original: Host, clone: Host) -> None:
     (clone.home / "state").mkdir(mode=0o700)
     shutil.copy(original.home / "state/election.record", clone.home / "state")
     clone.start("--member", original.name)
-    until(lambda: "another HAD under my name" in clone.log.read_text(), STARTS, clone.tail)
+    until(
+        lambda: "another HAD with this member's name" in clone.log.read_text(), STARTS, clone.tail
+    )
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])

@@ -229,7 +229,7 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
         assert site.lab.settled() is standby
     if then != "it is given up":
         site.start(leader)
-        until(lambda: "a planned move did not carry the last writes" in status(), END, status)
+        until(lambda: "a planned move did not copy the last writes" in status(), END, status)
     else:
         done = standby.cli("state", "accept", "--accept-loss", "--reason", "its disk is scrap")
         assert done.returncode == 0, done.stdout + done.stderr
@@ -282,7 +282,7 @@ def test_a_restart_of_replication_alone_moves_nothing(build: Build) -> None:
     stop(leader, "replication")
     site.lost_nothing()
     assert site.lab.ran().pid == before.pid
-    assert "stand-in" not in leader.log.read_text()
+    assert "a temporary one is started" not in leader.log.read_text()
 
 
 @pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])

@@ -57,7 +57,7 @@ async def test_a_member_starts_on_a_newer_history(tmp_path: Path) -> None:
         member = await led(pool)
     lines = (member.config.state_dir / "history").read_text().splitlines()
     assert lines[0] == NEWER
-    assert json.loads(lines[1])["because"] == "starts"
+    assert json.loads(lines[1])["because"] == "HAD starts"
 
 
 class Told(HistorySource):

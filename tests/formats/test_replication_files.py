@@ -314,9 +314,7 @@ def test_a_sample_of_what_a_start_expects_is_read(tmp_path: Path) -> None:
     """The state that it names is not on this machine."""
     path = copied("state.expected", tmp_path)
     (root,) = json.loads(path.read_text())["roots"]
-    assert state_lock.precheck(str(path)) == (
-        f"the state is gone: {root} is not there, and it was a moment ago"
-    )
+    assert state_lock.precheck(str(path)) == (f"the state is gone: {root} is not there any more")
 
 
 def test_a_newer_word_of_what_a_start_expects_is_refused(tmp_path: Path) -> None:

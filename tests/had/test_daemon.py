@@ -186,7 +186,7 @@ async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
         pass
     packets.send(supervisor, {"do": "ready"})  # Without a word of what it is.
     assert had.ends() == 75
-    assert had.says("said what we do not understand: fence: a text is needed")
+    assert had.says("sent a message that HAD cannot read: fence: a text is needed")
     supervisor.close()
 
 
@@ -204,7 +204,7 @@ async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
     time.sleep(1.2)  # Signals closer together count as one.
     had.process.send_signal(signal.SIGTERM)
     assert had.ends() != 0
-    assert had.says("ends without a clean stop")
+    assert had.says("HAD exits without a clean stop")
 
 
 @pytest.mark.full

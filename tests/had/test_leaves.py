@@ -171,19 +171,20 @@ def test_a_full_disk_costs_only_what_has_no_room(tmp_path: Path) -> None:
     log = Log(LogSpec(path=path), "cm1:1")
     log.info("the first")
     until(lambda: log.trouble)
-    assert f"{path} takes no lines: No space left on device" in log.trouble
+    assert f"{path} cannot be written: No space left on device" in log.trouble
     for _ in range(QUEUED + 50):
         log.info("another")
     lost = log.dropped
     assert lost >= 50
-    assert log.trouble.endswith(f"; lost: {lost}; make room")
+    assert log.trouble.endswith(f"; lines lost: {lost}; make room")
     path.unlink()  # Somebody makes room.
     until(lambda: not log.trouble)
     written(log)
     first, recovered, *others = path.read_text().splitlines()
     assert first.endswith("cm1:1 the first")
     assert recovered.endswith(
-        f"warning: {path} takes lines again; lost: {lost}: No space left on device"
+        f"warning: {path} can be written again; lines lost: {lost};"
+        " the error was: No space left on device"
     )
     assert len(others) == QUEUED + 50 - lost
 

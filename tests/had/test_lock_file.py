@@ -199,7 +199,7 @@ def test_a_directory_that_takes_no_writes(member):
     files.carry_out(Touch())
     assert not list(files.directory.glob("trial-*"))
     (files.directory / "trial-127.0.0.1%3A1").mkdir()
-    with pytest.raises(LockError, match="takes no writes"):
+    with pytest.raises(LockError, match="cannot be written"):
         files.carry_out(Touch())
 
 

@@ -79,11 +79,13 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
     async with pool_of(tmp_path, 1, full) as (running,):
         await led([running])
         history, log = running.config.state_dir / "history", running.config.log.path
-        warning = f"{history} takes no lines: No space left on device"
+        warning = f"{history} cannot be written: No space left on device"
         await until(lambda: any(warning in words for words in running.member.status().warnings))
         assert log is not None
         history.unlink()
-        await until(lambda: f"warning: {history} takes lines again; lost: 0" in log.read_text())
+        await until(
+            lambda: f"warning: {history} can be written again; lines lost: 0" in log.read_text()
+        )
         await until(lambda: '"role":"LEADER"' in history.read_text())
         assert not running.member.status().warnings
         assert running.member.http_port
@@ -270,7 +272,7 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
             request = HandoverRequest(dry_run=True, wait_seconds=4 * DEADLINE)
             for refused in (await stub.Handover(request), await stub.Drain(DrainRequest())):
                 assert not refused.ok
-                assert "cannot talk: no answer" in refused.text
+                assert "cannot connect: no answer" in refused.text
             monkeypatch.setattr(commands, "RESTART_SECONDS", DEADLINE)
             answer = asyncio.ensure_future(stub.Handover(request))
             await until(lambda: driver._waiters)
@@ -289,7 +291,7 @@ async def test_a_refused_command_says_why(tmp_path: Path) -> None:
             drain = await stub.Drain(DrainRequest(member="cm9:1"))
         for reply in (handover, drain):
             assert not reply.ok
-            assert "cm9:1 is no member of this pool" in reply.text
+            assert "cm9:1 is not a member of this pool" in reply.text
 
 
 @pytest.mark.full
@@ -453,7 +455,7 @@ async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> Non
             assert (other.member, other.answered_by) == (leader.name, standby.name)
             with pytest.raises(grpc.aio.AioRpcError) as refused:
                 await stub.Explain(ExplainRequest(member="stranger:1"))
-        assert "stranger:1 is no member of this pool" in str(refused.value.details())
+        assert "stranger:1 is not a member of this pool" in str(refused.value.details())
         async with unix(leader) as channel:
             told = await ControlStub(channel).Explain(ExplainRequest())
             assert told.lines[0].topic == "leads"

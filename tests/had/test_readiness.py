@@ -128,7 +128,7 @@ def test_a_command_that_cannot_be_run_is_named(monkeypatch):
     broken = member(ready=ActionSpec("TOY_READY", ("/nonexistent",), 1.0))
     monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)
     said = asyncio.run(told(broken, SimpleNamespace(leading=None, leader=LEADER), 2))
-    assert "cannot be asked" in said[1]
+    assert "could not run" in said[1]
 
 
 EMPTY = "the collector on cm1 knows no slots or no idle jobs, and another does"

@@ -41,15 +41,15 @@ KEEPER = (
     Mutant(
         "a start beside a dying tree",
         "supervisor/controllee_manager.py",
-        '        if tree and tree.kill_loop:\n            return "the scheduler',
-        '        if tree and not tree:\n            return "the scheduler',
+        '        if tree and tree.kill_loop:\n            return "the previous',
+        '        if tree and not tree:\n            return "the previous',
         "two on one host",
         test("supervisor/test_stuck.py::test_asked_stop"),
     ),
     Mutant(
         "a start after its deadline",
         "supervisor/controllee_manager.py",
-        'return "its deadline has passed" if deadline <= boottime_ms() else ""\n',
+        'return "the lease has already run out" if deadline <= boottime_ms() else ""\n',
         'return ""\n',
         "a command that waited in a frozen supervisor is obeyed when another leads",
         test("supervisor/test_commands.py::test_start_after_its_deadline"),

@@ -116,7 +116,10 @@ async def test_the_words_of_this_grpcio(tmp_path: Path) -> None:
     await server.start()
     dialled = Endpoint("127.0.0.1", port)
     try:
-        for tls, words in ((theirs, "TLS handshake failed (un"), (None, "it hung up: no hadelect")):
+        for tls, words in (
+            (theirs, "TLS handshake failed (un"),
+            (None, "the other side closed the connection: it is not hadelect"),
+        ):
             async with transport.dial(dialled, "127.0.0.1", [], tls) as channel:
                 with pytest.raises(grpc.aio.AioRpcError) as refused:
                     await ControlStub(channel).Status(StatusRequest(), timeout=5)
@@ -323,10 +326,10 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
     ("left", "words"),
     [
         (14 * DAY, ""),
-        (14 * DAY - 1, "ends in 13 days (2026-"),
-        (DAY - 1, "ends in 0 days"),
-        (0, "has ended"),
-        (-DAY, "has ended"),
+        (14 * DAY - 1, "expires in 13 days (2026-"),
+        (DAY - 1, "expires in 0 days"),
+        (0, "has expired"),
+        (-DAY, "has expired"),
         (NEVER, ""),
     ],
 )
@@ -335,7 +338,7 @@ def test_two_weeks_before_its_end_it_is_said(left: float, words: str) -> None:
     text = expiry_warning(1_782_000_000 + left, 1_782_000_000)
     assert words in text
     assert bool(text) == bool(words)
-    assert not text or "renew it, then hadelect reload" in text
+    assert not text or "renew it, then run `hadelect reload`" in text
 
 
 @pytest.mark.ci
@@ -371,9 +374,9 @@ async def test_the_log_has_the_end_once_a_day_and_status_has_it_until_it_is_rene
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         log = running.config.log.path
         assert log is not None
-        await until(lambda: "ends in 1 day (" in log.read_text())
+        await until(lambda: "expires in 1 day (" in log.read_text())
         (said,) = [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]
-        assert "ends in 1 day (" in said
+        assert "expires in 1 day (" in said
         assert running.prepared.tls is not None
         running.prepared.tls.renew(read(certify(tmp_path, "IP:127.0.0.1", 30)))
         assert not [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]

@@ -26,7 +26,7 @@ STRANGER = (
         ),
         (
             f"{NOBODY}UNAVAILABLE: ipv4:10.0.0.1:51450: Socket closed",
-            "it hung up: no hadelect, or TLS",
+            "the other side closed the connection: it is not hadelect, or",
         ),
         ("Socket closed", "socket closed"),
     ],

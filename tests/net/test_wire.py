@@ -234,7 +234,7 @@ def changed(**fields: typing.Any) -> pb.Standing:
 @pytest.mark.parametrize(
     "message, reason",
     [
-        ({}, "no message"),
+        ({}, "does not know this kind of message"),
         ({"report": pb.Report()}, "standing: missing"),
         ({"report": pb.Report(standing=changed(role=0))}, "role: 0"),
         ({"report": pb.Report(standing=changed(leader="a\nb"))}, "leader: 'a.nb'"),
@@ -244,7 +244,7 @@ def changed(**fields: typing.Any) -> pb.Standing:
         ({"offers_config": configured(members=["a:1", "a:1"])}, "config: no list of members"),
         ({"offers_config": configured(seats=[1, 1, 2])}, "config: no list of members"),
         ({"offers_config": configured(seats=[0, 1, 64])}, "config: term offsets"),
-        ({"offers_config": configured(machines=[{"member": "x:1"}])}, "belongs to no member"),
+        ({"offers_config": configured(machines=[{"member": "x:1"}])}, "that is not a member"),
         ({"offers_config": configured(machines=[{"machine": "?"}])}, "machine: at most 16"),
         ({"offers_config": configured(lease_ms=0)}, "lease_ms: missing"),
         ({"report": pb.Report(standing=changed(unfit_because="x" * 3000))}, "unfit_because: 3000"),
@@ -296,14 +296,14 @@ async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
     stream.read = AsyncMock(side_effect=[envelope() + A_LATER_MESSAGE, THEIRS.encode(vote), None])
     heard: list[Opened] = []
     session = Session(stream, OURS, Metrics(), is_dialled=True)
-    assert await session.exchange_messages(heard.append) == "the peer ended the stream"
+    assert await session.exchange_messages(heard.append) == "the other side closed the connection"
     assert [opened.message for opened in heard] == [vote]
 
 
 def test_a_stranger_is_refused() -> None:
     """A message of somebody who is not in the voters' list does not reach the core."""
     stranger = Wire(Name("cm9:1"), IDENTITY, "")
-    with pytest.raises(ProtocolError, match="no member of this pool"):
+    with pytest.raises(ProtocolError, match="not a member of this pool"):
         OURS.decode(stranger.encode(core.Withdraw(Term(1))))
 
 

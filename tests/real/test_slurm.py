@@ -204,7 +204,7 @@ def test_a_mistake_that_stays_in_slurm_conf(cluster: Cluster) -> None:
     quick = "SLURMCTLD_CHECK_INTERVAL = 1\nSLURMCTLD_CHECK_FAILURES = 1\n"
     leader.write("/etc/hadelect/config.d/quick.conf", quick)
     leader.sh("hadelect reload; echo NoSuchOption=1 >> /etc/slurm/pool.conf")
-    leader.wait_for("hadelect status | grep 'tells nothing'")
+    leader.wait_for("hadelect status | grep 'gave no result'")
     leader.sh("! scontrol reconfigure; sed -i '$d' /etc/slurm/pool.conf")
     leader.sh("rm /etc/hadelect/config.d/quick.conf; hadelect reload")
     all_ok(leader)

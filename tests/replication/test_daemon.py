@@ -301,7 +301,7 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
         (leader.root / "job").write_bytes(b"2")
         await until(lambda: content(new) == content(leader))
         lead = leader.daemon.driver.rules.me
-        await until(lambda: "is no member" in backup.daemon.peers.trouble(lead))
+        await until(lambda: "is not a member" in backup.daemon.peers.trouble(lead))
         assert content(backup) == {"job": b"1"}
         await beside.say(daemons=leader_update(leader, new))
         await until(lambda: not backup.daemon.driver.rules.peers)

@@ -175,7 +175,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         assert (refused.exit_code, saved[0]["name"] in refused.stderr) == (1, True)
         with one.controllee():
             assert (await typed(one, "adopt", "--reason", "a test")).exit_code == 1
-        assert "even without room" in await done(one, "accept", "--accept-unsaved")
+        assert "even if there is no room" in await done(one, "accept", "--accept-unsaved")
 
 
 async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:

@@ -132,8 +132,8 @@ def test_a_file_that_a_power_cut_left_empty_is_brought_back(
     source.reopen()
     while source.store.catch_up():
         pass
-    assert "is empty since this machine was started anew" in source.store.look().missing
-    with pytest.raises(EmptyStateError, match="started anew"):
+    assert "has been empty since this machine rebooted" in source.store.look().missing
+    with pytest.raises(EmptyStateError, match="rebooted"):
         source.store.mark(source.lineage_of(2))
     held = source.store.held
     assert held is not None
@@ -151,7 +151,7 @@ def test_what_was_expected_is_lost_in_the_power_cut_too(
     Path(state_lock.precheck_path(str(source.lock))).write_bytes(b"")
     monkeypatch.setattr(state_lock, "boot_id", lambda: "the next boot")
     source.reopen()
-    assert "is empty since" in source.store.look().missing
+    assert "has been empty since" in source.store.look().missing
 
 
 def test_what_was_looked_at_in_this_boot_may_be_emptied(

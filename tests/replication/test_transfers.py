@@ -326,7 +326,7 @@ def word(number: int, term: int, greetings: tuple[bytes, bytes] = GREETINGS) -> 
 @pytest.mark.parametrize(
     ("said", "heard", "why"),
     [
-        ((word(1, 4), word(2, 5)), [4, 5], "ended the stream"),
+        ((word(1, 4), word(2, 5)), [4, 5], "closed the connection"),
         ((word(1, 4), word(1, 4)), [4], "altered or replayed"),
         ((word(2, 4), word(1, 5)), [], "altered or replayed"),
         ((word(1, 4, (b"another", b"stream")),), [], "altered or replayed"),

@@ -45,7 +45,7 @@ def test_a_term_that_cannot_be_moves_no_other(arbitration: Arbitration, term: in
     world.machines[world.leaders()[0]].power_off()
     world.run_for(SETTLE_MS)
     assert (world.leaders(), term_of(world)) == ([Name("cm2")], 65)
-    told = [line for line in world.log if f"knows term {term}, which cannot be" in line]
+    told = [line for line in world.log if f"impossibly high term {term}," in line]
     assert len(told) == 2  # Once by each of the others.
 
 

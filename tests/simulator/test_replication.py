@@ -349,7 +349,7 @@ def test_a_leader_that_only_a_witness_heard() -> None:
     world.network.heal()
     world.run_for(SETTLE_MS)
     assert world.machines[CM2].tree is None
-    assert "nobody confirms for long" in world.log[-1]
+    assert "its lag is unknown or above" in world.log[-1]
 
 
 def test_a_witness_knows_who_led_while_we_were_away() -> None:

@@ -43,7 +43,7 @@ async def test_only_one_member_becomes_the_home(tmp_path):
         assert (await order(one, leader, for_one)).text == f"{leader.name} leads"
         assert not leader.member.driver.state.fitness.inactive
         assert (await order(leader, other, for_leader)).ok
-        assert "in favour of" in (await order(one, other, for_one)).text
+        assert "was deactivated, so that" in (await order(one, other, for_one)).text
         assert activation.read(other.config.state_dir) == for_leader
 
 

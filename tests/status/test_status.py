@@ -200,7 +200,7 @@ def test_two_leaders_are_two() -> None:
     also = replace(LEADS, leader=C)
     state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
     warnings = status_of(FACTS, {}, state, NOW).warnings
-    assert "2 members say that they lead: cm1:1, cm3:1" in warnings
+    assert "split brain: 2 members say that they lead: cm1:1, cm3:1" in warnings
 
 
 def test_nobody_fit_is_said() -> None:

@@ -98,7 +98,7 @@ def test_an_adjustment_before_configure_is_refused(had: Had) -> None:
     """There is nothing to adjust."""
     had.expect("born")
     adjust(had)
-    assert "after configure" in had.expect("output", stream="supervisor")["line"]
+    assert "not configured yet" in had.expect("output", stream="supervisor")["line"]
 
 
 # --- hooks and probes ---

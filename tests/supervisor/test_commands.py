@@ -35,7 +35,7 @@ def test_released_by_notice(had: Had) -> None:
     for term in (1, 64, 65):
         had.order("start", term=term, for_ms=30_000)
         refused = had.expect("ControlleeChanged", state="stopped", term=term)
-        assert "released" in refused["because"]
+        assert "has already ended" in refused["because"]
         assert not had.living()
     had.order("start", term=66, for_ms=30_000)
     had.expect_up(66)
@@ -46,7 +46,7 @@ def test_start_after_its_deadline(had: Had) -> None:
     """A start whose deadline has passed starts nothing."""
     had.ready()
     had.order("raw", packet='{"do":"start","term":1,"deadline":1}')  # The daemon gives it up, too.
-    had.expect("output", stream="supervisor", line="start refused: its deadline has passed")
+    had.expect("output", stream="supervisor", line="start refused: the lease has already run out")
     assert not had.living()
 
 
@@ -113,7 +113,7 @@ def test_extend_moves_the_deadline(had: Had) -> None:
     until(lambda: boottime_ms() > extended + 5_500)
     assert had.living()
     had.order("extend", term=1, for_ms=300)
-    assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
 @pytest.mark.ci
@@ -154,7 +154,7 @@ def test_stop_of_what_never_started(had: Had) -> None:
     stopped = had.expect("ControlleeChanged", state="stopped")
     assert stopped["secret"]
     had.order("start", term=7, for_ms=30_000)
-    assert "released" in had.expect("ControlleeChanged")["because"]
+    assert "has already ended" in had.expect("ControlleeChanged")["because"]
 
 
 JUNK = (

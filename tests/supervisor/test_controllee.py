@@ -120,7 +120,7 @@ def test_user(had: Had) -> None:
     [
         ("/no/such/program", "set NEGOTIATOR to the full path"),
         (os.devnull, "make it executable"),
-        ("BAD", "no program for this machine"),
+        ("BAD", "this machine cannot execute it"),
     ],
 )
 def test_exec_fails(had: Had, tmp_path: Path, path: str, words: str) -> None:
@@ -291,7 +291,7 @@ def test_deadline_during_a_graceful_stop(had: Had) -> None:
     had.running("ignores-sigterm", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.order("extend", term=1, for_ms=300)
-    assert "deadline" in had.expect("ControlleeChanged", state="stopped", asked=True)["killed"]
+    assert "the lease " in had.expect("ControlleeChanged", state="stopped", asked=True)["killed"]
     assert not had.living()
 
 

@@ -156,7 +156,7 @@ def test_frozen_supervisor(had: Had) -> None:
     assert not had.living()
     had.order("patience", ms=30_000)
     had.order("start", term=1, for_ms=30_000)
-    assert "released" in had.expect("ControlleeChanged")["because"]
+    assert "has already ended" in had.expect("ControlleeChanged")["because"]
     had.order("start", term=2, for_ms=30_000)
     had.expect_up(2)
 
@@ -199,7 +199,7 @@ def test_frozen_daemon(had: Had) -> None:
     had.kill(had.daemon, signal.SIGSTOP)
     until(lambda: not had.living())
     had.kill(had.daemon, signal.SIGCONT)
-    assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
 
 
 @pytest.mark.full

@@ -67,7 +67,7 @@ def test_ends_by_itself(two: Pair, by_hand: bool) -> None:
         os.kill(two.outside.services()[0], signal.SIGKILL)
     stopped = two.had.expect("ControlleeChanged", state="stopped")
     assert (stopped["asked"], stopped["exec_failed"]) == (False, False)
-    assert "not by us" in stopped["because"]
+    assert "hadelect did not stop it" in stopped["because"]
     assert count(two, "kill") == (0 if two.outside.cgroup else 1)
     two.running()
 
@@ -91,8 +91,8 @@ def test_started_on_a_standby(two: Pair) -> None:
     two.ready()
     two.outside.do("start")
     until(lambda: not two.outside.services())
-    two.had.expect("output", line="NEGOTIATOR runs here although this member does not lead: "
-                   "not started by us: it was killed")  # fmt: skip
+    two.had.expect("output", line="NEGOTIATOR runs here although this member does not lead, "
+                   "and hadelect did not start it: it was killed")  # fmt: skip
     two.running()
 
 
@@ -128,7 +128,7 @@ def test_cannot_be_removed_at_the_start(with_kill: Pair) -> None:
     [
         ("4", "START ended with exit code 4"),
         ("hang", "START did not end within 8 s"),
-        ("deaf", "START ended well, but nothing runs after 8 s"),
+        ("deaf", "START succeeded, but nothing runs after 8 s"),
     ],
 )
 def test_start_fails(two: Pair, manner: str, words: str) -> None:
@@ -216,7 +216,7 @@ def test_cannot_be_removed_from_a_standby(with_kill: Pair) -> None:
     ask(two.outside.directory, "start")
     assert "cannot be killed" in two.had.expect("OrphanStillRunning")["because"]
     two.had.order("start", term=1, for_ms=30_000)
-    assert "not gone" in two.had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "has not ended yet" in two.had.expect("ControlleeChanged", state="stopped")["because"]
     two.outside.manners()
     two.had.expect("SupervisorReady")
     assert not two.outside.services()

@@ -67,7 +67,7 @@ def test_deadline(two: Pair) -> None:
     asked = boottime_ms()
     two.had.order("extend", term=1, for_ms=2_000)
     said = two.had.expect("ControlleeChanged", state="stopped")
-    assert "deadline passed" in said["because"]
+    assert "the lease was not renewed" in said["because"]
     assert said["at"] >= asked + 2_000
     assert not two.outside.services()
     assert not [line for line in two.outside.asked() if line.startswith("stop")]

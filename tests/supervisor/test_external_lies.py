@@ -40,7 +40,7 @@ def test_unit_dies_at_its_deadline(with_unit: Pair, lie: str) -> None:
     two.outside.manners(status=lie)
     two.running()
     two.had.order("extend", term=1, for_ms=1000)
-    assert "deadline" in two.had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in two.had.expect("ControlleeChanged", state="stopped")["because"]
     assert not two.outside.services()
 
 
@@ -61,10 +61,10 @@ def test_said_against_the_unit(with_unit: Pair) -> None:
     two = with_unit
     two.raised()
     two.outside.manners(status="3")
-    lie = f"STATUS says stopped, but {two.outside.cgroup} holds a process"
+    lie = f"STATUS says stopped, but {two.outside.cgroup} still has a process"
     two.had.expect("output", stream="supervisor", line=lie)
     two.outside.manners(status="1")
-    unknown = "STATUS ended with exit code 1: that is unknown, not stopped"
+    unknown = "STATUS ended with exit code 1, so it is unknown whether the scheduler runs"
     two.had.expect("output", stream="supervisor", line=unknown)
     assert two.outside.services()
 

@@ -85,7 +85,7 @@ def test_deadline(had: Had, kind: str, tree: str) -> None:
     had.order("extend", term=1, for_ms=200)
     ended = had.expect("ControlleeChanged", state="stopped")
     assert not had.living()
-    assert "deadline" in ended["because"]
+    assert "the lease " in ended["because"]
 
 
 @pytest.mark.ci

@@ -99,7 +99,7 @@ def test_time_limit(had: Had, tmp_path: Path) -> None:
     stubborn = STUBBORN.format(pids=pids)
     told = ran(had, f"setsid sh -c '{stubborn}' & (sh -c '{stubborn}' &) ; {stubborn}", 4.0)
     assert "not ended after 4 s" in told["because"]
-    asleep = "this machine did not run" in told["because"]  # It proves nothing.
+    asleep = "this machine was frozen" in told["because"]  # It proves nothing.
     assert told["outcome"] == ("unknown" if asleep else "failed")
     assert not [pid for pid in pids_in(pids, 3) if is_alive(pid)]
 
@@ -232,7 +232,7 @@ def test_deadline_during_a_hook(had: Had) -> None:
     had.order("start", term=1, for_ms=FAR_MS)
     had.expect("ControlleeChanged", state="running")
     had.order("extend", term=1, for_ms=1_000)
-    assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
     had.order("cancel", id=1)
     had.expect("ActionFinished")
     assert not had.living()

@@ -151,7 +151,7 @@ def test_a_deadline_is_held_while_a_start_waits(had: Had) -> None:
     with installing(had):
         had.order("start", term=1, for_ms=200)
         stopped = had.expect("ControlleeChanged", state="stopped", term=1)
-        assert "deadline" in stopped["because"]
+        assert "the lease " in stopped["because"]
     assert not had.living()
 
 

@@ -33,7 +33,7 @@ def test_asked_stop(stuck: Had, tmp_path: Path) -> None:
     assert said["term"] == 1
     stuck.order("start", term=65, for_ms=30_000)
     refused = stuck.expect("ControlleeChanged", state="stopped", term=65)
-    assert "not gone" in refused["because"]
+    assert "has not ended yet" in refused["because"]
     (tmp_path / "gone").touch()
     stopped = stuck.expect("ControlleeChanged", state="stopped", term=1)
     assert stopped["secret"]

@@ -50,9 +50,9 @@ def test_another_start_ends_the_earlier_term() -> None:
 def test_retitle_needs_the_term_in_force() -> None:
     """Only the running leadership goes on under another term, and only a higher one."""
     terms = Terms()
-    assert "not the one in force" in terms.change_term(1, 2)
+    assert "not the supervisor's current term" in terms.change_term(1, 2)
     terms.bind(5)
-    assert "not the one in force" in terms.change_term(4, 9)
+    assert "not the supervisor's current term" in terms.change_term(4, 9)
     assert "not above" in terms.change_term(5, 5)
     assert "not above" in terms.change_term(5, 4)
     hashed = terms.secret_hash

@@ -136,7 +136,7 @@ def test_deadline_passed_while_frozen(had: Had, tmp_path: Path) -> None:
     until(lambda: set(children_of(supervisor)[supervisor]) - ours)  # The next init: it has spoken.
     had.kill(had.daemon, signal.SIGCONT)
     stopped = had.expect("ControlleeChanged", state="stopped")
-    assert "before it was started" in stopped["because"]
+    assert "before the scheduler was started" in stopped["because"]
     assert not ran.exists()
 
 

@@ -95,7 +95,7 @@ def test_deadline(had: Had, kind: str) -> None:
     stopped = had.expect("ControlleeChanged", state="stopped")
     assert stopped["at"] >= asked + 300
     assert not had.living()
-    assert "deadline passed" in stopped["because"]  # Says the init; on a busy machine the daemon.
+    assert "not renewed" in stopped["because"]  # Says the init; on a busy machine the daemon.
 
 
 @one_tree_first
@@ -127,7 +127,7 @@ def test_stop(had: Had, kind: str) -> None:
     assert stopped["next_secret_hash"] not in ("", secret_hash)
     had.order("start", term=1, for_ms=30_000)
     refused = had.expect("ControlleeChanged")
-    assert "released" in refused["because"]
+    assert "has already ended" in refused["because"]
     had.order("start", term=2, for_ms=30_000)
     had.expect_up(2)
 

@@ -124,8 +124,10 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
         text = f"the scheduler was stopped, but {leaving.called_off}; see `{HADELECT} status`"
         state.do(Answer(leaving.command, ok=False, text=text, unknown=True))
     elif leaving.command:
-        to = leaving.successor or "whoever is fit"
-        state.answer(leaving.command, f"resigned from term {state.term} in favour of {to}", ok=True)
+        to = leaving.successor or "any head node that can lead"
+        state.answer(
+            leaving.command, f"resigned from term {state.term}, and hands over to {to}", ok=True
+        )
 
 
 def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover) -> None:
@@ -156,7 +158,10 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
     if refusal := refusal or start_gate.unasked_refusal(state, asked.to, asked.unsaved_ms):
         state.answer(asked.id, refusal, ok=False)
         return
-    trouble = f"as leader: {asked.because}; once that is repaired: `{HADELECT} retry {rules.me}`"
+    trouble = (
+        f"it had trouble as leader: {asked.because}; once that is repaired: `{HADELECT} retry"
+        f" {rules.me}`"
+    )
     state.fitness = replace(state.fitness, trouble=trouble, has_made_way=True)
     cooldown.begin(rules, state)
     begin_resign(rules, state, ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id))
@@ -262,7 +267,7 @@ def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
     if refusal := handover_refusal(rules, state, asked):
         state.answer(asked.id, refusal, ok=False)
     elif asked.dry_run:
-        text = f"would move from {rules.me} to {successor or 'whoever is fit'}"
+        text = f"would move from {rules.me} to {successor or 'any head node that can lead'}"
         state.answer(asked.id, text, ok=True)
     elif state.controllee.state is ControlleeState.STOP_FAILED:
         resign(rules, state, leaving)  # The operator has forced this, and is responsible.
@@ -277,18 +282,18 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
     if asked.to == rules.me:
         return f"{rules.me} leads already"
     if rules.hold:
-        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+        return f"{held(rules.hold)}; first run `{end_of(rules.hold)}`"
     if rules.primary == rules.me and not (asked.force or unready_because(state)):
-        return f"{rules.me} is the primary and would take its place back at once; drain it instead"
+        return f"{rules.me} is the primary and would take over again at once; drain it instead"
     if asked.to in rules.identity.witnesses:
         return f"{asked.to} is a witness, which never leads"
     if asked.to and asked.to not in rules.identity.members:
         return stranger(asked.to)
     stuck = state.controllee.state is ControlleeState.STOP_FAILED
     if stuck and not asked.force:
-        return "the scheduler cannot be killed (stop_failed); --force --reason moves all the same"
+        return "the scheduler cannot be killed (stop_failed); --force --reason moves anyway"
     if state.leaving and not (asked.force and stuck):
-        return f"it is leaving already: {state.leaving.because}"
+        return f"the leader is already handing over: {state.leaving.because}"
     if asked.to and not is_candidate_peer(rules, state.peer(asked.to), state.now):
         return why_cannot_lead(rules, state, asked.to)
     if not asked.to and not asked.force and best_successor(rules, state, state.now) is None:
@@ -361,7 +366,7 @@ def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
     if view.peer_state.drained:
         return f"{name} is drained; undrain it first"
     if view.peer_state.fit and not is_backed(rules, name, view.peer_state):
-        return f"{name} hears too few members to be elected"
+        return f"{name} reaches too few members to be elected"
     return f"{name} is not fit: {view.peer_state.unfit_because or 'it is starting'}"
 
 

@@ -75,7 +75,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
         unable = resign.unable_successor(state, to, override="drain --force")
         return resign.move_refusal(rules, state, to) or unable
     if rules.hold:
-        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+        return f"{held(rules.hold)}; first run `{end_of(rules.hold)}`"
     return (
         f"it leads, and no other head node is reachable, fit and not drained: `{HADELECT} status`"
         f" says why; {FORCE}"
@@ -132,7 +132,7 @@ def go_on(rules: Rules, state: Draft, pending: PendingDrain) -> None:
 def refusal_of_standby(rules: Rules, state: State) -> str:
     """Return why this standby cannot be drained now, or "" if it can."""
     if rules.hold and rules.holds:
-        return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
+        return f"{held(rules.hold)}; first run `{end_of(rules.hold)}`"
     is_led_afar = state.leader not in reached(rules, state, state.now)
     if is_led_afar and leader_lives(state, state.now):
         return ""

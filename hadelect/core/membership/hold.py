@@ -88,7 +88,7 @@ def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
 
 def in_words(hold: Hold | None) -> str:
     """Return a sentence about this pause or disable, or about its end if `hold` is None."""
-    return held(hold) if hold else "others may lead again"
+    return held(hold) if hold else "other head nodes may lead again"
 
 
 def with_hold(state: State, config: PoolConfig, hold: Hold | None) -> PoolSettings:
@@ -120,14 +120,14 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
 def refusal_of_leader(rules: Rules, state: State) -> str:
     """Return why this leader can neither begin nor end a pause or disable now, or "" if it can."""
     if state.leaving is not None:
-        return f"the leader is leaving: {state.leaving.because}"
+        return f"the leader is handing over: {state.leaving.because}"
     return state.fitness.store or change_under_way(rules, state)
 
 
 def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
     """Return why this leader cannot begin the pause or disable `hold`, or "" if it can."""
     if rules.hold:
-        return f"{held(rules.hold)} already"
+        return f"the pool is in this state already ({held(rules.hold)})"
     if hold.holder != rules.me and not (asked.dry_run and hold.holder in rules.others):
         return f"{rules.me} leads, not {hold.holder}"
     there = [rules.me, *reached(rules, state, state.now)]
@@ -148,7 +148,7 @@ def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name])
         if name not in rules.voters:
             return stranger(name)
         if name in there:
-            return f"{name} is heard, it is not lost: leave out --lost {name}"
+            return f"{name} answers, so it is not lost: leave out --lost {name}"
     if absent and not rules.counts_votes:
         return (
             "in mode none, a lost member would start a scheduler when it returns: start it, or"
@@ -167,12 +167,14 @@ def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
         return ""
     remedy = f"start it, or `{HADELECT} member remove` it"
     if LOCK in silent:
-        remedy = "mount it"
+        remedy = "mount the file system with HAD_LOCK_FILE"
     elif rules.uses_lock:
         remedy = "start it, or bring the file server back"
     elif rules.counts_votes:
         remedy = f"start it, or add {' '.join([f'--lost {name}' for name in silent])}"
-    return f"all members must know of it, and {' '.join(silent)} does not answer: {remedy}"
+    return (
+        f"all members must learn of this command, but {' '.join(silent)} does not answer: {remedy}"
+    )
 
 
 def refusal_to_end(rules: Rules, state: State) -> str:
@@ -180,7 +182,7 @@ def refusal_to_end(rules: Rules, state: State) -> str:
     if rules.hold is None:
         return NOT_HELD
     if state.fitness.foreign and is_idle(state):
-        return f"{state.fitness.foreign}: end it first, or two would run"
+        return f"{state.fitness.foreign}: stop that process first, or two schedulers would run"
     return too_few_confirm(rules, state, rules.voters)
 
 
@@ -195,12 +197,12 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
     if asked.lost != hold.holder or rules.holds:
         return f"{hold.holder} keeps the scheduler, not {asked.lost}: type `{end_of(hold)}`"
     if reaches(rules, state.peer(hold.holder), state.now):
-        return f"{hold.holder} is heard, it is not lost: type `{end_of(hold)}`"
+        return f"{hold.holder} answers, so it is not lost: type `{end_of(hold)}`"
     if left := may_still_run_ms(state, (hold.holder,)):
-        return f"{hold.holder} may still run: ask again in {left / 1000:.0f} s"
+        return f"{hold.holder} may still run the scheduler: ask again in {left / 1000:.0f} s"
     # The hold may have ended while this member was cut off, and another member may lead by now.
     if leader_lives(state, state.now):
-        return f"others hear that {state.leader} leads: look at `{HADELECT} status`"
+        return f"other members report that {state.leader} leads: look at `{HADELECT} status`"
     return too_few_confirm(rules, state, rules.voters)
 
 
@@ -211,9 +213,16 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         return f"the pool has had no leader yet: see `{HADELECT} status`"
     config = config if state.leaderless else without_beginning(rules, config)
     if config.before or config.hold:
-        return f"{held(config.hold)} already" if config.hold else "a change is under way"
+        return (
+            f"the pool is in this state already ({held(config.hold)})"
+            if config.hold
+            else "a change of the pool's settings is under way"
+        )
     if absent and rules.uses_lock:
-        return "without the lock, --lost is not possible: a lost member could take it unseen"
+        return (
+            "--lost is not possible while the lock cannot be reached, because a lost member could"
+            " still take the lock"
+        )
     there = [rules.me, *reached(rules, state, state.now)]
     silent = [name for name in rules.voters if name not in there + list(absent)]
     if refusal := refusal_of_absent(rules, absent, there) or refusal_for_silent(rules, silent):
@@ -223,7 +232,10 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         return f"a leader can be elected: type this again when `{HADELECT} status` shows one"
     if rules.voters[0] in absent:  # Otherwise both halves of a split network could do this.
         first = rules.voters[0]
-        return f"without a leader, only the half with {first} may do this: {force_without(absent)}"
+        return (
+            f"without a leader, only the members that reach {first} may do this:"
+            f" {force_without(absent)}"
+        )
     if left := absent and may_still_run_ms(state, absent):
         return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
     for name in required_voters(rules, absent):
@@ -307,7 +319,9 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
     elif state.now >= begun.since + 2 * rules.lease_ms:
         impose(rules, state, replace(done, now=first.before))
         silent = " ".join(missing) or "its own disk"
-        state.answer_unknown(begun.command, f"no answer from {silent}, so it is taken back")
+        state.answer_unknown(
+            begun.command, f"no answer from {silent}, so the command is being undone"
+        )
     else:
         return
     state.leaderless = None
@@ -350,4 +364,6 @@ def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: Hold
     before = without_hold(config.before) if config.before else None
     impose(rules, state, PoolConfig(term, config.number + 1, without_hold(config.now), before))
     state.warn(Kind.HOLD_GIVEN_UP, keeper=str(asked.lost), because=asked.because)
-    state.answer(asked.id, f"{asked.lost} is gone, others may lead again", ok=True)
+    state.answer(
+        asked.id, f"{asked.lost} is declared lost, so other head nodes may lead again", ok=True
+    )

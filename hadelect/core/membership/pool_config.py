@@ -304,7 +304,10 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
     if leading is None or change is None:
         return
     if change.command:
-        text = f"not changed: {sender} has a newer list; look at it with `{HADELECT} member list`"
+        text = (
+            f"not changed: {sender} has a newer list of members; look at it with `{HADELECT}"
+            " member list`"
+        )
         state.answer(change.command, text, ok=False)
         state.leading = replace(leading, change=None)
     else:
@@ -413,7 +416,7 @@ def in_words(config: PoolConfig) -> str:
     names = " ".join(now.members) + "".join(f" {name} (witness)" for name in now.witnesses)
     way = " (the change is under way)" if config.before else ""
     hold = f"; {held(now.hold)}" if now.hold else ""
-    return f"list {config.number}{way}: {names}; lease {now.lease_ms / 1000:g} s{hold}"
+    return f"member list {config.number}{way}: {names}; lease {now.lease_ms / 1000:g} s{hold}"
 
 
 def fields_of(config: PoolConfig) -> dict[str, str]:
@@ -523,7 +526,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     if leading is None:
         return f"{rules.me} does not lead; ask {state.leader or 'the leader, once there is one'}"
     if state.leaving is not None:
-        return f"the leader is leaving: {state.leaving.because}"
+        return f"the leader is handing over: {state.leaving.because}"
     if under_way := change_under_way(rules, state):
         return under_way
     assert config is not None
@@ -537,7 +540,10 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
         return "a member is named twice"
     if raised := [name for name in asked.members if name in config.now.witnesses]:
         names = " ".join(raised)
-        return f"{names}: a witness has no state: remove it, then add it again as a head node"
+        return (
+            f"{names}: a witness has no copy of the state; remove it, then add it again as a head"
+            " node"
+        )
     if len({*wanted, *config.now.voters}) > TERM_STRIDE:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
@@ -588,7 +594,7 @@ def change_under_way(rules: Rules, state: State) -> str:
         return ""
     holders = leading.offer.holders if leading.offer else rules.peers
     missing = " ".join([name for name in rules.peers if name not in holders])
-    return f"a change is under way; it waits for {missing or 'a disk'}"
+    return f"a change of the pool's settings is under way; it waits for {missing or 'a disk'}"
 
 
 def upgrade_refusal(peers: Iterable[PeerView]) -> str:
@@ -620,7 +626,7 @@ def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
     impose(rules, state, forced)
     lost = " ".join(asked.lost)
     state.warn(Kind.CONFIG_FORCED, lost=lost, because=asked.because, **fields_of(forced))
-    state.answer(asked.id, f"{in_words(forced)}; gone for good: {lost}", ok=True)
+    state.answer(asked.id, f"{in_words(forced)}; removed as lost: {lost}", ok=True)
 
 
 def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
@@ -642,7 +648,9 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
         return f"{' '.join(unknown)}: no other member of this pool has this name"
     rest = [name for name in rules.voters if name not in asked.lost]
     if not rules.is_voter and rest:
-        return f"{rules.me} is no member: type this on {rest[0]}, or name that one as lost, too"
+        return (
+            f"{rules.me} is not a member: type this on {rest[0]}, or name that member as lost, too"
+        )
     if set(rules.identity.members) <= set(asked.lost) and (rest or state.fitness.program):
         return "only witnesses would be left, and they never lead: begin a new pool"
     there = (rules.me, *reached(rules, state, now))
@@ -651,9 +659,12 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
     if rules.uses_lock and LOCK not in there:
         return "the file system with HAD_LOCK_FILE must answer first"
     if takes_part and rules.has_majority(rest):
-        return f"a majority is there: it elects a leader; then use `{HADELECT} member remove`"
+        return (
+            "the remaining members are a majority: wait until they elect a leader, then use"
+            f" `{HADELECT} member remove`"
+        )
     if left := may_still_run_ms(state, asked.lost):
-        return f"one of them may still lead: ask again in {left / 1000:.0f} s"
+        return f"a lost member may still lead: ask again in {left / 1000:.0f} s"
     return ""
 
 
@@ -846,7 +857,11 @@ def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     assert config is not None
     assert leading is not None
     assert leading.change is not None
-    why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
+    why = (
+        f"not changed: no answer from {silent}"
+        if silent
+        else "not changed: too few members may vote yet"
+    )
     if still_required(own, leading, offer):
         why += f"; has {HAD_UNIT} been started there?"
     state.warn(Kind.CHANGE_FAILED, failure=why)

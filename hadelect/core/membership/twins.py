@@ -57,9 +57,9 @@ def objection(rules: Rules, name: Name, hello: Hello) -> str:
     if rules.counts_machine(name, hello.machine):
         return ""
     return (
-        f"two machines have answered under the name {name}, and the pool counts the vote of the"
-        " other one; stop hadelect on the wrong one. If the other one stays off, this one counts"
-        " as soon as a leader and a majority without that name are up"
+        f"two machines have answered under the name {name}, and the pool accepts only the vote of"
+        " the other machine; stop hadelect on the wrong one. If the other machine stays off, the"
+        " pool accepts this one as soon as the remaining members have a majority and a leader"
     )
 
 
@@ -106,7 +106,9 @@ def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
         machine = machine_to_count(rules, state, name, machines.get(name))
         if machine and machine != machines.get(name):
             chosen = tuple({**machines, name: machine}.items())
-            change = ConfigChange(replace(config.now, machines=chosen), f"{name} has a twin")
+            change = ConfigChange(
+                replace(config.now, machines=chosen), f"two machines use the name {name}"
+            )
             state.leading = replace(leading, change=change)
             state.warn(Kind.TWIN_CHOSEN, member=name, machine=machine)
             return

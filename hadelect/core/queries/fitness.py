@@ -90,12 +90,15 @@ def lock_trouble(rules: Rules, state: State) -> str:
         return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
     if state.lock_is_copy:
         return (
-            "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared one; only if"
-            f" that is gone for good, `systemctl restart {HAD_UNIT}`"
+            "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared file"
+            f" system; only if that is lost permanently, run `systemctl restart {HAD_UNIT}`"
         )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
     if lock.peer_state and hears_leader and lock.peer_state.term < state.term:
-        return f"HAD_LOCK_FILE does not show that {state.leader} leads: is it the shared one?"
+        return (
+            f"HAD_LOCK_FILE does not show that {state.leader} leads: is it on the shared file"
+            " system?"
+        )
     return ""
 
 

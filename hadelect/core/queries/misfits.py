@@ -62,10 +62,15 @@ def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
 def incompatibility_in_words(rules: Rules, state: State) -> str:
     """Return why an incompatible or unlisted peer forbids an election here."""
     for peer in blocking_misfits(rules, state):
-        return f"{peer.name} might lead beside us: {peer.refused_because}"
+        return (
+            f"{peer.name} is incompatible, and might become a second leader: {peer.refused_because}"
+        )
     for peer in state.peers:
         if peer.name in rules.guests and leads(rules, peer, state.now):
-            return f"{peer.name} leads; it is in our file, but not in the list that we know"
+            return (
+                f"{peer.name} leads; it is in the configuration file here, but not in the stored"
+                " list of members"
+            )
     return ""
 
 
@@ -106,13 +111,17 @@ def clone_refusal(rules: Rules, state: State) -> str:
     # because the other daemon may not know of the conflict yet.
     if state.may_be_clone:
         return (
-            "another HAD under this name may run the scheduler: stop the one that is a copy; if"
-            f" this is the right one, `systemctl restart {HAD_UNIT}`"
+            "another HAD with this member's name may run the scheduler: stop HAD on the wrong"
+            f" machine; if this machine is the right one, then run `systemctl restart {HAD_UNIT}`"
+            " here"
         )
     for peer in state.peers if rules.holds else ():
         is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
         if peer.misfit and peer.misfit.double and is_recent:
-            return f"{peer.name} hears another HAD under this name: stop the one that is a copy"
+            return (
+                f"{peer.name} is connected to another HAD with this member's name: stop HAD on the"
+                " wrong machine"
+            )
     return ""
 
 

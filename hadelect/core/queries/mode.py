@@ -57,4 +57,4 @@ def mode_trouble(rules: Rules, state: State) -> str:
         f"HAD_ARBITRATION = {rules.identity.arbitration.value} is new here{before}, and"
         f" {' '.join([peer.name for peer in missing])} must confirm it: write one mode into all"
         " files, and restart HAD where you have changed it"
-    ) + (f"; if gone for good: {force_without(silent)}" if silent else "")
+    ) + (f"; if a member is lost permanently, run {force_without(silent)}" if silent else "")

@@ -48,10 +48,14 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
         return
     version, because = state.version, outcome.because
     if outcome.status is FlushStatus.FAILED:
-        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {because}", version)
+        state.warn(
+            Matter.FLUSHED,
+            f"version {version} may not have reached another head node: {because}",
+            version,
+        )
     else:
         where = flushing.successor or "another head node"
-        state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
+        state.tell(Matter.FLUSHED, f"version {version} has reached {where}", version)
     state.had = replace(state.had, flushing=None)
     state.do(ActionDone(flushing.id, ok=outcome.status is FlushStatus.DONE, because=because))
 
@@ -59,19 +63,24 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
     """Return whether the next leader has the last writes, may still get them, or will not."""
     if not lineages.may_write(state, flushing.term):
-        return failed(f"here is {state.version} of a later leadership: nothing is taken")
+        return failed(
+            f"the copy here has version {state.version} from a later term, so no new version is"
+            " recorded"
+        )
     lasted, wanted = state.now - flushing.since, flushing.successor
     if not flushing.snapped:
         if state.live.missing or (state.live.scanned and not provenance.may_become_version(state)):
             why = state.live.missing or "the files were replaced"
-            return failed(f"nothing is left to take: {why}")
+            return failed(f"the last changes cannot be recorded: {why}")
         if lasted >= rules.flush_ms:
-            return failed(state.job.trouble or "it takes too long")
+            return failed(state.job.trouble or "recording the last version takes too long")
         return FlushOutcome(FlushStatus.WAITING)
     if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
         return FlushOutcome(FlushStatus.DONE)
     if lasted >= rules.flush_ms:
-        return failed(f"{wanted or 'nobody'} has not confirmed {state.version} in time")
+        return failed(
+            f"{wanted or 'another head node'} has not confirmed version {state.version} in time"
+        )
     if not may_be_reached(rules, state, flushing):
         return failed(
             f"the replication daemon of {wanted or 'any other head node'} cannot be reached"

@@ -18,14 +18,16 @@ STOP = (
 
 def on_accept(state: Draft, asked: Accept) -> None:
     if asked.loss and state.unflushed:
-        words = f"the last writes of term {state.unflushed} are given up: {asked.because}"
+        words = (
+            f"the loss of the last writes of term {state.unflushed} is accepted: {asked.because}"
+        )
         state.warn(Matter.OPERATOR, words)
         state.unflushed = NO_TERM
         if state.writer.exists:  # No start waits, so the operator only wants to end the warning.
             state.do(Answer(asked.id, ok=True, text=words))
             return
     if state.activity is Activity.WRITING and not asked.unsaved:
-        words = "consent applies only to a start, but a scheduler runs here"
+        words = "a loss can be accepted only before a start, but the scheduler already runs here"
         state.do(Answer(asked.id, ok=False, text=words + verdict.how_to_go_on(state)))
         return
     old = state.consent
@@ -36,9 +38,16 @@ def on_accept(state: Draft, asked: Accept) -> None:
     )
     if asked.unsaved:
         state.job = replace(state.job, again_at=state.now)
-        words = f"the next replacement here goes on even without room to save: {asked.because}"
+        words = (
+            "the files here will be replaced next time even if there is no room for a saved copy:"
+            f" {asked.because}"
+        )
     else:
-        what = "a start on no state at all" if asked.empty else "the loss of what is out of reach"
+        what = (
+            "a start with an empty state"
+            if asked.empty
+            else "the loss of the changes that cannot be fetched"
+        )
         words = f"{what} is accepted for the next start here: {asked.because}"
     state.warn(Matter.OPERATOR, words)
     state.do(Answer(asked.id, ok=True, text=words))

@@ -273,7 +273,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
     if state.activity is Activity.WRITING and update.leaving:
         provenance.on_stop_begun(state)
     if wrote and not state.writes:
-        words = f"takes no more versions under term {before.update.term}"
+        words = f"stops recording versions of the state in term {before.update.term}"
         state.tell(Matter.ROLE, words, state.version)
 
 
@@ -296,12 +296,18 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     state.live = replace(state.live, scan_due=due)
     # After a power cut, this note will tell how old the held version is.
     reports.note_at_once(rules, state)
-    words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
+    words = (
+        f"records versions of the state in term {term}, starting from"
+        f" {state.version or 'the files here'}"
+    )
     if not lineages.may_write(state, term):
         words = verdict.later_state_problem(state)
     state.tell(Matter.ROLE, words, state.version)
     if lost:  # HAD started the scheduler before it could learn of the newer version.
-        words = f"started on {state.version}: {state.known} was heard of too late, and is given up"
+        words = (
+            f"the scheduler was started on version {state.version} before the newer version"
+            f" {state.known} was known here, so the state lacks the changes of that version"
+        )
         state.warn(Matter.LOSS, words, state.known)
 
 
@@ -442,7 +448,10 @@ def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
     version = advert.lineage.version if advert.lineage else None
     if not conflicting(version, state.version):
         return
-    words = f"{peer.name} has another state {version} than ours: a store was lost or tampered with"
+    words = (
+        f"version {version} has different content on {peer.name} than here: a head node has lost"
+        " its stored versions, or somebody has changed them"
+    )
     state.warn(Matter.CONFLICT, words, version)
     if advert.leads and not state.writes:
         # Treat our files as an edited copy, so that they are saved before they are replaced.

@@ -212,23 +212,32 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
     """Return a phrase that says what a start on our copy would lose, or "" if no loss is known."""
     if state.writes:
         return ""
-    ours = f"here is {state.version}" if state.version else "this head node has no copy"
+    ours = (
+        f"this head node has version {state.version}"
+        if state.version
+        else "this head node has no copy"
+    )
     if state.known is not None and newer(state.known, state.version):
         if preparing.without:
             tried = ", ".join(dict.fromkeys(preparing.without))
-            return f"state {state.known} could not be had from {tried}: {preparing.because}"
+            return f"version {state.known} could not be fetched from {tried}: {preparing.because}"
         wrote = lineages.leader_of(rules, state.known.term)
-        return f"state {state.known}, which {wrote} wrote, is out of reach, {ours}"
+        return f"version {state.known}, which {wrote} wrote, cannot be fetched, and {ours}"
     last = lineages.leader_of(rules, state.terms.last_start)
     if state.held is None:
         may_start = may_start_without_copy(rules, state)
         return "" if may_start else f"{last} has run a scheduler on the pool's state, and {ours}"
     if lag.is_other_state(state):
-        return f"{last} ran its scheduler on another state than {state.version}, which is here"
+        return (
+            f"{last} ran the scheduler on a state that is unrelated to version {state.version} here"
+        )
     if terms.others_led_since(state):
-        return f"{last} led since, and what it wrote is not here"
+        return f"{last} has been the leader meanwhile, and its changes are not here"
     if lag.too_old(rules, state):
-        return f"nobody has confirmed for long that {state.version} is the newest state"
+        return (
+            f"version {state.version} here may be too old: its lag is unknown or above"
+            " REPLICATION_MAX_LAG"
+        )
     return ""
 
 
@@ -246,13 +255,16 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     )
     if may_lack_too_much(rules, state):
         return advice
-    return f"{advice}; if no other head node takes over, the scheduler starts soon without that"
+    return (
+        f"{advice}; if no other head node takes over, the scheduler starts soon, even without this"
+        " command"
+    )
 
 
 def loss_in_words(rules: ReplicationRules, state: State) -> str:
     length = lag.lag_ms(rules, state) if state.held else UNKNOWN_MS
     if length >= UNKNOWN_MS:
-        return "nobody knows how much"
+        return "the changes of an unknown length of time"
     return f"at most the changes of {length / 1000:.1f} s"
 
 
@@ -260,7 +272,11 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
     """Permit the start. `lost` is the result of `what_would_be_lost`."""
     because = ""
     if lost:
-        why = f"accepted: {state.consent.loss}" if state.consent.loss else "within the limit"
+        why = (
+            f"accepted: {state.consent.loss}"
+            if state.consent.loss
+            else "within REPLICATION_MAX_LAG"
+        )
         because = f"{lost}: {loss_in_words(rules, state)} are lost ({why})"
         state.warn(Matter.LOSS, because, state.known)
     if must_repair(state) and not state.shares_with:
@@ -273,7 +289,11 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
     state.had = replace(state.had, preparing=None, refused="", given_up=given_up)
     lag.on_permitted(rules, state)
     state.live = replace(state.live, checked_at=state.now)
-    state.tell(Matter.PREPARED, f"ready on {state.version or 'what is there'}", state.version)
+    state.tell(
+        Matter.PREPARED,
+        f"the scheduler may start on {state.version or 'the files here'}",
+        state.version,
+    )
     state.do(ActionDone(request, ok=True, because=because))
 
 
@@ -282,12 +302,17 @@ def start_unrepaired(state: Draft) -> str:
     term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"
-        because = f"started on nothing ({state.live.missing}), accepted: {why}"
+        because = (
+            f"the scheduler starts with an empty state ({state.live.missing}), accepted: {why}"
+        )
         if state.writes:
             state.provenance = Provenance(term, Phase.RUNNING, BreakCause.EMPTY_START)
         state.do(Waive())
     else:
-        because = f"{state.version} cannot be had: started on the files that are here"
+        because = (
+            f"version {state.version} is not available, so the scheduler starts on the files that"
+            " are here"
+        )
         crashed = state.provenance.phase is Phase.CRASHED
         gap = BreakCause.POWER_CUT if crashed else BreakCause.ADOPTED
         state.provenance = Provenance(max(term, state.provenance.term), Phase.EDITED, gap)

@@ -22,8 +22,8 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 # long after its usual time.
 LATE_CHECK_MS = 100
 STRANGER_WRITES = (
-    "somebody keeps writing to STATE_FILE here, although no scheduler of ours runs on it: end that"
-    " program. This copy is brought up to date later, or when this member takes over"
+    "somebody keeps writing to STATE_FILE here, although hadelect runs no scheduler here: stop"
+    " that program. This copy is brought up to date later, or when this member takes over"
 )
 
 

@@ -141,7 +141,7 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
 
 
 def on_version_taken(state: Draft, lineage: Lineage) -> None:
-    state.tell(Matter.VERSION, f"version {lineage.version} is taken", lineage.version)
+    state.tell(Matter.VERSION, f"version {lineage.version} is recorded", lineage.version)
     set_held(state, lineage)
 
 
@@ -214,8 +214,8 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     state.job = replace(state.job, lacks_room=event.failure is Failure.NO_ROOM_TO_SAVE)
     if state.job.lacks_room:
         because += (
-            f"; make room, or give that copy up: `{HADELECT} state accept --accept-unsaved"
-            " --reason WHY`"
+            f"; make room, or go on without a saved copy: `{HADELECT} state accept"
+            " --accept-unsaved --reason WHY`"
         )
     if isinstance(work, Restore):
         orders.on_restore_failed(state, because)
@@ -286,6 +286,7 @@ def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: F
         state.had = replace(state.had, preparing=tried)
     if failures == 1:
         words = (
-            f"version {work.lineage.version} could not be had from {work.source}: {event.because}"
+            f"version {work.lineage.version} could not be fetched from {work.source}:"
+            f" {event.because}"
         )
         state.warn(Matter.FAILED, words, work.lineage.version)

@@ -21,8 +21,8 @@ CAUSES = {
     BreakCause.VANISHED: "many of the leader's files were deleted or emptied",
     BreakCause.ROLLED_BACK: "files on the leader were replaced by older ones",
     BreakCause.OTHER_DIRECTORY: "another disk was mounted under the leader's scheduler",
-    BreakCause.POWER_CUT: "the state went on from the files that a power cut had left",
-    BreakCause.UNKNOWN: "the leader's files did not continue it",
+    BreakCause.POWER_CUT: "the scheduler was started on the files that a power cut had left",
+    BreakCause.UNKNOWN: "the leader's files were not based on this version",
 }
 HARMLESS = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.UNWATCHED)
 RANK = (Concern.LEFTOVER, Concern.KEPT, Concern.ALARM)
@@ -60,7 +60,12 @@ def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) ->
     ):
         cause = break_after(lineage, held)
         return before_break(cause) if cause else None
-    return left_behind(rules, state, lineage, f"{lineage.version} went on without it")
+    return left_behind(
+        rules,
+        state,
+        lineage,
+        f"this version has changes that the pool's version {lineage.version} lacks",
+    )
 
 
 def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
@@ -97,11 +102,15 @@ def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) ->
         return None
     mine = state.version
     if state.provenance.phase is Phase.CRASHED:
-        because = f"a power cut left these files; {lineage.version} is whole"
+        because = (
+            f"a power cut left these files, and the complete version {lineage.version} replaced"
+            " them"
+        )
         return left_behind(rules, state, lineage, because)
     if live_files_continue_held(state) and mine is not None:
         because = (
-            f"the scheduler wrote here after {mine}, and {lineage.version} went on without that"
+            f"the scheduler wrote here after version {mine}, and the pool's version"
+            f" {lineage.version} lacks these changes"
         )
         return left_behind(rules, state, lineage, because)
     if provenance.are_remains_of_deletion(state):

@@ -44,6 +44,6 @@ def warning(rules: ReplicationRules, state: State) -> str:
     return (
         f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
         f" {old} saves those writes from its disk as soon as both its daemons run and reach this"
-        " head node. If that disk is lost, give the writes up: type"
-        f" `{HADELECT} state accept --accept-loss --reason WHY` on {rules.me}"
+        f" head node. If that disk is lost, accept the loss: type `{HADELECT} state accept"
+        f" --accept-loss --reason WHY` on {rules.me}"
     )

@@ -145,7 +145,10 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
 
 def later_state_problem(state: State) -> str:
     term = state.had.update.term
-    return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
+    return (
+        f"its copy has version {state.version}, which is from a later term than {term}, so its"
+        " changes are not replicated"
+    )
 
 
 def fetch_problem(state: State) -> str:
@@ -154,16 +157,22 @@ def fetch_problem(state: State) -> str:
     if any(peer.failures < work.TRIES for peer in holders):
         return ""
     names = ", ".join(peer.name for peer in holders)
-    return f"the newest state cannot be had from {names}: {holders[0].because}"
+    return f"the newest state cannot be fetched from {names}: {holders[0].because}"
 
 
 def too_old_problem(state: State, *, lacks: bool) -> str:
     """`lacks` means that a newer version is known, but no reachable peer has it."""
     if lag.is_other_state(state):
-        return f"{state.version} here belongs to another state than the one that the pool ran on"
+        return f"version {state.version} here is unrelated to the state that the pool last used"
     if lacks:
-        return f"state {state.known} is out of reach, and {state.version} here is too old"
-    return f"{state.version} here is too old: nobody confirms for long that it is the newest"
+        return (
+            f"the newer version {state.known} cannot be fetched, and version {state.version} here"
+            " is too old"
+        )
+    return (
+        f"version {state.version} here may be too old: its lag is unknown or above"
+        " REPLICATION_MAX_LAG"
+    )
 
 
 def too_old_remedy(state: State) -> str:
@@ -171,7 +180,7 @@ def too_old_remedy(state: State) -> str:
     if state.writer.exists:
         return ""
     return (
-        f"; start the head node that has it, or accept the loss on this one:"
+        "; start the head node that has the newest state, or accept the loss on this one:"
         f" `{HADELECT} state accept --accept-loss --reason WHY`"
     )
 

@@ -273,7 +273,7 @@ def after_planned_end(save: Save, cause: BreakCause | None) -> Save:
     is_unwatched = save.concern is Concern.KEPT and cause is BreakCause.UNWATCHED
     if save.concern is not Concern.LEFTOVER and not is_unwatched:
         return save
-    return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
+    return Save(f"a planned move did not copy the last writes: {save.because}", Concern.ALARM)
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineage) -> Make | None:

@@ -141,7 +141,9 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
     if state.candidacy and state.candidacy.phase is Phase.VOTE:
         give_up(rules, state, state.candidacy)
     if (leading := state.leading) and leading.change and leading.change.command:
-        state.answer_unknown(leading.change.command, f"it goes on when this is repaired: {because}")
+        state.answer_unknown(
+            leading.change.command, f"the change continues when this fault is repaired: {because}"
+        )
         state.leading = replace(leading, change=replace(leading.change, command=0))
 
 
@@ -179,7 +181,7 @@ def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
     else:
         state.log(Kind.FAILURES_FORGOTTEN, because=asked.because)
         text = (
-            f"the failures of {rules.me} are forgotten, it counts as fit; `{HADELECT} status` shows"
-            f" whether {rules.identity.controllee} goes on running"
+            f"the failures of {rules.me} are forgotten, so it may lead again; `{HADELECT} status`"
+            f" shows whether {rules.identity.controllee} goes on running"
         )
         state.answer(asked.id, text, ok=True)

@@ -158,7 +158,7 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
         return
     proof = DeathProof(event.term, rules.me, event.secret)
     release(state, proof)
-    state.send(rules.peers, Resign(proof, None, event.because or "its scheduler is verified dead"))
+    state.send(rules.peers, Resign(proof, None, event.because or "its scheduler has ended"))
 
 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:

@@ -97,7 +97,7 @@ def restart_refusal(rules: Rules, state: State) -> str:
         where = f"{state.leader} leads" if state.leader else "nobody leads"
         return f"{name} does not run on {rules.me}: {where}"
     if state.leaving:
-        return f"{rules.me} is leaving: {state.leaving.because}"
+        return f"{rules.me} is handing over: {state.leaving.because}"
     if state.leading.restarting:
         return f"{name} is being restarted already"
     if controllee is ControlleeState.RUNNING or state.restart_at is not None or is_idle(state):

@@ -206,13 +206,20 @@ def cancel(state: Draft) -> None:
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
     """Return a sentence that says why the scheduler's start has to wait."""
     if state.gate.awaits_mark:
-        return "the members have not stored its start yet: see whether their disks take writes"
+        return (
+            "the members have not recorded this start yet: check that they can write to"
+            " HAD_STATE_DIR"
+        )
     wanted = missing_version(rules, state, mine)
     if wanted is None:
         return mine.problem or "its replication daemon checks the state files first"
     version, holder = wanted
-    here = f"here is {mine.version}" if mine.version else "here is none"
-    return f"waits for state {version}{f' from {holder}' if holder else ''}, {here}"
+    here = (
+        f"this head node has version {mine.version}"
+        if mine.version
+        else "this head node has no copy"
+    )
+    return f"waits for version {version}{f' from {holder}' if holder else ''}; {here}"
 
 
 # --- What the peers say about their copies ---
@@ -443,8 +450,8 @@ def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
         return f"its last changes could not be handed over: {trouble}; --force moves anyway"
     if because := no_link(rules, state, to):
         return (
-            f"{to} would not get its last changes, the replication daemons of both cannot talk:"
-            f" {because}; repair that, or lose the changes with --force"
+            f"{to} would not get the last changes, because the two replication daemons cannot"
+            f" connect: {because}; repair that, or lose the changes with --force"
         )
     return ""
 
@@ -457,8 +464,8 @@ def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
     if theirs is None or not too_old(rules, state, theirs):
         return ""
     if theirs.version is None:
-        return f"{to} has no copy yet; let it catch up, or --force"
-    return f"{to}'s state is too old: {age(theirs)}; let it catch up, or --force"
+        return f"{to} has no copy yet; let it catch up, or use --force"
+    return f"{to}'s state is too old: {age(theirs)}; let it catch up, or use --force"
 
 
 def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:

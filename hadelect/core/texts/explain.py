@@ -148,7 +148,7 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
     if state.controllee.state is ControlleeState.STOP_FAILED:
         yield blocking_reason(Topic.STOP_FAILED, name=name)
     if state.leaving:
-        successor = state.leaving.successor or "whoever is fit"
+        successor = state.leaving.successor or "any head node that can lead"
         yield blocking_reason(Topic.LEAVING, successor=successor, because=state.leaving.because)
     controllee = state.controllee
     yield reason(

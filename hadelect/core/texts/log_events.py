@@ -22,18 +22,21 @@ class Kind(Enum):
     """
 
     # The member itself.
-    STARTS = "starts"
+    STARTS = "HAD starts"
     READY = "ready: no scheduler is left from the last run"
     RELOADED = "{outcome}"
     RELOADED_UNCHANGED = "{unchanged}"
     SHUTS_DOWN = "{signal}"
-    WAS_STALLED = "it was not scheduled for {stalled_ms} s"
-    DISK_FAILED = "the state directory does not take writes: {because}"
-    DISK_WORKS = "the state directory takes writes again"
-    LAST_RECORD_FAILED = (
-        "the last record was not written ({because}): after its restart it must wait to vote"
+    WAS_STALLED = (
+        "this HAD did not run for {stalled_ms} s: it was frozen, or its machine is too busy"
     )
-    COOLDOWN_OVER = "its cooldown is over: fit again"
+    DISK_FAILED = "HAD_STATE_DIR cannot be written: {because}"
+    DISK_WORKS = "HAD_STATE_DIR can be written again"
+    LAST_RECORD_FAILED = (
+        "election.record could not be written at the stop ({because}), so this member must wait"
+        " before it votes after its next start"
+    )
+    COOLDOWN_OVER = "its cooldown is over, so it may lead again"
     FAILURES_FORGOTTEN = "its failures are forgotten: {because}"
     NOT_READY = "not ready yet: {because}"
     READY_TO_TAKE_OVER = "ready to take over"
@@ -41,49 +44,64 @@ class Kind(Enum):
     UNDRAINED = "undrained by an operator: {because}"
 
     # Why the member becomes a candidate.
-    NO_LEADER = "no leader is known"
+    NO_LEADER = "this member has found no leader"
     LEADER_SILENT = "no heartbeat from {leader} for {silence_ms} s"
-    LEADER_UNHEARD = "no more word of {leader}, which only others heard"
+    LEADER_UNHEARD = "no more reports of the leader {leader}, which only other members could reach"
     LEADER_RESIGNED = "{leader} resigned from term {term}: {because}"
-    LEADER_DIED = "death notice of {leader}, term {term}"
-    IS_SENIOR = "{candidate} asks for votes and we are senior"
+    LEADER_DIED = "the supervisor on {leader} reported that its scheduler of term {term} has ended"
+    IS_SENIOR = "{candidate} asks for votes, but this member has priority over it"
 
     # How an election goes.
-    ELECTED = "votes of {voters}; {because}"
+    ELECTED = "elected by the votes of {voters}; reason for the election: {because}"
     FOLLOWS = "{leader} leads term {term}"
     STILL_LEADS = "{leader} leads (term {term})"
-    PEER_HEARS_LEADER = "{peer} hears {leader} (term {term})"
-    LEADER_ANSWERS = "{leader} answers a probe: it is alive"
-    GIVES_WAY = "gives way to senior {candidate}"
+    PEER_HEARS_LEADER = "{peer} reports that {leader} still leads (term {term})"
+    LEADER_ANSWERS = "the leader {leader} has answered, so it is alive"
+    GIVES_WAY = "withdraws from the election, because {candidate} has the higher priority"
     VOTES = "votes for {candidate}"
-    TOO_FEW_VOTES = "votes: {votes}, needs {needed}{refusals}"
+    TOO_FEW_VOTES = "was not elected (votes: {votes}, needs {needed}){refusals}"
     MAY_NOT_STAND = "{obstacle}"
     FENCED = "HAD_FENCE_COMMAND: {leader} is fenced"
     FENCE_FAILED = (
-        "{hook} failed ({because}): no take-over from {leader}, tried again in {wait_ms} s"
+        "{hook} failed ({because}), so this member does not take over from {leader}; it tries"
+        " again in {wait_ms} s"
     )
 
     # How a leader stops leading.
     RESIGNS = "stops its scheduler: {because}"
-    RESIGNS_TO = "stops its scheduler, in favour of {successor}: {because}"
+    RESIGNS_TO = "stops its scheduler, to hand over to {successor}: {because}"
     SUCCESSOR_DECLINES = "does not wait for {successor}, which cannot take over: {because}"
     PRIMARY_WAITS = (
-        "the primary {primary} has failed {failures} times soon after it took its place back, so it"
+        "the primary {primary} has failed {failures} times soon after it took over again, so it"
         " waits {wait_ms} s; once it is repaired: `{hadelect} handover --to {primary}`"
     )
     RESIGNED = "{because}"  # Its field `ended_ms` says how long ago the scheduler ended.
-    LEASE_RAN_OUT = "its authority ran out: not enough members answered a heartbeat in time"
-    LOCK_RAN_OUT = "its authority ran out: it could not renew the lock in time"
+    LEASE_RAN_OUT = "its lease ran out: not enough members answered a heartbeat in time"
+    LOCK_RAN_OUT = "its lease ran out: it could not renew the lock in time"
     REMOVED = "it was removed from the pool: its scheduler is killed"
-    LIST_OUTDATED = "it has an outdated list: its scheduler is killed"
-    MAY_BE_CLONE = "{because}: our scheduler is killed"
+    LIST_OUTDATED = "its list of members was outdated, so it kills its scheduler"
+    MAY_BE_CLONE = "{because}; this member kills its scheduler"
 
     # When two leaders meet.
-    YIELDS = "{rival} leads term {term}{source}: our scheduler is killed, then we follow"
-    YIELDS_TO_DEAF = "{rival} leads and cannot hear us, we hear it: we yield"
-    YIELDS_TO_MISFIT = "{rival} leads, too, and refuses us: our scheduler is killed"
-    STAYS = "{rival} leads term {term}, too; we are senior and stay"
-    TERM_RAISED = "leads on as term {term}: above another leader's; the scheduler is not touched"
+    YIELDS = (
+        "split brain: {rival} also leads, in term {term}{source}; this member kills its"
+        " scheduler, and becomes a standby"
+    )
+    YIELDS_TO_DEAF = (
+        "split brain: {rival} also leads, and gets no messages from here; this member kills its"
+        " scheduler, and becomes a standby"
+    )
+    YIELDS_TO_MISFIT = (
+        "split brain: {rival} also leads, with an incompatible configuration; this member kills"
+        " its scheduler"
+    )
+    STAYS = (
+        "split brain: {rival} also leads, in term {term}; this member has the higher priority,"
+        " and stays the leader"
+    )
+    TERM_RAISED = (
+        "raises its term to {term}, above every term that it has seen; the scheduler keeps running"
+    )
 
     # Evidence for or against a split brain. A field `ended_ms` says how long ago the kill was.
     KILLED_IN_TIME = "{scheduler} was killed {ended_ms} s ago, before the lease ended"
@@ -107,20 +125,24 @@ class Kind(Enum):
     TWIN_CHOSEN = "two machines use the name {member}: only the vote of machine {machine} counts"
     PEER_UNVERIFIED = "does not lead: {obstacle}"
     TERM_NOT_BELIEVED = (
-        "{peer} says that it knows term {term}, which cannot be: not believed; look after its"
-        " HAD_STATE_DIR and its release"
+        "{peer} reports the impossibly high term {term}, which is ignored; check HAD_STATE_DIR"
+        " and the release of hadelect on that member"
     )
     MODE_CONFIRMED = "all members have confirmed HAD_ARBITRATION = {mode}"
     CHANGES_MEMBERS = "changes the members: {because}"
     CHANGE_FAILED = "{failure}"
     CONFIG_AGREED = "{config}"
-    CONFIG_LEARNED = "{config}, says {peer}"
-    CONFIG_FORCED = "{config}; gone for good: {lost}: {because}"
-    CONFIG_DIFFERS = "the pool has another configuration"
+    CONFIG_LEARNED = "{config}; received from {peer}"
+    CONFIG_FORCED = "{config}; removed as lost: {lost}: {because}"
+    CONFIG_DIFFERS = (
+        "withdraws from the election, because it has received newer settings of the pool"
+    )
     HOLD_ORDERED = "{hold}: {because}"
     HOLD_WITHOUT_LEADER = "{hold}, without a leader: {because}"
-    PAUSE_RAN_OUT = "the pause is over and {keeper} does not lead: others may lead again"
-    HOLD_GIVEN_UP = "{keeper} is gone, others may lead again: {because}"
+    PAUSE_RAN_OUT = (
+        "the pause is over and {keeper} does not lead, so other head nodes may lead again"
+    )
+    HOLD_GIVEN_UP = "{keeper} is declared lost, so other head nodes may lead again: {because}"
 
     # The scheduler.
     RUNS = "{scheduler} runs, pid {pid}"
@@ -133,20 +155,20 @@ class Kind(Enum):
     STOP_ORDERED = "stops {scheduler}: {because}"
     TRIED_AGAIN = "{scheduler} is tried again here: no other head node could lead"
     LEFT_STOPPED = "{scheduler} is not started again while paused; `{hadelect} restart` starts it"
-    STOP_FAILED = "stop_failed: {because}; nobody starts before it is dead"
+    STOP_FAILED = "stop_failed: {because}; the next scheduler must wait until this one has ended"
     LEFTOVER_RUNS = "stop_failed: {because}"
     FOREIGN_RUNS = "{found}"
     FOREIGN_ENDED = "the scheduler that hadelect did not start has ended"
     INACTIVE = "may not lead: {because}"
     ACTIVATED = "is activated, and may lead"
     PROBE_FAILED = "the probe of {scheduler} failed: {because}"
-    PROBE_UNKNOWN = "the probe of {scheduler} tells nothing: {because}"
-    PROBE_PASSED = "{scheduler} is well again"
+    PROBE_UNKNOWN = "the probe of {scheduler} gave no result: {because}"
+    PROBE_PASSED = "{scheduler} passes its probe again"
     HANGS = "{scheduler} hangs: {failures} probes in a row failed ({because})"
     STUCK = "{scheduler} hangs: {because}"
     SERVES = "{scheduler} answers its users"
     IDS_VOID = (
-        "the last changes may be lost: job ids {first} to {last} are void; known jobs: {jobs}"
+        "the last changes may be lost: job ids {first} to {last} are void; lost jobs known: {jobs}"
     )
     LOSS_UNKNOWN = (
         "the last changes may be lost, and their job ids may be given again: the format of the"
@@ -154,22 +176,25 @@ class Kind(Enum):
     )
     JOB_LOST = "job {job} is lost: user {user}, directory {directory}, script {script}"
     JOB_HARMED = "job {name} after the loss: {fate}, {state}"
-    LOSS_SURVEYED = "the loss of job ids {first} to {last} is surveyed; commands to type: {count}"
+    LOSS_SURVEYED = (
+        "has checked the jobs after the loss of job ids {first} to {last}; repair commands in"
+        " `{hadelect} lost`: {count}"
+    )
     SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"
 
     # The replicated state.
     REPLICATION = "{message}"  # Passes on a message of the replication daemon.
-    COPY_WELL = "its copy of the state is well: {version}"
+    COPY_WELL = "its copy of the state has no problem now (version: {version})"
     COPY_UNWELL = "{problem}"
-    CAUGHT_UP = "it has the newest state: fit again"
-    START_WAITS = "does not start yet: {because}"
-    STATE_READY = "its state is ready after {took_ms} s: {version}"
-    STATE_READY_WITH_LOSS = "its state is ready after {took_ms} s: {version}; {loss}"
-    STATE_NOT_READY = "{scheduler} is not started, its state is not ready: {because}"
-    STATE_HANDED_OVER = "its last state, {version}, is at {successor}"
+    CAUGHT_UP = "it has the newest state, so it may lead again"
+    START_WAITS = "the scheduler does not start yet: {because}"
+    STATE_READY = "its state is ready after {took_ms} s (version: {version})"
+    STATE_READY_WITH_LOSS = "its state is ready after {took_ms} s (version: {version}); {loss}"
+    STATE_NOT_READY = "{scheduler} is not started, because its state is not ready: {because}"
+    STATE_HANDED_OVER = "its last version of the state, {version}, has reached {successor}"
     STATE_NOT_HANDED_OVER = (
-        "its last state may be nowhere else; it resigns all the same: {because}; {at_risk}"
+        "resigns, although its last changes may not have reached a standby: {because}; {at_risk}"
     )
 
 

@@ -35,7 +35,7 @@ def choose(name: str) -> None:
     """Set the name of the pool that this process serves. Raise ValueError for a bad name."""
     global _chosen  # noqa: PLW0603 - It is the same for the whole process.
     if not is_valid(name):
-        raise ValueError(f"{name!r} is no name of a pool; write {ALLOWED}")
+        raise ValueError(f"{name!r} is not a valid name for a pool; write {ALLOWED}")
     _chosen = name
 
 

@@ -222,7 +222,7 @@ def words(message: Message) -> str:
             return f"alive, term {term}"
         case AliveAck(term):
             follows = message.peer_state.leader or "nobody"
-            return f"heard alive of term {term}, follows {follows}"
+            return f"answers the heartbeat of term {term}, follows {follows}"
         case Leader(term):
             return f"I am leader of term {term}"
         case PreVote():
@@ -243,9 +243,11 @@ def words(message: Message) -> str:
         case AskHandover(term, because):
             return f"asks for a handover of term {term}: {because}"
         case AskState():
-            return "how do you stand now?"
+            return "what is your role now?"
         case StateReply(_, peer_state):
-            return f"stands as {peer_state.role.value}{', drained' if peer_state.drained else ''}"
+            return (
+                f"has the role {peer_state.role.value}{', drained' if peer_state.drained else ''}"
+            )
         case OffersConfig(config):
             return f"the pool has list {config.number} of term {config.term}"
         case HoldsConfig((term, number)):
@@ -265,13 +267,13 @@ def happening(event: Event) -> str:
     """Return a short description of an event that the election's core handles."""
     match event:
         case Tick(due):
-            return f"time: its tick of {due} ms"
+            return f"its timer for {due} ms is due"
         case Received(sender, message):
             return f"hears {sender}: {words(message)}"
         case PeerRefused(sender, why):
             return refusal_in_words(sender, why)
         case ServiceChanged(report):
-            return f"its findings on the service: {report.unserved or 'nothing is unanswered'}"
+            return f"its check of the scheduler: {report.unserved or 'no query has failed'}"
         case ServiceLogged(logged_event):
             return f"the scheduler's module says: {logged_event}"
         case SchedulerStuck(term, why):
@@ -289,7 +291,7 @@ def happening(event: Event) -> str:
         case ActivationChanged(because):
             return f"whether it is active: {because or 'yes'}"
         case ReadinessChanged(because):
-            return f"whether its scheduler would be of use here: {because or 'yes'}"
+            return f"whether its scheduler could serve users here: {because or 'yes'}"
         case ControlleeChanged(term, state):
             why = f": {event.because}" if event.because else ""
             return f"its scheduler of term {term} is {state.value}{why}"
@@ -298,7 +300,7 @@ def happening(event: Event) -> str:
         case ActionFinished(number, outcome, because):
             return f"command {number} is {outcome.value}: {because}"
         case ReplicaChanged(replica):
-            return f"its copy of the state is {replica.version}: {replica.problem or 'well'}"
+            return f"its copy of the state is {replica.version}: {replica.problem or 'no problem'}"
         case ReplicationLogged(because):
             return f"its replication daemon says: {because}"
         case Persisted(serial):
@@ -334,7 +336,7 @@ def asked(command: Command) -> str:
         case ChangePool(_, members, witnesses):
             return f"the members shall be {' '.join(members + witnesses)}"
         case ForcePool(_, lost):
-            return f"gone for good: {' '.join(lost)}"
+            return f"remove as lost: {' '.join(lost)}"
         case HoldPool(_, hold, _, lost):
             return held(hold) if hold else f"resume{f' without {lost}' if lost else ''}"
         case Restart():
@@ -395,22 +397,22 @@ def promise_in_words(rules: Rules, left: int | None = None) -> str:
     """
     voters = len(rules.voters)
     if rules.hold is not None:
-        return f"never two; {held(rules.hold)}, and survives no failures"
+        return f"never two schedulers; {held(rules.hold)}, and survives no failures"
     if rules.identity.arbitration is Arbitration.NONE:
         return (
-            "never two within one partition; each side of a partition leads"
+            "if the network splits, each side may run a scheduler"
             f"{'' if left is None else f'; {survives(left)} now'}"
             f" (mode none, {voters} member{'' if voters == 1 else 's'})"
         )
     if rules.uses_lock:
         most = len(rules.identity.members) - 1
         return (
-            "never two; the leader must reach the lock file:"
+            "never two schedulers; the leader must reach the lock file:"
             f" {survives(most) if left is None else f'{survives(left)} now'} (mode lock)"
         )
     most = min(voters - rules.majority, len(rules.identity.members) - 1)
     return (
-        f"never two; a majority of {rules.majority} of {voters} must be up:"
+        f"never two schedulers; a majority of {rules.majority} of {voters} must be up:"
         f" {survives(most) if left is None else f'{survives(left)} now'} (mode majority)"
     )
 
@@ -472,7 +474,7 @@ def without_operator(reason: str, operator: str) -> str:
 
 def not_known(why: str) -> str:
     """Return the message for an operator whose command may or may not have taken effect."""
-    return f"not known: {why}; see `{HADELECT} status`"
+    return f"the result is not known: {why}; see `{HADELECT} status`"
 
 
 def may_belong_elsewhere(peer: str, why: str) -> str:
@@ -490,8 +492,8 @@ def force_without(lost: Iterable[str]) -> str:
 
 def stranger(name: str) -> str:
     return (
-        f"{name} is no member of this pool; to make it one, type on a member:"
-        f" `{HADELECT} member add {name}`"
+        f"{name} is not a member of this pool; to make it one, type on a member: `{HADELECT}"
+        f" member add {name}`"
     )
 
 
@@ -521,70 +523,79 @@ REASONS: dict[Topic, str] = {
     Topic.LEADS: "{member} leads term {term}, for {since_seconds:.0f} s now: {cause}",
     Topic.FOLLOWS: "{member} does not lead: {leader} leads term {term}, heard"
     " {silence_seconds:.1f} s ago",
-    Topic.FOLLOWS_HEARSAY: "{member} does not lead: others hear {leader} lead term {term}",
-    Topic.STANDS: "{member} stands for leader: {because}",
-    Topic.NO_LEADER: "{member} does not lead, nor does anybody that it hears",
-    Topic.STARTING: "{member} does not lead: it does not take part yet (PRE)",
+    Topic.FOLLOWS_HEARSAY: "{member} does not lead: other members report that {leader} leads term"
+    " {term}",
+    Topic.STANDS: "{member} is a candidate in an election: {because}",
+    Topic.NO_LEADER: "{member} does not lead, and reaches no leader",
+    Topic.STARTING: "{member} does not lead: its HAD is still starting (PRE)",
     Topic.HEARSAY: "{member} did not answer; {told_by} heard it {silence_seconds:.1f} s ago:"
     " {role}, term {term}",
     Topic.NEVER_HEARD: "{member} did not answer, and {told_by} has not heard it since it started",
     Topic.UNFIT: "{because}",
     Topic.DRAINED: "drained until `{hadelect} undrain`: {because}",
     Topic.ENDING: "shutting down",
-    Topic.OWN_TREE: "its own scheduler is not verified dead yet",
-    Topic.MUTE: "its vote does not count yet: after a first start, a reboot or a lost disk, a"
-    " leader that it has forgotten may still count on it",
-    Topic.DISK_BEHIND: "its disk has not taken its last promise yet",
+    Topic.OWN_TREE: "its own scheduler may still be running",
+    Topic.MUTE: "it may not vote yet: after a first start, a reboot or a lost disk, it waits until"
+    " any earlier lease has ended",
+    Topic.DISK_BEHIND: "its last vote or promise is not written to its disk yet",
     Topic.PROMISED: "votes for no other member while {leader} leads (term {term})",
-    Topic.TERMS_UNKNOWN: "it lost its memory and has not yet learned the others' terms",
+    Topic.TERMS_UNKNOWN: "it has no election.record, and has not yet learned the terms of the"
+    " other members",
     Topic.TERMS_SPENT: "no term above {term} is left; stop all members, remove election.record from"
     " each HAD_STATE_DIR, and start them",
-    Topic.JUST_STARTED: "it has just started and not heard {unheard} yet",
+    Topic.JUST_STARTED: "it has just started, and has had no message from {unheard} yet",
     Topic.NOT_READY: "not ready yet: {because}; it leads only if no other head node can",
-    Topic.LEADER_LIVES: "{leader} counts as alive; after {lease_seconds:g} s of silence it is"
-    " suspected",
-    Topic.PATIENCE_EXTENDED: "it was not scheduled for {stall_seconds:.1f} s and waits so much"
-    " longer: busy is not dead",
-    Topic.TURN: "others that could lead go first: {members}",
-    Topic.STANDS_AT: "it looks again whether it may lead: {because}",
-    Topic.PROBES: "asks the silent {leader} once more, question {count} of {of}",
+    Topic.LEADER_LIVES: "the leader {leader} is alive; an election begins after {lease_seconds:g}"
+    " s without a heartbeat",
+    Topic.PATIENCE_EXTENDED: "this HAD did not run for {stall_seconds:.1f} s, so it waits that"
+    " much longer for a heartbeat",
+    Topic.TURN: "these head nodes would be elected first: {members}",
+    Topic.STANDS_AT: "it will try to become the leader: {because}",
+    Topic.PROBES: "asks the silent leader {leader} whether it is alive, attempt {count} of {of}",
     Topic.FENCES: "waits for HAD_FENCE_COMMAND to fence the silent {leader}",
-    Topic.NOT_FENCED: "HAD_FENCE_COMMAND failed, {failures} in a row: no take-over from {leader}",
-    Topic.ASKS: "asks all whether they would vote for it",
+    Topic.NOT_FENCED: "HAD_FENCE_COMMAND failed ({failures} in a row), so it does not take over"
+    " from {leader}",
+    Topic.ASKS: "asks all members whether they would vote for it",
     Topic.ASKS_FOR_VOTES: "asks for votes in term {term}",
     Topic.OWN_VOTE_UNWRITTEN: "its own vote is not on its disk yet",
     Topic.GRANTS: "has {count} of {needed} votes: {members}",
     Topic.REFUSAL: "{peer} refuses: {refusal}",
-    Topic.MAJORITY_MISSING: "hears {count} of {voters} members, itself included: too few, {needed}"
-    " must agree",
-    Topic.SURVIVORS_MISSING: "without it, {count} of {voters} members would be left: too few,"
-    " {needed} must agree",
-    Topic.MAJORITY: "hears {count} of {voters} members, itself included; {needed} must agree",
-    Topic.ALL_REACHED: "mode none: all that it hears must agree: {members}",
-    Topic.PEER_SILENT: "{peer} is unreachable: no word for {silence_seconds:.1f} s",
+    Topic.MAJORITY_MISSING: "reaches only {count} of {voters} members, itself included; an"
+    " election needs {needed}",
+    Topic.SURVIVORS_MISSING: "without it, only {count} of {voters} members would be left; an"
+    " election needs {needed}",
+    Topic.MAJORITY: "reaches {count} of {voters} members, itself included; an election needs"
+    " {needed}",
+    Topic.ALL_REACHED: "in mode none, it needs the votes of all members that it reaches: {members}",
+    Topic.PEER_SILENT: "{peer} is unreachable: no message for {silence_seconds:.1f} s",
     Topic.PEER_NEVER_HEARD: "{peer} is unreachable: not heard since this member started",
-    Topic.PEER_GONE: "{peer} is gone: it left on purpose, or its supervisor said that it is dead",
+    Topic.PEER_GONE: "{peer} is gone: its HAD was stopped, or has crashed",
     Topic.PEER_REFUSED: "refuses {peer}: {because}",
     Topic.LOCK_FAILS: "cannot use the lock: {because}",
-    Topic.MISFIT: "no other head node can take over while {peer} is there and refused",
+    Topic.MISFIT: "no other head node can take over while {peer} runs with an incompatible"
+    " configuration",
     Topic.PEER_HEARS_LEADER: "{peer} follows {leader} (term {term}) and votes for nobody else",
     Topic.PEER_COULD_NOT_LEAD: "{peer} could not lead: {because}",
-    Topic.PEER_NOT_READY: "{peer} is not ready yet: {because}; others go first",
-    Topic.TWO_LEADERS: "{count} members say that they lead: {members}",
+    Topic.PEER_NOT_READY: "{peer} is not ready yet: {because}; other head nodes are preferred",
+    Topic.TWO_LEADERS: "split brain: {count} members say that they lead: {members}",
     Topic.AUTHORITY: "each heartbeat renews its lease; without one the scheduler is killed"
     " {margin_seconds:g} s before the lease ends",
-    Topic.ACKS: "acked within the last lease by {members}: {count} with itself, {needed} needed",
+    Topic.ACKS: "its heartbeats within the last lease were answered by {members}: that makes"
+    " {count} with itself, and it needs {needed}",
     Topic.HAS_LOCK: "has the lock on the shared file system",
     Topic.CONTROLLEE: "{name} is {state}; restarts here: {restarts}",
-    Topic.CONTROLLEE_ENDS: "ends of {name} within {window_seconds:g} s: {count}; at {limit} this"
-    " member hands over; if no other head node could lead, it stays fit and tries again",
+    Topic.CONTROLLEE_ENDS: "failures of {name} within {window_seconds:g} s: {count}; at {limit}"
+    " this member hands over; if no other head node can lead, it tries again here",
     Topic.LEFT_ALONE: "{name} has ended, and is not started again while the pool is paused:"
     " `{hadelect} restart` starts it",
     Topic.RESTARTS_AT: "{name} is started again here",
-    Topic.STOP_FAILED: "stop_failed: {name} cannot be killed; nobody starts before it is dead",
-    Topic.LEAVING: "is leaving in favour of {successor}: {because}",
-    Topic.HIGHER_TERM: "takes term {term} once it is on disk; the scheduler is not touched",
-    Topic.SUCCESSOR: "if it fails, {successor} takes over: the most senior that could",
+    Topic.STOP_FAILED: "stop_failed: {name} cannot be killed; the next scheduler must wait until"
+    " this one has ended",
+    Topic.LEAVING: "is handing over to {successor}: {because}",
+    Topic.HIGHER_TERM: "raises its term to {term} once that is on disk; the scheduler keeps"
+    " running",
+    Topic.SUCCESSOR: "if it fails, {successor} takes over, as the first of the head nodes that can"
+    " lead",
     Topic.NO_SUCCESSOR: "if it fails, nobody could take over",
     Topic.STATE: "its copy of the state is {version}, {behind}",
     Topic.STATE_NONE: "it has no copy of the state yet",
@@ -593,16 +604,18 @@ REASONS: dict[Topic, str] = {
     Topic.STATE_AWAITED: "{name} does not start yet: {because}",
     Topic.STATE_FLUSHED: "its last state is on its way to {to} before it resigns",
     Topic.PEER_STATE_BEHIND: "{peer}'s copy of the state is {behind}",
-    Topic.PEER_STATE_NO_LINK: "its replication daemon and {peer}'s cannot talk: {because}",
+    Topic.PEER_STATE_NO_LINK: "its replication daemon and {peer}'s cannot connect: {because}",
     Topic.WITNESS: "a witness votes and never leads",
     Topic.PRIORITY: "priority {priority}: entry {entry} of {entries} in HAD_LIST",
-    Topic.PRIMARY_ASKS: "it is the primary: it asks {leader} for its place",
-    Topic.PRIMARY_NOT_READY: "it is the primary: once it is ready, it asks {leader} for its place",
-    Topic.PRIMARY_SPARES: "a reload made it the primary while {leader} led, whom it leaves there",
+    Topic.PRIMARY_ASKS: "it is the primary: it asks {leader} to hand over",
+    Topic.PRIMARY_NOT_READY: "it is the primary: once it is ready, it asks {leader} to hand over",
+    Topic.PRIMARY_SPARES: "it became the primary by a reload; {leader} stays the leader, because a"
+    " reload never moves the scheduler",
     Topic.PRIMARY_ELSEWHERE: "{primary} is the primary: it leads whenever it is alive and fit",
-    Topic.NO_FAILBACK: "more senior than {leader}, but without HAD_USE_PRIMARY nothing moves back",
-    Topic.WOULD_LEAD: "it would lead after {leader} fell silent, died or resigned; now:"
-    " `{hadelect} handover --to {member}`",
+    Topic.NO_FAILBACK: "it has a higher priority than {leader}, but without HAD_USE_PRIMARY the"
+    " scheduler does not move back",
+    Topic.WOULD_LEAD: "it can take over if {leader} fails or resigns; to move the scheduler now,"
+    " run `{hadelect} handover --to {member}`",
     Topic.WOULD_LEAD_THEN: "it may lead once this is over: {because}",
 }
 
@@ -620,31 +633,33 @@ def explained(one: Reason) -> str:
 
 CAUSES: dict[Cause, str] = {
     Cause.BOOT: "it started",
-    Cause.COLD_START: "no leader was known",
-    Cause.SILENCE: "released by time, the old leader's lease ran out",
-    Cause.NOTICE: "released by proof, the old leader's death notice",
-    Cause.RESIGN: "released by proof, the old leader had to resign",
+    Cause.COLD_START: "it found no other leader",
+    Cause.SILENCE: "the old leader sent no heartbeat, and its lease ran out",
+    Cause.NOTICE: "the old leader's supervisor reported that its scheduler had ended",
+    Cause.RESIGN: "the old leader had to resign because of a fault",
     Cause.HANDOVER: "the old leader left as planned",
-    Cause.PRIMARY: "the primary took its place",
+    Cause.PRIMARY: "the scheduler moved back to the primary",
     Cause.SHUTDOWN: "a clean stop",
     Cause.UNFIT: "the member was unfit",
-    Cause.LOST_AUTHORITY: "its authority ran out",
-    Cause.SPLIT_BRAIN: "two leaders met",
+    Cause.LOST_AUTHORITY: "its lease ran out",
+    Cause.SPLIT_BRAIN: "a split brain ended",
     Cause.LOST_ELECTION: "it did not win",
-    Cause.FOLLOWS: "a leader was heard",
+    Cause.FOLLOWS: "another member became the leader",
     Cause.RESTART: "a local restart of the scheduler",
 }
 
 REFUSALS: dict[VoteDenial, str] = {
-    VoteDenial.LEADER_ALIVE: "it hears a live leader",
-    VoteDenial.HIGHER_PRIORITY: "it is senior and could lead itself; it objects once",
-    VoteDenial.PROMISED: "it is bound to another leader, or its own scheduler is not dead yet",
+    VoteDenial.LEADER_ALIVE: "it still has a leader",
+    VoteDenial.HIGHER_PRIORITY: "it has priority, and wants to lead itself",
+    VoteDenial.PROMISED: "it has promised its vote to another member, or its own scheduler may"
+    " still be running",
     VoteDenial.OLD_TERM: "it knows a higher term",
-    VoteDenial.MUTE: "its vote does not count yet after a first start, a reboot or a lost disk",
-    VoteDenial.BLANK: "it lost its memory and has not learned the others' terms",
-    VoteDenial.NO_STORE: "its state directory does not take writes",
+    VoteDenial.MUTE: "it may not vote yet after a first start, a reboot or a lost disk",
+    VoteDenial.BLANK: "it has no election.record, and has not yet learned the terms of the other"
+    " members",
+    VoteDenial.NO_STORE: "its HAD_STATE_DIR cannot be written",
     VoteDenial.NOT_A_MEMBER: "it does not have this member in its HAD_LIST",
-    VoteDenial.INCOMPATIBLE: "a member that it cannot talk to might lead",
+    VoteDenial.INCOMPATIBLE: "an incompatible member might lead",
     VoteDenial.OLD_CONFIG: "it knows a newer list of members",
     VoteDenial.DEACTIVATED: "it is deactivated",
 }

@@ -187,7 +187,9 @@ class Commands:
         if to == self.me:
             return await self._with_outcome(self._restart(request))
         if not to or not self._leader:
-            return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
+            return self._reply(
+                False, f"there is no leader, so no scheduler runs; see `{HADELECT} status`"
+            )
         return await self._forward_to(
             to, OperateRequest(restart=request), self._time_limit(request)
         )
@@ -242,7 +244,7 @@ class Commands:
 
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
-            return f"{self.me} is no member of this pool: type this on a member"
+            return f"{self.me} is not a member of this pool: type this on a member"
         return f"there is no leader that could do it; see `{HADELECT} status`"
 
     async def _forward_to(
@@ -284,7 +286,9 @@ class Commands:
             case "restore_state":
                 return await self._with_outcome(self._restore_state(request.restore_state))
             case _:
-                return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
+                return self._reply(
+                    False, f"{self.me} cannot do this; upgrade it, or ask another member"
+                )
 
     def is_member(self, sender: str, context: Any) -> bool:
         """Return whether a caller over TCP is taken for a member of this pool.
@@ -300,9 +304,12 @@ class Commands:
     def _refusal_of_caller(self, request: OperateRequest, context: Any) -> str:
         """Return why this caller may not forward commands to this member, or "" if it may."""
         if not transport.caller(context):
-            return "members come by TCP"
+            return "only members may forward a command, and only over TCP"
         if request.protocol != PROTOCOL or request.pool != self._rules.identity.pool:
-            return f"another pool or protocol: compare `{HADELECT} status` of both"
+            return (
+                f"the two members differ in their pool or protocol: compare `{HADELECT} status` of"
+                " both"
+            )
         if request.sender not in self._rules.others:
             return stranger(request.sender[:255])
         if self._deps.tls is None:
@@ -542,8 +549,12 @@ class Commands:
         # A member can lead again only after it has learned that the hold has ended.
         await self._wait_until_all_know(AGREE_SECONDS)
         silent = self._unreached_members()
-        words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
-        done = held(wanted) if wanted else "others may lead again"
+        words = (
+            f"; these members were not reached, and do not know of it yet: {' '.join(silent)}"
+            if silent
+            else ""
+        )
+        done = held(wanted) if wanted else "other head nodes may lead again"
         return self._reply(True, done + words)
 
     async def _wait_until_all_know(self, seconds: float) -> None:
@@ -569,7 +580,7 @@ class Commands:
             hold = self._rules.hold
             leads = self._rules.holds and self._driver.state.leading is not None
             if hold and leads and 0 < hold.until <= time.time():
-                await self._hold(HoldRequest(reason="its time is over"))
+                await self._hold(HoldRequest(reason="the time of the pause is over"))
 
     def leases(self) -> Leases:
         return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
@@ -595,8 +606,8 @@ class Commands:
             return
         lease.outcome = "kept"
         lease.remedy = (
-            "the pool goes by the lease that it agreed on; to let it take this one, and the lists"
-            f" of this file: `{HADELECT} member apply`"
+            "the pool still uses its stored lease; to apply the lease and the lists of members in"
+            f" this file, run `{HADELECT} member apply`"
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
@@ -667,7 +678,10 @@ class Commands:
     def _late(self, waited: float) -> CommandReply:
         """Return the reply for a command that is not over after `waited` seconds, and goes on."""
         return self._reply(
-            False, f"not over after {waited:g} s, it goes on: see `status`", late=True
+            False,
+            f"the command has not finished after {waited:g} s, and continues: see `{HADELECT}"
+            " status`",
+            late=True,
         )
 
     def _reply(self, ok: bool, text: str, *, late: bool = False) -> CommandReply:

@@ -120,7 +120,7 @@ class ControlService(ControlServicer):
             return
         address = transport.caller(context)
         if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
-            raise HistoryBusy("too many are reading it; try again, or on that host")
+            raise HistoryBusy("too many clients are reading it; try again, or read it on that host")
         self._histories[address] += 1
 
         def over(_: object) -> None:

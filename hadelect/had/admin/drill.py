@@ -78,7 +78,7 @@ class Drill(Observer):
         if self._drill not in {"", request.id}:
             return CommandReply(ok=False, text="another drill is under way")
         if request.id == self._last and request.step != DrillRequest.LEAVE:
-            text = "the drill is over: it was not heard of in time"
+            text = "the drill is over, because its next step did not arrive in time"
             return CommandReply(ok=False, text=text, late=True)
         seconds = min(request.seconds, LONGEST_SECONDS)
         match request.step:

@@ -185,7 +185,7 @@ class Restorer:
     async def _cancel(self, order: Order) -> RestoreResult:
         if self._noted is None:
             raise StepFailed("no restore is unfinished")
-        return await self._go_on(order, self._noted, "the restore is given up")
+        return await self._go_on(order, self._noted, "the restore is cancelled")
 
     def _serves(self) -> bool:
         state = self._driver.state
@@ -298,7 +298,11 @@ class Restorer:
             async with grpc.aio.insecure_channel(f"unix:{socket}", options) as channel:
                 return await method(StateStub(channel))(request, timeout=DAEMON_SECONDS)
         except grpc.aio.AioRpcError as error:
-            why = "it ends, or is of an older release" if is_unknown_call(error) else reason(error)
+            why = (
+                "it is stopping, or has an older release"
+                if is_unknown_call(error)
+                else reason(error)
+            )
             raise StepFailed(
                 f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
                 f" type `systemctl restart {REPLICATION_UNIT}` there, and repeat this command"

@@ -268,7 +268,7 @@ class PoolHistory:
         if name == rules.me:
             return await self._archive.read(cursor, since), 0.0
         if not reaches(rules, deps.driver.state.peer(name), deps.driver.now):
-            raise Unresolvable("it is not reached")
+            raise Unresolvable("that member is not reachable")
         async with await deps.channel(name, ANSWER_SECONDS, longest=LONGEST_REPLY) as channel:
             sent = time.time()
             reply = await ControlStub(channel).History(HistoryRequest(cursor=cursor, since=since))

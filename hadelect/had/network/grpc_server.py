@@ -96,7 +96,7 @@ class GrpcServer:
                 self._second = server = self._build()
                 await in_a_daemon_thread("socket", partial(add_socket, server, path))
                 await server.start()
-                note(f"HAD_CONTROL_SOCKET: {path} was deleted, and is there again")
+                note(f"HAD_CONTROL_SOCKET: {path} was deleted, and has been created again")
 
     async def health(self, *, serving: bool) -> None:
         status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING

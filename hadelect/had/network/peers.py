@@ -92,7 +92,8 @@ KNOCK_AGAIN_SECONDS = 10.0
 MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
 OTHER_TLS = {
     PortAnswer.WITHOUT_TLS: "a hadelect answers there without TLS",
-    PortAnswer.OTHER_AUTHORITY: "TLS handshake failed: a hadelect of another authority answers",
+    PortAnswer.OTHER_AUTHORITY: "TLS handshake failed: the hadelect there has a certificate from"
+    " another authority",
     PortAnswer.OUR_AUTHORITY: (
         "TLS handshake failed: the hadelect there has a certificate for another name, or does"
         " not accept ours"
@@ -332,7 +333,9 @@ class Link:
         if found is PortAnswer.NOBODY or (found is PortAnswer.WITHOUT_TLS and local.tls is None):
             return ""
         because = (
-            OTHER_TLS[found] if local.tls else "a hadelect answers there with TLS, we have none"
+            OTHER_TLS[found]
+            if local.tls
+            else "a hadelect answers there with TLS, but this member does not use TLS"
         )
         local.listener.hear(HandshakeFailed(self.name, because))
         self._last_knock = (now + KNOCK_AGAIN_SECONDS, f"{because}; {MAY_RUN_ONE}")
@@ -365,7 +368,7 @@ class Link:
         return False
 
     def refuse_double(self, hello: Hello, address: str) -> NoReturn:
-        where = f"at {self.address} (heard) and at {address} (refused)"
+        where = f"at {self.address} (connected) and at {address} (refused)"
         why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
         raise TwinRefused(self.name, why, hello)
 
@@ -374,7 +377,7 @@ class Link:
         if self.session is not None and not self._local.rules.counts_machine(
             self.name, self.machine
         ):
-            self.session.end("the pool counts another machine under this name")
+            self.session.end("the pool accepts another machine under this name")
 
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
@@ -388,7 +391,7 @@ class Link:
         if self._loses_simultaneous_dial(is_dialled=is_dialled):
             return
         if self.session is not None:
-            self.session.end("a newer stream of the same member")
+            self.session.end("that member has opened a newer connection")
         session = self.session = Session(stream, local.wire, local.metrics, is_dialled=is_dialled)
         self.address, self.trouble, self._was_silent = address, None, False
         self._hurry.clear()
@@ -422,7 +425,9 @@ class Link:
         Raises ProtocolError if the message names another sender than this peer.
         """
         if opened.sender != self.name:
-            raise ProtocolError(f"{opened.sender} speaks on the stream of {self.name}")
+            raise ProtocolError(
+                f"a message from {opened.sender} arrived on the connection to {self.name}"
+            )
         if self.session is not session:
             return  # A newer stream has replaced this one.
         message = opened.message
@@ -470,7 +475,7 @@ class Link:
             return
         silence = asyncio.get_running_loop().time() - self._heard_at
         if silence >= patience and self._was_silent:
-            self.session.end(f"nothing heard on it for {silence:.1f} s")
+            self.session.end(f"no message has arrived for {silence:.1f} s")
         self._was_silent = silence >= patience
 
     def refresh(self) -> None:
@@ -479,7 +484,7 @@ class Link:
             self._hurry.set()
         elif self.session.age > FRESH_SECONDS:
             self._hurry.set()
-            self.session.end("silent: a new connection is tried")
+            self.session.end("it does not answer, so a new connection is tried")
 
     # --- 5. say why there is no stream ---------------------------------------------------------
 
@@ -584,14 +589,20 @@ class Peers:
         """
         address = transport.caller(context)
         if not address or self._local.is_closing:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "not here, not now")
+            await context.abort(
+                grpc.StatusCode.UNAVAILABLE,
+                "this HAD is stopping, or the call did not come over TCP",
+            )
             return
         try:
             async with self._handshake_limit.within(HELLO_SECONDS, address):
                 hello = await self._answer_hello(context, address)
         except (StreamEnded, ProtocolError, TimeoutError) as error:
             self._local.metrics.message("unknown", "in", "refused")
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error) or "no Hello in time")
+            await context.abort(
+                grpc.StatusCode.INVALID_ARGUMENT,
+                str(error) or "the caller sent no first message (Hello) in time",
+            )
             return
         except HandshakeRefused as error:
             self._handshake.refuse_caller(error)

@@ -147,20 +147,23 @@ class Handshake:
         sender = opened.sender
         if opened.protocol != PROTOCOL:
             return (
-                f"it speaks protocol {opened.protocol} (version {hello.version}), we speak"
-                f" {PROTOCOL}; install the same release on both"
+                f"it speaks protocol {opened.protocol} (version {hello.version}), but this member"
+                f" speaks {PROTOCOL}; install the same release on both"
             )
         if sender == self._local.rules.me:
             if hello.life == self._local.hello().life:
                 return f"{address} leads back to this very daemon; correct HAD_LIST or the resolver"
-            return f"another HAD runs under my name at {address}; stop one of the two"
+            return f"another HAD runs under this member's name at {address}; stop one of the two"
         if hello.double:
-            return "it hears another HAD under my name; stop the one that is a copy"
+            return (
+                "it is connected to another HAD with this member's name; stop HAD on the wrong"
+                " machine"
+            )
         if differs := misfit(self._local.hello(), hello):
             return differs
         digest = identity_digest(hello.identity)
         if opened.identity_digest != digest or opened.pool != hello.identity.pool:
-            return "its envelope does not fit the identity in its Hello"
+            return "its first message (Hello) contradicts itself about its pool"
         return "" if self._local.wire.knows(sender) else stranger(sender)
 
     def _report(self, error: HandshakeRefused) -> None:
@@ -274,7 +277,7 @@ class Session:
             self._idle.clear()
         except Overflow as overflow:
             self._metrics.message(public_name(type(message)), "out", "overflow")
-            self.end(f"it does not read: {overflow}")
+            self.end(f"it does not read its messages: {overflow}")
 
     def end(self, because: str) -> None:
         """Close the stream at once, without sending the queued messages."""

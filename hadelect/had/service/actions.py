@@ -175,7 +175,7 @@ class ServiceActions:
         has_ended = self._has_ended
         answer = await call(partial(self._deps.service.ask, leads=True), seconds=None)
         if isinstance(answer, Exception):
-            answer = QueryResult(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
+            answer = QueryResult(Outcome.UNKNOWN, f"the scheduler cannot be queried: {answer}")
         if answer.is_ending and not has_ended.is_set():
             self._shut_down()
         self._deps.hear(ActionFinished(run.id, answer.outcome, answer.because))
@@ -321,7 +321,7 @@ class ServiceActions:
             return plan
         warning = (
             f"the repair before the last start has failed ({plan}); if the scheduler has job ids,"
-            f" it may give some twice; mend the cause, then run `{HADELECT} restart`"
+            f" it may give some twice; repair the cause, then run `{HADELECT} restart`"
         )
         self.unrepaired = warning if follows_crash else ""
         return StartPlan(given, warning=warning, is_lossy=follows_crash and given > 0)

@@ -63,7 +63,7 @@ def obstacle_for(remedy: Remedy, sign: Sign | None, tried: int) -> Obstacle | No
         if tried > 1
         else "it may be busy, or wait for something else"
     )
-    text = f"the scheduler answers nobody, and is left alone, because {because}; {by_hand}"
+    text = f"the scheduler answers nobody, and is not restarted, because {because}; {by_hand}"
     return Obstacle(Severity.NOT_READY, text, FaultName.SCHEDULER_SILENT)
 
 

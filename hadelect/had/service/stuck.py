@@ -38,7 +38,7 @@ class Sign(Enum):
     # client.
     DEADLOCKED = "its threads wait for each other"
     # Its only thread has not been at a usual place since the last answer, as in an endless loop.
-    NEVER_BACK = "it has not waited for a request since its last answer"
+    NEVER_BACK = "it has not been ready for a request since its last answer"
     # It has never answered, and does no work. It may also just be waiting for a server.
     NOT_LOADING = "it has not answered since its start, and does not load its queue"
 

@@ -115,8 +115,8 @@ def blames_leader(rules: Rules, state: State) -> bool:
 
 def cannot_reach(leader: Name | None, because: str) -> str:
     return (
-        f"the scheduler on {leader} serves there, but not here ({because}); compare the"
-        " credentials, the clocks and the firewalls of both"
+        f"the scheduler on {leader} answers queries there, but not from here ({because}); compare"
+        " the credentials, the clocks and the firewalls of both"
     )
 
 
@@ -161,7 +161,7 @@ def _unserved(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obsta
     if leaders and not leaders.unserved and not unserved_peers(rules, state):
         text = f"{rules.me} gets no answer from the scheduler: {confirmed.unserved}"
         return Obstacle(Severity.NOT_READY, text, FaultName.NO_ANSWER_HERE)
-    text = f"users are not served, as {rules.me} finds: {confirmed.unserved}"
+    text = f"users are not served, as seen from {rules.me}: {confirmed.unserved}"
     return Obstacle(Severity.NOT_READY, text, FaultName.USERS_NOT_SERVED)
 
 
@@ -207,8 +207,9 @@ def _leader_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) 
     if not confirmed.serves_only_here:
         return []
     text = (
-        f"its scheduler serves here, but not on {' and '.join(unserved_peers(rules, state))};"
-        " compare the credentials, the clocks and the firewalls of these machines"
+        "its scheduler answers queries here, but not from"
+        f" {' and '.join(unserved_peers(rules, state))}; compare the credentials, the clocks and"
+        " the firewalls of these machines"
     )
     return [Obstacle(Severity.UNABLE, text, FaultName.NO_ANSWER_HERE)]
 

@@ -215,7 +215,8 @@ class ServiceWatch(Observer):
         if isinstance(answer, Exception):
             is_late = isinstance(answer, TimeoutError)
             return QueryResult(
-                Outcome.FAILED if is_late else Outcome.UNKNOWN, f"it cannot be asked: {answer}"
+                Outcome.FAILED if is_late else Outcome.UNKNOWN,
+                f"the scheduler cannot be queried: {answer}",
             )
         return answer
 

@@ -303,12 +303,12 @@ class SupervisorClient:
         if now < self._acks.due:
             self._arm()
         elif now >= self._acks.end_due:
-            self._kill("its deadline passed: the daemon killed it")
+            self._kill("the lease was not renewed in time, so HAD killed the scheduler")
         elif now > self._acks.due + LATE_MS and not was_asleep:
             self._woke_late = True
             self._watch = self._loop.call_later(LATE_MS / 1000, self._on_due)
         else:
-            self._kill(f"no answer of the supervisor for {self._acks.patience_ms} ms")
+            self._kill(f"the supervisor has not answered for {self._acks.patience_ms} ms")
 
     def _kill(self, because: str) -> None:
         """Kill the scheduler's process tree from here, and ask the supervisor to kill it too."""
@@ -410,7 +410,7 @@ class SupervisorClient:
             except BlockingIOError:
                 return
             except JunkError as error:
-                self._on_output("supervisor", f"said what we do not understand: {error}")
+                self._on_output("supervisor", f"sent a message that HAD cannot read: {error}")
                 # The lost message may have announced the init of a running scheduler, so the
                 # connection cannot be trusted.
                 shut(self._sock)

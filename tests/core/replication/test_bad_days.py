@@ -77,7 +77,7 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     way = "`hadelect state restore 64.2 --reason WHY` brings it back"
     assert daemon.replica.problem == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
-    assert daemon.answers[-1].text.endswith(f"a scheduler runs here; {way}")
+    assert daemon.answers[-1].text.endswith(f"the scheduler already runs here; {way}")
     pool.wait(10_000)
     assert pool.live(B) == pool.live(C) == [1]
     pool.pause(A, FIRST)
@@ -250,7 +250,10 @@ def test_a_version_that_is_heard_of_too_late() -> None:
     late = Version(FIRST, 3, "1,2")
     pool.daemons[B].feed(events.Heard(C, Advert(lineage=pool.disks[C].held, known=late)))
     pool.run_controllee(B, SECOND)
-    words = f"started on {FIRST}.2: {FIRST}.3 was heard of too late, and is given up"
+    words = (
+        f"the scheduler was started on version {FIRST}.2 before the newer version {FIRST}.3 was"
+        " known here, so the state lacks the changes of that version"
+    )
     assert said(pool.daemons[B], Matter.LOSS) == [words]
 
 
@@ -414,7 +417,10 @@ def test_members_without_memory_lead_a_lower_term_again() -> None:
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [2, 3]
     assert frozenset({1}) in pool.disks[C].asides
-    words = "started on 64.2: 194.2 was heard of too late, and is given up"
+    words = (
+        "the scheduler was started on version 64.2 before the newer version 194.2 was known here,"
+        " so the state lacks the changes of that version"
+    )
     assert said(pool.daemons[A], Matter.LOSS) == [words]
 
 

@@ -415,7 +415,9 @@ def test_what_a_later_leader_may_have_written_is_said() -> None:
     answer = pool.answer(C)
     assert answer
     assert answer.ok
-    assert "cm2 led since, and what it wrote is not here: at most" in answer.because
+    assert (
+        "cm2 has been the leader meanwhile, and its changes are not here: at most" in answer.because
+    )
 
 
 def test_a_leader_that_was_frozen_does_not_know_when_its_controllee_died() -> None:

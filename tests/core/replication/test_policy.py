@@ -173,7 +173,7 @@ def test_a_copy_that_cannot_be_had_is_told() -> None:
     assert not pool.daemons[C].replica.ready
     pool.wait(20_000)
     problem = pool.daemons[C].replica.problem
-    assert "the newest state cannot be had from" in problem
+    assert "the newest state cannot be fetched from" in problem
     assert problem.endswith(": it is gone")
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.wait(60_000)
@@ -483,7 +483,7 @@ def test_a_line_of_a_later_leader_is_not_continued() -> None:
     pool.run()
     pool.write(C, 2)
     assert pool.version(C) == f"{FIRST}.2"
-    assert "is of a later leadership" in pool.daemons[C].replica.problem
+    assert "is from a later term" in pool.daemons[C].replica.problem
     answer = pool.flush(C, term(0, C), B)
     assert answer
     assert not answer.ok

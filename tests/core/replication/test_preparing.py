@@ -188,7 +188,7 @@ def test_a_little_may_be_lost_unasked() -> None:
     crashed(pool)
     ok, because = answered(pool, B, 2)
     assert ok
-    assert because.startswith(f"state {FIRST}.3, which cm1 wrote, is out of reach")
+    assert because.startswith(f"version {FIRST}.3, which cm1 wrote, cannot be fetched")
     assert "at most the changes of" in because
     assert said(pool.daemons[B], Matter.LOSS) == [because]
     assert because in warned(pool.daemons[B])
@@ -230,7 +230,7 @@ def test_much_is_lost_only_with_consent() -> None:
     behind(pool)
     replica = pool.daemons[B].replica
     assert not replica.ready
-    assert "is out of reach, and" in replica.problem
+    assert "cannot be fetched, and" in replica.problem
     assert replica.lag_ms >= LONG
     ok, because = answered(pool, B, 2)
     assert not ok
@@ -271,10 +271,10 @@ def test_too_old_without_knowing_of_anything_newer() -> None:
     pool.stop(C)
     pool.wait(LONG)
     replica = pool.daemons[B].replica
-    assert "nobody confirms for long" in replica.problem
+    assert "its lag is unknown or above" in replica.problem
     ok, because = answered(pool, B, 2)
     assert not ok
-    assert because.startswith("nobody has confirmed for long")
+    assert "here may be too old: its lag is unknown or above" in because
 
 
 def parted_for_long() -> Pool:
@@ -324,7 +324,7 @@ def test_who_slept_through_it_knows_nothing_of_its_age() -> None:
     pool.daemons[B].feed(events.Accept(5, "so be it", loss=True))
     ok, because = answered(pool, B, 3)
     assert ok
-    assert "nobody knows how much" in because
+    assert "an unknown length of time" in because
 
 
 def test_a_new_machine_does_not_start_on_nothing() -> None:
@@ -370,7 +370,7 @@ def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
             pool.wait(20_000)
         ok, because = answered(pool, B, 1)
         assert ok
-        assert ("nobody knows how much are lost" in because) is accepted
+        assert ("an unknown length of time are lost" in because) is accepted
         assert pool.live(B) == ([] if accepted else [1])
 
 
@@ -430,8 +430,8 @@ def test_a_transfer_that_fails_is_not_a_loss_to_be_accepted_silently() -> None:
     crashed(pool)
     ok, because = answered(pool, B, 2)
     assert not ok
-    assert because.startswith(f"state {FIRST}.3 could not be had from cm3: it is peer")
-    assert "the scheduler starts soon without that" in because  # Not yet.
+    assert because.startswith(f"version {FIRST}.3 could not be fetched from cm3: it is peer")
+    assert "the scheduler starts soon, even without this command" in because  # Not yet.
 
 
 def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:
@@ -444,13 +444,17 @@ def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:
     pool.running.discard(A)
     pool.tell(None)
     pool.run()
-    assert pool.daemons[B].replica.problem == "the newest state cannot be had from cm1: it is peer"
+    assert (
+        pool.daemons[B].replica.problem == "the newest state cannot be fetched from cm1: it is peer"
+    )
     pool.wait(6_000)
     assert pool.daemons[B].replica.problem == ""
     assert not answered(pool, B, 3)[0]  # Another one may be able to lead on it.
     ok, because = answered(pool, B, 3)
     assert ok
-    assert because.startswith(f"state {FIRST}.3 could not be had from cm1: it is peer: at most")
+    assert because.startswith(
+        f"version {FIRST}.3 could not be fetched from cm1: it is peer: at most"
+    )
     pool.run_controllee(B, term(3, B))
     pool.write(B, 7)
     assert pool.live(A) == [1, 7]
@@ -581,7 +585,7 @@ def test_missing_state_that_nobody_has_needs_consent() -> None:
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
     ok, because = answered(pool, B, 2)
     assert ok
-    assert because == "started on nothing (gone), accepted: begin anew (ann)"
+    assert because == "the scheduler starts with an empty state (gone), accepted: begin anew (ann)"
     assert because in warned(pool.daemons[B])
     assert pool.daemons[B].waived
     pool.daemons[B].fails.clear()
@@ -715,7 +719,7 @@ def test_a_flush_waits_for_its_successor() -> None:
     pool.wait(31_000)
     answer = pool.answer(A)
     assert answer
-    assert answer.because == f"cm2 has not confirmed {FIRST}.3 in time"
+    assert answer.because == f"cm2 has not confirmed version {FIRST}.3 in time"
 
 
 def test_a_flush_to_anybody() -> None:
@@ -725,7 +729,9 @@ def test_a_flush_to_anybody() -> None:
     answer = pool.flush(A, FIRST, None)
     assert answer
     assert answer.ok
-    assert said(pool.daemons[A], Matter.FLUSHED) == [f"{FIRST}.3 is at another head node"]
+    assert said(pool.daemons[A], Matter.FLUSHED) == [
+        f"version {FIRST}.3 has reached another head node"
+    ]
     assert pool.live(C) == [1, 2]
     pool.begun.clear()
     pool.wait(1_000)
@@ -751,7 +757,7 @@ def test_a_flush_of_nothing() -> None:
     pool.disks[A].live = None
     answer = pool.flush(A, FIRST, B)
     assert answer
-    assert answer.because == "nothing is left to take: gone"
+    assert answer.because == "the last changes cannot be recorded: gone"
     assert pool.live(B) == [1]
 
 
@@ -773,7 +779,7 @@ def test_a_flush_that_takes_too_long() -> None:
     pool.daemons[A].feed(events.Tick())
     answer = pool.answer(A, 3)
     assert answer
-    assert answer.because == "it takes too long"
+    assert answer.because == "recording the last version takes too long"
     pool.run()
     pool.daemons[A].feed(events.Flush(4, FIRST, B))
     pool.daemons[A].feed(events.Unwanted(4))

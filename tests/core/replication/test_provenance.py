@@ -613,7 +613,7 @@ def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
     pool.wait(1_000)
     assert pool.live(A) == [2]
     assert cause(pool) is BreakCause.POWER_CUT
-    assert "cannot be had" in said(pool.daemons[A], Matter.LOSS)[0]
+    assert "is not available" in said(pool.daemons[A], Matter.LOSS)[0]
 
 
 def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> None:

@@ -102,9 +102,9 @@ def test_a_copy_of_another_state_needs_consent_however_young_it_is() -> None:
     pool.reboot(A)
     refusal = asks(pool, B, SECOND, StateMark(FIRST, 1, OTHER_ID))
     assert not refusal.ok
-    assert "on another state than" in refusal.because
+    assert "on a state that is unrelated to" in refusal.because
     assert lag(pool, C) == UNKNOWN_MS
-    assert "belongs to another state" in pool.daemons[C].replica.problem
+    assert "is unrelated to the state" in pool.daemons[C].replica.problem
 
 
 def stopped() -> Pool:
@@ -264,7 +264,7 @@ def test_a_copy_that_raises_an_alarm_anyway_keeps_its_reason_after_a_planned_sto
 
 
 def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() -> None:
-    replaced = Save("130.1 went on without it", Concern.KEPT)
+    replaced = Save("this version has changes that the pool's version 130.1 lacks", Concern.KEPT)
     assert after_planned_end(replaced, BreakCause.RESTORED) == replaced
 
 

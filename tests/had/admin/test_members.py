@@ -122,7 +122,7 @@ async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
         await leader.vanish()
         reply = await change
         assert (reply.ok, reply.late) == (False, True)
-        assert reply.text.startswith("not known: ")
+        assert reply.text.startswith("the result is not known: ")
 
 
 @pytest.mark.full
@@ -136,7 +136,7 @@ async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
         leader.member.driver.shut_down("clean stop")
         reply = await change
         assert (reply.ok, reply.late) == (False, True)
-        assert reply.text.startswith("not known: ")
+        assert reply.text.startswith("the result is not known: ")
         await leader.member.stop()
 
 

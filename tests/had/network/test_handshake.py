@@ -43,11 +43,11 @@ def test_a_peer_of_the_pool_is_welcome() -> None:
     "said, words",
     [
         (replace(opened(), protocol=2), "it speaks protocol 2 .* install the same release"),
-        (opened(A), "another HAD runs under my name at 10.0.0.2"),
+        (opened(A), "another HAD runs under this member's name at 10.0.0.2"),
         (opened(A, replace(HELLO, life="ours")), "10.0.0.2 leads back to this very daemon"),
-        (opened(STRANGER), "x:1 is no member of this pool; to make it one"),
-        (replace(opened(), identity_digest="0"), "its envelope does not fit"),
-        (replace(opened(), pool="other"), "its envelope does not fit"),
+        (opened(STRANGER), "x:1 is not a member of this pool; to make it one"),
+        (replace(opened(), identity_digest="0"), "contradicts itself"),
+        (replace(opened(), pool="other"), "contradicts itself"),
     ],
     ids=["protocol", "own name", "ourselves", "stranger", "digest", "pool"],
 )

@@ -82,7 +82,7 @@ async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyP
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
     assert await link.is_double(hello)
-    with pytest.raises(TwinRefused, match=r"at 10.0.0.2 \(heard\) and at 10.0.0.9 \(refused\)"):
+    with pytest.raises(TwinRefused, match=r"at 10.0.0.2 \(connected\) and at 10.0.0.9 \(refused\)"):
         link.refuse_double(hello, "10.0.0.9")
 
 

@@ -192,7 +192,9 @@ async def test_another_daemon_of_our_own_name_is_told() -> None:
         await call.write(hello)
         assert isinstance(await call.read(), bytes)  # Our Hello, so that it can say the same.
         assert await call.read() is grpc.aio.EOF
-    assert ours.refusals() == ["another HAD runs under my name at 127.0.0.1; stop one of the two"]
+    assert ours.refusals() == [
+        "another HAD runs under this member's name at 127.0.0.1; stop one of the two"
+    ]
     await ours.stop()
 
 
@@ -229,7 +231,7 @@ async def test_who_is_heard_keeps_its_name() -> None:
         first = await greet(channel, "a")
         await until(lambda: end.hellos() == 1)
         assert await (await greet(channel, "b")).read() is grpc.aio.EOF
-        assert "at 127.0.0.1 (heard) and at 127.0.0.1 (refused)" in end.refusals()[0]
+        assert "at 127.0.0.1 (connected) and at 127.0.0.1 (refused)" in end.refusals()[0]
         assert end.hellos() == 1
         first.cancel()
         await until(lambda: not end.peers.link(Name(members[1].name)).session)
