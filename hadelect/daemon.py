@@ -191,9 +191,8 @@ class Process:
 
     def _say_start(self, member: Member) -> None:
         rules = self._prepared.rules
-        member.note(
-            f"hadelect {__version__}, pool {rules.identity.pool}: {promise_in_words(rules)}"
-        )
+        promise = promise_in_words(rules, allow_unfenced=self._prepared.config.allow_unfenced)
+        member.note(f"hadelect {__version__}, pool {rules.identity.pool}: {promise}")
         for warning in self._prepared.config.warnings:
             member.note(warning, warning=True)
 

@@ -189,7 +189,7 @@ def report_of(config: Config) -> ConfigReport:
         warnings=tuple(map(in_full, config.warnings)),
         advice=advice(config),
         member=config.me.name,
-        promise=promise_in_words(rules_of(config)),
+        promise=promise_in_words(rules_of(config), allow_unfenced=config.allow_unfenced),
         survives_failures=survives(config),
         failover_bound_seconds=bound,
         digest=config.digest,

@@ -39,7 +39,13 @@ class ConfigInForce:
     def __init__(self, prepared: Prepared, driver: Driver, version: str) -> None:
         self._driver = driver
         self.config = config = prepared.config
-        self.facts = Facts(prepared.rules, version, config.digest, file_of(config))
+        self.facts = Facts(
+            prepared.rules,
+            version,
+            config.digest,
+            file_of(config),
+            allow_unfenced=config.allow_unfenced,
+        )
         # Taken from the disk or from the file. This list is in force until the pool agrees on one.
         self.voters_at_start = prepared.membership.voters
         # The warnings about hadelect.conf as last read, including changes that need HAD's restart.

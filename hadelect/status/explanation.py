@@ -31,7 +31,9 @@ from hadelect.pb.control_pb2 import (
 from hadelect.status.takeover import failures_survived
 
 
-def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
+def explain_reply(
+    rules: Rules, state: State, name: Name, now: Millis, *, allow_unfenced: bool = False
+) -> ExplainReply:
     """Answer `hadelect explain` for `name`, which is this member or one of its peers."""
     live = state.role is Role.LEADER or leader_lives(state, now)
     reply = ExplainReply(member=name, answered_by=rules.me)
@@ -40,7 +42,8 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
         reply.leader = state.leader or "" if live else ""
         reply.lines.extend(lines_of(explain(rules, state, now)))
         if rules.me in rules.voters:
-            reply.lines.append(_redundancy(rules, failures_survived(rules, state, now)))
+            left = failures_survived(rules, state, now)
+            reply.lines.append(_redundancy(rules, left, allow_unfenced=allow_unfenced))
         return reply
     peer_state = state.peer(name).peer_state
     reply.role = UNREACHABLE
@@ -50,9 +53,9 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
     return reply
 
 
-def _redundancy(rules: Rules, left: int) -> ReasonLine:
+def _redundancy(rules: Rules, left: int, *, allow_unfenced: bool) -> ReasonLine:
     """Return the last line of `explain`. `left` is how many more failures the pool survives."""
-    text = f"promise: {promise_in_words(rules, left)}"
+    text = f"promise: {promise_in_words(rules, left, allow_unfenced=allow_unfenced)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
 

@@ -54,7 +54,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         arbitration=rules.identity.arbitration.value,
         answered_by=rules.me,
         members=[rows[name] for name in rules.voters],
-        promise=promise_in_words(rules, left),
+        promise=promise_in_words(rules, left, allow_unfenced=facts.allow_unfenced),
         failures_left=0 if rules.hold else left,
         agreed=agreement_of(facts, state),
         paused=put_hold(hold) if hold else None,

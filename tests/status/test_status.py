@@ -360,6 +360,14 @@ def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
     assert "no leader" not in text.lower()
 
 
+def test_an_unfenced_member_does_not_promise_a_single_scheduler() -> None:
+    assert "never two" in status_of(FACTS, {}, follower(), NOW).promise
+    promise = status_of(replace(FACTS, allow_unfenced=True), {}, follower(), NOW).promise
+    assert promise.startswith("two schedulers are possible, because HAD_ALLOW_UNFENCED is set")
+    last = explain_reply(RULES, follower(), B, NOW, allow_unfenced=True).lines[-1]
+    assert last.text == f"promise: {promise}"
+
+
 def test_explain_has_the_number_of_status() -> None:
     """How many more failures the pool survives."""
     last = explain_reply(RULES, follower(), B, NOW).lines[-1]

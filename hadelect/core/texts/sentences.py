@@ -389,15 +389,20 @@ def position(role: str, was: str | None, term: int) -> str:
     return f"{role}{f' (was {was})' if was and was != role else ''}, term {term}"
 
 
-def promise_in_words(rules: Rules, left: int | None = None) -> str:
+def promise_in_words(rules: Rules, left: int | None = None, *, allow_unfenced: bool = False) -> str:
     """Return the sentence that says what this pool guarantees, and how many failures it survives.
 
     `left` is how many more failures the pool survives at present. If `left` is None, the sentence
     assumes that all members are up.
     """
     voters = len(rules.voters)
+    safety = (
+        "two schedulers are possible, because HAD_ALLOW_UNFENCED is set"
+        if allow_unfenced
+        else "never two schedulers"
+    )
     if rules.hold is not None:
-        return f"never two schedulers; {held(rules.hold)}, and survives no failures"
+        return f"{safety}; {held(rules.hold)}, and survives no failures"
     if rules.identity.arbitration is Arbitration.NONE:
         return (
             "if the network splits, each side may run a scheduler"
@@ -407,12 +412,12 @@ def promise_in_words(rules: Rules, left: int | None = None) -> str:
     if rules.uses_lock:
         most = len(rules.identity.members) - 1
         return (
-            "never two schedulers; the leader must reach the lock file:"
+            f"{safety}; the leader must reach the lock file:"
             f" {survives(most) if left is None else f'{survives(left)} now'} (mode lock)"
         )
     most = min(voters - rules.majority, len(rules.identity.members) - 1)
     return (
-        f"never two schedulers; a majority of {rules.majority} of {voters} must be up:"
+        f"{safety}; a majority of {rules.majority} of {voters} must be up:"
         f" {survives(most) if left is None else f'{survives(left)} now'} (mode majority)"
     )
 

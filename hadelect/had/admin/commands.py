@@ -161,7 +161,8 @@ class Commands:
         name = Name(member or self.me)
         if name not in self._rules.voters and name != self.me:
             return None
-        return explain_reply(self._rules, self._driver.state, name, self._driver.now)
+        driver, allowed = self._driver, self._deps.config().allow_unfenced
+        return explain_reply(self._rules, driver.state, name, driver.now, allow_unfenced=allowed)
 
     # --- Commands from an operator ---
 

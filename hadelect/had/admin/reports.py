@@ -193,7 +193,8 @@ class HttpAnswers:
 
     def _explain(self) -> dict[str, Any]:
         rules, state, now = self._in_force.rules, self._driver.state, self._driver.now
-        return explain_dict(explain_reply(rules, state, rules.me, now))
+        allowed = self._in_force.config.allow_unfenced
+        return explain_dict(explain_reply(rules, state, rules.me, now, allow_unfenced=allowed))
 
     def _metrics_text(self) -> bytes:
         """Set the gauges that do not come from the core's state, and return all metrics as text."""
