@@ -321,7 +321,7 @@ def _short_cause(details: str) -> str:
         return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
     if _hung_up(details):
         return "the other side closed the connection: it is not hadelect, or only one side uses TLS"
-    return cause
+    return "the connection broke" if cause == "stream removed (socket closed)" else cause
 
 
 def _cause_in(details: str) -> str:

@@ -29,6 +29,7 @@ STRANGER = (
             "the other side closed the connection: it is not hadelect, or",
         ),
         ("Socket closed", "socket closed"),
+        ("Stream removed (Socket closed)", "the connection broke"),
     ],
 )
 def test_the_cause_is_told(details: str, said: str) -> None:
