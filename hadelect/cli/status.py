@@ -169,11 +169,11 @@ def watch_screen(newest: Answers | None, silent_since: float | None, now: float)
     old = now - newest.at
     if old > STALE_SECONDS or silent_since is not None:
         banner = Text(
-            f"STALE: nobody answers; this was so {age(old)} ago", style="bold white on red"
+            f"STALE: no member answers; this status is {age(old)} old", style="bold white on red"
         )
-        return Group(banner, Styled(table, "dim"), Text("Ctrl-C ends", style="dim"))
-    source = f"said by {view.answered_by}" + ("" if newest.local else " and others over the net")
-    foot = Text(f"{age(max(old, 0))} old, {source}; Ctrl-C ends", style="dim")
+        return Group(banner, Styled(table, "dim"), Text("Ctrl-C quits", style="dim"))
+    source = f"reported by {view.answered_by}" + ("" if newest.local else " and other members")
+    foot = Text(f"{age(max(old, 0))} old, {source}; Ctrl-C quits", style="dim")
     return Group(table, foot)
 
 
@@ -224,7 +224,7 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
     # The member may still answer by TCP, which needs no permission to use its Unix socket.
     member = member or own_entry_of(pool)
     if not member:
-        why = local.why if isinstance(local, NoAnswer) else "it answered for another"
+        why = local.why if isinstance(local, NoAnswer) else "it described another member"
         raise Failure(
             f"the member on this machine did not answer ({why}); name one: `{HADELECT} explain"
             f" {pool.members[0].name if pool.members else 'MEMBER'}`",

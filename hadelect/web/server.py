@@ -267,7 +267,7 @@ def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpSer
         why = f"HAD_HTTP_ADDRESS: {host}:{port}: {(error.strerror or str(error)).lower()}"
         if config.http_is_asked or error.errno != errno.EADDRINUSE:
             raise PortError(f"{why}; name another address, or off") from None
-        note(f"{why}; any free port will do until it names another", warning=True)
+        note(f"{why}; HAD uses a random port until you set this variable", warning=True)
         server = HttpServer((host, 0), view)
     if server.port != port:
         note(f"HTTP on port {server.port}")

@@ -112,7 +112,7 @@ def here(pool: Pool) -> PoolView:
 def test_the_picture_says_its_age(pool: Pool, here: PoolView) -> None:
     """The picture has its source and its age."""
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
-    assert f"1.2 s old, said by {pool.names[1]}; Ctrl-C ends" in drawn(answers, None, 101.2)
+    assert f"1.2 s old, reported by {pool.names[1]}; Ctrl-C quits" in drawn(answers, None, 101.2)
     assert "STALE" not in drawn(answers, None, 101.2)
 
 
@@ -122,7 +122,7 @@ def test_the_picture_never_shows_old_as_fresh(
 ) -> None:
     """Older than three seconds, or without an answer since: the picture begins with STALE."""
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
-    assert drawn(answers, silent_since, now).startswith("STALE: nobody answers; this was so")
+    assert drawn(answers, silent_since, now).startswith("STALE: no member answers; this")
 
 
 def test_the_picture_before_anybody_spoke() -> None:
