@@ -105,7 +105,17 @@ def unit_files(units: Path) -> list[File]:
         unit.name: unit.read_text().replace(UNITS_COMMAND, _in_a_unit(_command()))
         for unit in _units()
     }
-    return [File(units / name, text.encode()) for name, text in texts.items()]
+    return [_unit_file(units / name, text) for name, text in texts.items()]
+
+
+def _unit_file(path: Path, text: str) -> File:
+    """Leave an installed file as it is if only its comments differ, as after an upgrade."""
+    old, new = content_of(path), text.encode()
+    return File(path, old if old and _without_comments(old) == _without_comments(new) else new)
+
+
+def _without_comments(unit: bytes) -> list[bytes]:
+    return [line for line in unit.splitlines() if not line.startswith(b"#")]
 
 
 def unit_warnings() -> list[str]:
@@ -168,5 +178,5 @@ def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:
         text = text if replicates else re.sub(rf" ?{REPLICATION_UNIT.plain}\.service", "", text)
         for unit in (HAD_UNIT, REPLICATION_UNIT):
             text = text.replace(f"{unit.plain}.service", f"{unit}.service")
-        files.append(File(units / f"{HAD_UNIT}.service.d" / path.name, text.encode()))
+        files.append(_unit_file(units / f"{HAD_UNIT}.service.d" / path.name, text))
     return files

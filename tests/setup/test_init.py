@@ -14,6 +14,8 @@ from hadelect.config.load import load
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import conf, installation, layout
 from hadelect.setup.carried_file import read_carried_file
+from hadelect.setup.files import Change
+from hadelect.setup.layout import drop_ins
 from hadelect.setup.own_scheduler import units_that_start
 from hadelect.supervisor import netlink
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
@@ -329,3 +331,14 @@ def test_an_expired_one_does_not_replace_a_members_key(machine: Machine, parcel:
     before = machine.files()
     assert "clock says" in machine.init("--from", parcel, "--force", code=1).stderr
     assert machine.files() == before
+
+
+def test_a_drop_in_with_the_comments_of_another_release_needs_no_force(tmp_path):
+    (new,) = drop_ins(tmp_path, "slurm", replicates=True)
+    new.path.parent.mkdir()
+    for old, change in (
+        (new.content.replace(b"# ", b"# Other words. "), Change.UNCHANGED),
+        (new.content.replace(b"TasksMax", b"#TasksMax"), Change.REPLACED),
+    ):
+        new.path.write_bytes(old)
+        assert drop_ins(tmp_path, "slurm", replicates=True)[0].change is change
