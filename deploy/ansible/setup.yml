@@ -1,5 +1,5 @@
 ---
-# No any_errors_fatal: the role itself stops for a member, and goes on without a compute node.
+# any_errors_fatal is not set. The role itself stops if a member fails, and goes on if a compute node fails.
 - name: Take the cluster from its own scheduler to a pool that has passed its drill
   hosts: hadelect_heads:hadelect_witnesses:hadelect_clients
   roles:

@@ -42,7 +42,7 @@ tests:
           - exp_labels: {job: pool, severity: critical}
             exp_annotations:
               summary: "pool: no head node leads, no scheduler runs"
-              description: "`hadelect explain` on any member says what holds the election back."
+              description: "`hadelect explain` on any member says why no leader is elected."
 
   - name: a scheduler that somebody started by hand
     interval: 5s

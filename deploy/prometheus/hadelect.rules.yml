@@ -11,7 +11,7 @@
 groups:
   - name: hadelect
     rules:
-      # A drained head node, also while it is off. Whoever still hears it knows best.
+      # A drained head node, even while it is off. If the members disagree, those that reach it decide.
       - record: hadelect:drained_peer
         expr: >-
           max by (job, peer) (
@@ -20,7 +20,7 @@ groups:
           )
           unless on (job, peer) (hadelect_peer_drained == 0 and hadelect_peer_up == 1)
 
-      # What the peers call a scraped member, so that one fault does not alert under two names.
+      # The member's name for each scraped instance, so that one fault does not alert under two names.
       - record: hadelect:scraped_peer
         expr: >-
           max by (job, instance, peer) (label_replace(hadelect_member_info, "peer", "$1", "member", "(.+)"))
@@ -28,7 +28,8 @@ groups:
       # No scheduler runs. With HAD_SCHEDULER, the alert also fires if the scheduler runs but does not serve
       # its users.
       - alert: HadelectUsersNotServed
-        # A member that is cut off finds no leader, and so no service. Those that see a leader decide.
+        # A member that is cut off always reports that users are not served. So the members that see a
+        # leader decide.
         expr: >-
           (
             max by (job) (hadelect_users_served and on (job, instance) hadelect_leaders_seen > 0)
@@ -53,9 +54,10 @@ groups:
           summary: "{{ $labels.job }}: no head node leads, no scheduler runs"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            `{{ $h }} explain` on any member says what holds the election back.
+            `{{ $h }} explain` on any member says why no leader is elected.
 
-      # One member sees several leaders, or several members have said for a minute that they lead.
+      # The pool has a split brain. One member sees several leaders, or several members have said for a
+      # minute that they lead.
       - alert: HadelectTwoLeaders
         # The members are scraped one after the other: during a handover, the old leader's last sample
         # stays beside the new one's first. So both must have led a minute ago, too.
@@ -65,21 +67,21 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} members say that they lead"
+          summary: "{{ $labels.job }}: split brain: {{ $value }} members say that they lead"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             In mode none, a split network causes this. See `{{ $h }} help two_leaders`.
 
-      # Two schedulers have run at once within the last day, for however short a time. The alert begins when
-      # the split is over.
+      # A split brain has happened within the last day, for however short a time. The alert begins when
+      # the split brain is over.
       - alert: HadelectSplitBrain
-        # Members before 0.5.0 have no note, but count each time that two leaders meet.
+        # Members before 0.5.0 do not report this fault, but count each split brain.
         expr: >-
           max by (job) (hadelect_fault{name="split_brain_ended"})
           or max by (job) (increase(hadelect_split_brain_total[1d]) > 0 unless on (job) hadelect_users_served)
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: two schedulers have run at once within the last day"
+          summary: "{{ $labels.job }}: split brain: two schedulers have run at once within the last day"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} history --moves` shows when. See `{{ $h }} help split_brain_ended`.
@@ -117,7 +119,7 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: a scheduler cannot be killed (stop_failed), so nobody else may start"
+          summary: "{{ $labels.job }}: a scheduler cannot be killed (stop_failed), so no other head node may start one"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             The usual cause is a file server that hangs. See `{{ $h }} help stop_failed`.
@@ -220,7 +222,7 @@ groups:
 
       # A leader has failed four times within an hour. Planned moves are not counted.
       - alert: HadelectFlapping
-        # Planned moves do not count. `increase` makes 3 into 3.1: compare with whole numbers by >=.
+        # `increase` extrapolates, so 3 may become 3.1. That is why the rule says >= 4, and not > 3.
         expr: sum by (job) (increase(hadelect_role_transitions_total{to="LEADER", cause!="handover"}[1h])) >= 4
         labels: {severity: warning}
         annotations:
@@ -364,7 +366,8 @@ groups:
 
       # A saved copy has an alarm, and nobody has restored or deleted that copy.
       - alert: HadelectReplicaAside
-        # 0.2.0 and earlier do not say which copies alarm: there, all do.
+        # Releases up to 0.2.0 do not say which saved copies have an alarm, so all their copies raise
+        # this alert.
         expr: >-
           max by (job, instance) (hadelect_replica_asides_alarming or hadelect_replica_asides) > 0
           unless on (job, instance) hadelect_replica_had_up == 1

@@ -1,5 +1,5 @@
 ---
-# Any session may have begun before its machine knew the pool, also in an earlier run.
+# A user's session may have begun before its machine had the new slurm.conf, even if an earlier run made that change.
 - name: Ask for the sessions that a move may break
   vars:
     hadelect_leader: "{{ hadelect_heads_found | selectattr('name', '==', hadelect_view.leader.rpartition(':')[0]) | map(attribute='host') | list }}"

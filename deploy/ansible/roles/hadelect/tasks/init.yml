@@ -1,6 +1,6 @@
 ---
 # If no member is set up, refuse.yml has made sure that all of them have answered.
-- name: Found the pool
+- name: Create the pool
   ansible.builtin.command:
     argv: >-
       {{ hadelect_command + ['init', '--format', 'json', '--scheduler', hadelect_scheduler]
@@ -13,7 +13,7 @@
   when: hadelect_is_first and hadelect_set_up | length == 0
 
 # The file holds a private key. It is never on the disk of the machine that runs Ansible, and never in a log.
-- name: Carry its file to each machine that is not set up
+- name: Bring a carry file to each machine that is not set up
   when: not hadelect_is_first or hadelect_set_up | length > 0
   vars:
     hadelect_file: "{{ hadelect_etc }}/carry/{{ hadelect_me.name | lower | replace(':', '_') }}.json"
@@ -36,7 +36,7 @@
       no_log: true
       when: not hadelect_is_check
 
-    - name: Hand it over
+    - name: Copy the file to this machine
       ansible.builtin.command:
         argv: [install, --mode=600, /dev/stdin, "{{ hadelect_arrived }}"]
         stdin: "{{ hadelect_carried.content | b64decode }}"
@@ -46,19 +46,19 @@
       no_log: true
       when: not hadelect_is_check
 
-    - name: Install it
+    - name: Install the file
       ansible.builtin.command:
         argv: "{{ hadelect_command + ['init', '--from', hadelect_arrived] }}"
         creates: "{{ hadelect_conf }}"
 
-    - name: Delete it where it was written
+    - name: Delete the file where it was written
       ansible.builtin.file:
         path: "{{ hadelect_file }}"
         state: absent
       delegate_to: "{{ hadelect_issuer }}"
       diff: false
   always:
-    - name: Delete it here
+    - name: Delete the file on this machine
       ansible.builtin.file:
         path: "{{ hadelect_arrived }}"
         state: absent

@@ -4,7 +4,7 @@
   register: hadelect_reached
   changed_when: false
 
-# Also those outside --limit: only they can tell a reinstalled head node from a new site.
+# This includes the members outside --limit. Without them, a reinstalled head node would look like a new site.
 - name: Look at every member  # noqa: run-once[task]
   ansible.builtin.shell:
     cmd: |

@@ -6,7 +6,7 @@
 - name: Set up the members
   any_errors_fatal: true
   block:
-    - name: Refuse what cannot be finished
+    - name: Check that the set-up can be finished
       ansible.builtin.import_tasks: refuse.yml
 
     - name: Install the package
@@ -37,7 +37,7 @@
   ansible.builtin.import_tasks: slurmd.yml
   when: hadelect_changes_slurm and hadelect_is_client
 
-- name: Name the machines that are left  # noqa: run-once[task]
+- name: List the machines that are down or have failed  # noqa: run-once[task]
   vars:
     hadelect_left: "{{ (ansible_play_hosts_all | reject('in', ansible_play_hosts) | list + hadelect_silent) | unique | list }}"
   ansible.builtin.debug:
@@ -46,7 +46,7 @@
   when: hadelect_left | length > 0
 
 # Without one of its members, the pool cannot become healthy.
-- name: Prove the pool
+- name: Test the pool
   when:
     - inventory_hostname in hadelect_voters_in_run[:1]
     - hadelect_silent | length == 0
@@ -55,6 +55,6 @@
     - name: Wait for the pool
       ansible.builtin.import_tasks: wait.yml
 
-    - name: Prove each head node, unless all have passed a drill
+    - name: Test each head node, unless all have passed a drill
       ansible.builtin.import_tasks: drill.yml
       when: hadelect_view.members | rejectattr('witness') | rejectattr('proved_at') | list | length > 0

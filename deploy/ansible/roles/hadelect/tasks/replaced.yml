@@ -1,5 +1,5 @@
 ---
-# A refusal for another cause has no steps. The later tasks remove that cause, or show it.
+# Only a refusal because of systemd's units lists steps. The later tasks remove any other cause, or show it.
 - name: Try the activation
   ansible.builtin.command:
     argv: "{{ hadelect_command + ['activate', '--dry-run', '--format', 'json'] }}"
