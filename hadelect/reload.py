@@ -73,16 +73,16 @@ def remedy(change: Change) -> str:
         case Change.NEXT_START:
             return f" of the scheduler: `{HADELECT} restart`, or its next start on this machine"
         case Change.RESTART:
-            return " of this member's HAD; until then the old value holds"
+            return " of this member's HAD; until then the old value stays in use"
         case Change.MEMBERSHIP:
             return (
-                ": the pool goes by the list that it agreed on; to let it take this one:"
-                f" `{HADELECT} member apply`"
+                ": the pool uses the list that its members have agreed on; to use this list"
+                f" instead, run `{HADELECT} member apply`"
             )
         case Change.NEVER:
             return (
-                ": it must be equal on all members; take the change back, or stop all members,"
-                " change it everywhere and start them"
+                ": it must be equal on all members; undo the change, or stop all members, change"
+                " it everywhere and start them"
             )
     assert_never(change)
 
@@ -256,7 +256,7 @@ class ReloadResult:
         by = f" ({printable(self.operator[:100])})" if self.operator else ""
         if self.problems:
             why = "; ".join((*self.problems, *self.warnings))
-            return f"reload refused, the old configuration holds: {why}{by}"
+            return f"reload refused, the old configuration stays in use: {why}{by}"
         return f"reload: {'; '.join(map(str, self.differences)) or 'nothing has changed'}{by}"
 
 
@@ -380,4 +380,4 @@ async def off_the_loop(work: Callable[[], NewConfig]) -> NewConfig:
     except NoThreadError as error:
         raise ConfigError([f"{error}; ask again later"]) from error
     except Exception as error:
-        raise ConfigError([f"a bug of ours, please report it: {error!r}"]) from error
+        raise ConfigError([f"internal error, please report it: {error!r}"]) from error

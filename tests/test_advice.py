@@ -13,7 +13,7 @@ from hadelect.web.server import web_page
 from tests.processes import ROOT
 
 WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, pool_name.Word)}
-COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b(?! would)"  # "… would not start" advises nothing.
+COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b"
 FOR_ONE_POOL = re.compile(rf"{COMMAND}|`hadelect $|hadelect-(?:had|replication|monitor)\b")
 # These describe the product, or have a configuration of their own.
 NO_ADVICE = ("config/schema.py", "core/texts/pool_name.py", "demo/", "pb/")

@@ -106,11 +106,14 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
             "a.conf:9: neither",
         ]
         assert failed(running) == 1
-        assert "the old configuration holds: a.conf:7: no" in running.member.status().warnings[0]
+        assert (
+            "the old configuration stays in use: a.conf:7: no"
+            in running.member.status().warnings[0]
+        )
         log = running.config.log.path
         assert log is not None
         await until(lambda: "warning: LEADER" in log.read_text())
-        assert "the old configuration holds: a.conf:7: no" in log.read_text()
+        assert "the old configuration stays in use: a.conf:7: no" in log.read_text()
         running.file = lambda: running.config
         assert (await asked(running)).ok
         assert failed(running) == 0
@@ -420,7 +423,7 @@ async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
 
         running.file = bug
         reply = await asked(running)
-        assert "a bug of ours" in reply.problems[0]
+        assert "internal error" in reply.problems[0]
         assert running.role is Role.LEADER
 
 

@@ -139,7 +139,7 @@ def activate(here: bool, standby: bool, wait: float, form: str, **given: object)
     The exit code is 0 if the command is done, and 1 if it was refused or has failed.
     """
     if here and standby:
-        raise click.UsageError("say --here or --standby, not both")
+        raise click.UsageError("give either --here or --standby, not both")
     _carry_out(lambda machine: machine.activate(here=here, standby=standby, wait=wait), form, given)
 
 
@@ -466,7 +466,10 @@ class ThisMachine:
         changes = self._own.recipe.required_changes_without_pool(self._own.pool)
         lines = [f"the old scheduler runs again. You can repeat `{HADELECT} activate`"]
         if changes:
-            meanwhile = "until then, commands on this machine fail. Only if you give up, do this:"
+            meanwhile = (
+                "until then, the scheduler's commands on this machine fail. Only if you want to"
+                " stay without hadelect, do this:"
+            )
             lines += [meanwhile, *_in_lines(changes)]
         return "\n".join(lines)
 
@@ -552,13 +555,16 @@ class ThisMachine:
             self.report.steps = [Instruction(how, tuple(commands))]
         text = f"hadelect is stopped on {self._me}"
         if not survey.me.is_witness and not survey.me.runs_own_scheduler:
-            text += ". The scheduler's own start stays disabled here"
+            text += ". The scheduler's own service stays disabled here"
         self._end(Stage.DEACTIVATED, text)
 
     def _stop_hadelect(self) -> None:
         self._run(self._own.stop_hadelect())
         if not self.report.dry_run and check_socket(self._pool.control_socket) is None:
-            raise SetupError("hadelect still runs here, but not by its unit; stop it")
+            raise SetupError(
+                "hadelect still runs here, but its systemd unit has not started it;"
+                " stop that process yourself"
+            )
 
     def _start_own_scheduler(self) -> None:
         own = self._own

@@ -219,9 +219,11 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     never block a failover, or the move that follows when you stop the leader's HAD.
     """
     if force and not reason.strip():
-        raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
+        raise click.UsageError(
+            "--force needs --reason, because the history records who has forced the move, and why"
+        )
     if member and to:
-        raise click.UsageError("name the member once")
+        raise click.UsageError("name the member either as an argument or with --to, not both")
     pool = pool_to_change(source)
     to = await entry_of(pool, to or member)
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
@@ -241,7 +243,7 @@ async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
         print_line(f"hadelect: warning: {reply.warning}", err=True)
     if request.dry_run or not reply.ok:
         return reply
-    with if_interrupted(f"the scheduler moves all the same; see `{HADELECT} status`"):
+    with if_interrupted(f"the scheduler moves anyway; see `{HADELECT} status`"):
         return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
 
 
@@ -256,10 +258,10 @@ async def move_then(
     `what` names the action of `act` in messages, for example "remove cm1". Raises Failure if a call
     fails.
     """
-    with if_interrupted(f"the scheduler may move to {request.to}, but this did not {what}"):
+    with if_interrupted(f"the scheduler may move to {request.to}, but this command did not {what}"):
         reply = await move(pool, request)
     if not reply.ok:
-        reply.text += f"; this did not {what}"
+        reply.text += f"; this command did not {what}"
     elif request.dry_run:
         reply.text += f", then {what}"
     elif not (reply := await act()).ok:
@@ -323,7 +325,10 @@ def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
 def _too_late(now: MemberStatus | None) -> CommandReply:
     """Return the reply for a handover that is late. `now` is the new leader, if there is one."""
     if now is None:
-        text = f"agreed, but nobody has taken over yet; see `{HADELECT} status`"
+        text = (
+            "the handover was accepted, but no head node has taken over yet;"
+            f" see `{HADELECT} status`"
+        )
         return CommandReply(ok=False, text=text, late=True)
     name, state = now.controllee.name or "its scheduler", now.controllee.state or "unknown"
     text = f"{now.member} leads, but {name} is not running there yet ({state}); see its log"
@@ -452,7 +457,7 @@ def _print_reload(reply: ReloadReply) -> None:
     for problem in reply.problems:
         print_line(f"hadelect: refused: {problem}", err=True)
     if reply.problems:
-        click.echo("hadelect: the old configuration holds", err=True)
+        click.echo("hadelect: the old configuration stays in use", err=True)
         return
     for item in reply.variables:
         remedy = f": {item.remedy}" if item.remedy else ""

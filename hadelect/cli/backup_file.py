@@ -42,7 +42,9 @@ def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
         raise Failure(f"{consequence}: {path}: {error.strerror}", code) from None
     except grpc.aio.AioRpcError as error:
         if is_unknown_call(error):
-            why = f"ends, or is of an older release; run `systemctl restart {REPLICATION_UNIT}`"
+            why = (
+                f"is stopping, or runs an older release; run `systemctl restart {REPLICATION_UNIT}`"
+            )
         else:
             why = f"has not finished ({reason_of(error)})"
         is_gone = error.code() is grpc.StatusCode.UNAVAILABLE

@@ -269,7 +269,7 @@ def _cells(row: Row) -> dict[str, str]:
 @click.option(
     "--client",
     is_flag=True,
-    help="HOST is no member. It only runs commands such as `status`, `leader` and `check pool`.",
+    help="HOST is not a member. It only runs commands such as `status`, `leader` and `check pool`.",
 )
 @days_option
 @key_option
@@ -292,7 +292,7 @@ def issue(  # noqa: PLR0913 - One parameter per option.
     --from FILE` there.
     """
     if witness and client:
-        raise click.UsageError("say --witness or --client, not both")
+        raise click.UsageError("give either --witness or --client, not both")
     with site_of(source) as site:
         finish_writing(site.home)
         authority, entry = site.authority(ca_key), entry_of(host, site.pool.members[0].port)
@@ -385,8 +385,9 @@ def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
     for machine in others:
         if not (machine.voters or machine.is_client):
             print_line(
-                f"{machine.host} is in no list, but has a certificate from here. If it has left the"
-                f" pool, do not carry its file; delete it and {site.layout.record_of(machine.host)}"
+                f"{machine.host} is not listed as a member, but this machine has issued a"
+                " certificate for it. If it has left the pool, do not install its carry file;"
+                f" delete that file and {site.layout.record_of(machine.host)}"
             )
     if hosts := [machine.host for machine in others]:
         check = Instruction(
@@ -448,7 +449,9 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
     """Raise SetupError if installing `identity` would cut this machine off from other members."""
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
-        raise SetupError(f"{file} is of another authority, which the other members would refuse")
+        raise SetupError(
+            f"{file} has a certificate from another authority, which the other members would refuse"
+        )
     # While a pool changes its authority, HAD_TLS_CA has both the old and the new authority. If
     # `file` was written before that change, it has only the old authority.
     newest = max(authority.not_valid_before_utc for authority in new_authorities)
@@ -473,7 +476,7 @@ def _install(site: Site, files: list[File]) -> None:
     """
     asyncio.run(require_no_other_pool(site.pool))
     _write(site, files)
-    print_line(f"wrote {site.tls.cert}; it ends {_rows('', site.tls.cert)[0].ends}")
+    print_line(f"wrote {site.tls.cert}; it expires {_rows('', site.tls.cert)[0].ends}")
 
 
 def _reload(site: Site) -> None:
@@ -484,16 +487,16 @@ def _reload(site: Site) -> None:
     with contextlib.suppress(OSError):  # No replication daemon runs here.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is not None:
-        print_line("no member runs here; one that starts will use it")
+        print_line("no member runs here; HAD will use the new certificate when it starts")
         return
     reply = asyncio.run(send_here(site.pool, ReloadRequest(operator=operator()), RELOAD_SECONDS))
     if not reply.ok:
         text = (
             "the member has refused to reload, and goes on with its old certificate:"
-            f" {'; '.join(reply.problems)}; then `{HADELECT} reload`"
+            f" {'; '.join(reply.problems)}; correct that, and run `{HADELECT} reload`"
         )
         raise Failure(text, Exit.REFUSED)
-    print_line("the member on this machine uses it from now on")
+    print_line("the member on this machine uses the new certificate from now on")
 
 
 def _listener(path: Path) -> int:

@@ -37,7 +37,7 @@ from hadelect.system.text import printable
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """The consequence of an error in the configuration, such as "hadelect had would not start"."""
+    """The consequence of an error in the configuration, such as "HAD would not start"."""
 
     refuses: str  # The name of a Refusal in lower case, such as "had_start".
     text: str
@@ -78,7 +78,10 @@ class ConfigReport:
             found += [
                 f"promise: {self.promise}",
                 f"survives: {_failures(self.survives_failures or 0)} at once",
-                f"failover: {self.failover_bound_seconds:g} s at most after a leader's last word",
+                (
+                    f"failover: {self.failover_bound_seconds:g} s at most after the leader's last"
+                    " heartbeat"
+                ),
                 "failover: tens of milliseconds after a crash",
                 f"digest: {self.digest} (should be the same on all members)",
             ]
@@ -157,7 +160,10 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
             raise
         first = load_pool(source.path, source.settings).members[0].name
         config = load(source.path, source.settings, member=first)
-        warning = f"{error}; here hadelect had would not start, judged as {first}"
+        warning = (
+            f"{error}; HAD would not start on this machine,"
+            f" so the file was checked for the member {first}"
+        )
         return Subject(changed(config, warnings=(warning, *config.warnings)), is_here=False)
 
 

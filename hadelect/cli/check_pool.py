@@ -113,7 +113,7 @@ def report_of(view: StatusReply, found: list[Notice], htcondor: ClusterFindings)
 def other_hosts(pool: PoolView) -> Iterator[str]:
     daemons = [entry.host for entry in pool.replication]
     if daemons and daemons != [entry.host for entry in pool.members]:
-        yield "REPLICATION_LIST has not the hosts of HAD_LIST, in their order"
+        yield "REPLICATION_LIST does not list the hosts of HAD_LIST in the same order"
 
 
 def copy_text(row: MemberStatus) -> str:

@@ -163,7 +163,7 @@ async def entry_of(pool: PoolView, given: str) -> str:
             raise
         now = status.agreed.now
         names = (*now.members, *now.witnesses)
-        return entry_named(tuple(map(address, names)), given, "no member of this pool")
+        return entry_named(tuple(map(address, names)), given, "not a member of this pool")
 
 
 async def warn_of_hold(pool: PoolView) -> None:
@@ -336,13 +336,13 @@ def _notices(
         is_common = one.is_note or len(sources[text]) == len(order)
         shown = Notice()
         shown.CopyFrom(one)
-        shown.text = text if is_common else f"{text} (told by {', '.join(sources[text])})"
+        shown.text = text if is_common else f"{text} (reported by {', '.join(sources[text])})"
         yield shown
     reached = {row.member for row in rows if row.reachable}
     for silent in answers.missing:
         name, text = silent.member, f"{silent.member} did not answer here ({silent.why})"
         if name in reached:
-            text += "; the others reach it, this is what they say of it"
+            text += "; other members reach it, so their information about it is shown"
         yield Notice(name=FaultName.NO_DIRECT_LINK, text=text, member=name, because=silent.why)
 
 
@@ -461,7 +461,7 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
     """
     socket = pool.control_socket
     require_member(socket)
-    async with channel_here(socket, f"the member behind {socket}") as channel:
+    async with channel_here(socket, f"the member at {socket}") as channel:
         member = ControlStub(channel)
         status = await call(member, StatusRequest(), seconds)
         require_same_pool(pool, status.pool, _members_in(status))
@@ -488,9 +488,12 @@ async def channel_here(socket: Path, who: str) -> AsyncIterator[grpc.aio.Channel
     except grpc.aio.AioRpcError as error:
         text, code = f"{who} refused: {reason_of(error)}", Exit.REFUSED
         if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            text = not_known("no answer in time, and it may still be under way")
+            text = not_known("no answer in time, and the command may still be running")
         elif error.code() is grpc.StatusCode.UNAVAILABLE:
-            text, code = not_known(f"{who} went away ({reason_of(error)})"), Exit.NO_ANSWER
+            text, code = (
+                not_known(f"{who} has stopped answering ({reason_of(error)})"),
+                Exit.NO_ANSWER,
+            )
         raise Failure(text, code) from error
 
 
@@ -548,13 +551,14 @@ def reason_of(error: grpc.aio.AioRpcError) -> str:
                 return reason
         return "not reachable"
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-        return "something answers there that is no hadelect of this version"
+        return "another program or another release of hadelect answers there"
     if error.code() is grpc.StatusCode.CANCELLED:
         return "it ended the call: it is stopping, or its release does not know this command"
     return printable(error.details() or "") or error.code().name.lower().replace("_", " ")
 
 
 _NO_CONNECTION = "not reachable: the machine is off, or a firewall blocks the port"
+_CLOSED = "the other side closed the connection: it is not hadelect, or only one side uses TLS"
 # Each pair has a part of a gRPC message in lower case, and our words for it. The first match wins.
 _REASONS = (
     ("connection refused", "connection refused: nothing runs there"),
@@ -569,6 +573,6 @@ _REASONS = (
     ("ssl", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("tls", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("handshake", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
-    ("socket closed", "it hung up: no hadelect, or TLS on one side only"),
-    ("connection reset", "it hung up: no hadelect, or TLS on one side only"),
+    ("socket closed", _CLOSED),
+    ("connection reset", _CLOSED),
 )

@@ -328,7 +328,8 @@ class Drill:
             _progress(f"{name}: failed")
             trial.verdict, self._failed[name] = FAILED, int(time.time())
             trial.remedy = (
-                f"see the scheduler's log there, repair it, `{HADELECT} retry {name}`, drill again"
+                f"see the scheduler's log there, repair the cause, run `{HADELECT} retry {name}`,"
+                " and repeat the drill"
             )
 
     async def _cannot_lead(self, name: str) -> bool:

@@ -147,9 +147,9 @@ def reset(source: ConfigSource, port: int | None) -> None:
         print_line(f"warning: {warning}")
     old, new = (" ".join((*one.members, *one.witnesses)) for one in (before, now))
     if before == now:
-        print_line(f"{config.me.name}: the list of members in force is {new} already")
+        print_line(f"{config.me.name}: the list of members in use is {new} already")
     else:
-        text = f"the list of members in force is now {new}, before {old}"
+        text = f"the list of members in use is now {new}; it was {old}"
         print_line(f"{config.me.name}: {text}")
 
 
@@ -162,6 +162,6 @@ def print_next_steps(arguments: tuple[str, ...]) -> None:
     if is_dir(SYSTEMD_RUNS):
         start = f"systemctl start {HAD_UNIT}"
     print_line(
-        f"next: {HADELECT} had --reset-membership on every other member that is stopped; when all"
-        f" have this list, on each: {start}"
+        f"next, run `{HADELECT} had --reset-membership` on every other member that is stopped."
+        f" When all members have this list, run this on each: {start}"
     )

@@ -47,7 +47,7 @@ FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
 NOTABLE_SKEW = 0.5  # Wall clocks that differ by this many seconds cause a warning.
 LATEST = 2.0**33  # No working clock shows more seconds since 1970 than this.
-CLOCKS_NOTE = "note: merged by each member's own wall clock; between members these may differ"
+CLOCKS_NOTE = "note: the entries are sorted by each member's own clock, and these clocks may differ"
 WITHHELD = (
     "the owners and directories of lost jobs are shown only to operators: type this as root on a"
     " member whose HAD runs"
@@ -106,9 +106,11 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     The exit code is 0, or 3 if no history could be read.
     """
     if whole and member:
-        raise click.UsageError("--pool is of all members; leave out --member")
+        raise click.UsageError("--pool shows all members; leave out --member")
     if moves and (member or follow):
-        raise click.UsageError("--moves is of all members, and ends; leave out --member, --follow")
+        raise click.UsageError(
+            "--moves shows all members, and does not keep running; leave out --member and --follow"
+        )
     pool = pool_to_ask(source)
 
     async def read() -> None:
@@ -305,7 +307,7 @@ class HistorySource(ABC):
         """Yield the warnings about read errors and damaged lines that were not yielded before."""
         if self.trouble != self._reported:
             self._reported = self.trouble
-            yield self.trouble or f"{self.name}: its history is read again"
+            yield self.trouble or f"{self.name}: its history can be read again"
         if self._damaged:
             yield (
                 f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; a power cut or a"

@@ -39,7 +39,7 @@ class Length(click.ParamType[int]):
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> int:
         seconds = parse_length(value.strip().lower()) or 0
         if not 1 <= seconds <= UNITS["w"] * 52:
-            self.fail(f"{value!r} is no length; write 90s, 30m, 1h30m or 1d", param, ctx)
+            self.fail(f"{value!r} is not a duration; write 90s, 30m, 1h30m or 1d", param, ctx)
         return round(seconds)
 
 

@@ -35,6 +35,10 @@ def leader(source: ConfigSource, wait: float, form: str) -> None:
 
     The exit code is 0 if there is one leader, 1 if there is none or more than one, and 3 if no
     member has answered. The reason is printed on stderr.
+
+    The command can report several leaders only if it reaches them. If the member on this machine
+    knows a leader, no other member is asked. So in a split brain, the command may exit with 0 on
+    each side of the broken network.
     """
     pool = pool_to_ask(source)
     name, code, why = leader_by_http(pool), Exit.OK, ""

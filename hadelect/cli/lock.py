@@ -70,6 +70,7 @@ async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
     # lock, so it may create one.
     if leader and not holds:
         return (
-            f"{leader} leads: mount the file system of its lock; if that is gone, type this there"
+            f"{leader} leads: mount the file system that has its lock; if that lock is lost, type"
+            " this command on the leader"
         )
     return ""

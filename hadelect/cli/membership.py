@@ -137,7 +137,10 @@ async def _status(pool: PoolView) -> StatusReply:
     """
     status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     if not status.HasField("agreed"):
-        text = "the pool has had no leader yet: until then HAD_LIST in the files counts"
+        text = (
+            "the pool has had no leader yet,"
+            " so the members still use HAD_LIST from their hadelect.conf"
+        )
         if status.leader:
             old = [f"{m.member} runs {m.version}" for m in status.members if _is_other(m.version)]
             remedy = f"upgrade first: {', '.join(old)}" if old else "try again in a moment"
@@ -296,7 +299,7 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
         before = _known(before, agreed.now)
         if before not in side:
             kind = "witness" if witness else "head node"
-            raise Failure(f"--before: {before} is no {kind}", Exit.REFUSED)
+            raise Failure(f"--before: {before} is not a {kind}", Exit.REFUSED)
         place = list(side).index(before)
     side.insert(place, _new_entry(new, agreed.now))
     return wanted
@@ -398,7 +401,10 @@ async def _ask_newcomers(
     try:
         credentials = credentials_of(pool.tls)
     except Failure as failure:
-        print_line(f"hadelect: not checked: {' '.join(names)}: {failure.message}", err=True)
+        print_line(
+            f"hadelect: these members could not be checked: {' '.join(names)}: {failure.message}",
+            err=True,
+        )
         return {}
     until = boottime() + START_SECONDS
 
@@ -425,10 +431,12 @@ def _newcomer_refusal(
     if own.version == FIRST_RELEASE:
         return f"{name} runs hadelect {own.version}: upgrade it first"
     if answer.pool != ours.pool:
-        return f"{name} is of another pool: HAD_POOL is {answer.pool} there and {ours.pool} here"
+        return (
+            f"{name} belongs to another pool: HAD_POOL is {answer.pool} there and {ours.pool} here"
+        )
     known = {*_voters(answer.agreed.now), *_voters(answer.agreed.file)}
     if known and known.isdisjoint(_voters(ours.agreed.now)):
-        return f"{name} is of another pool: its HAD_LIST names no member of this one"
+        return f"{name} belongs to another pool: its HAD_LIST names no member of this one"
     is_witness = name in answer.agreed.file.witnesses if known else own.witness
     if is_witness and name in request.members:
         return (
@@ -519,7 +527,7 @@ def _address(name: str) -> Address:
 
 def _known(given: str, now: PoolProposal) -> str:
     """Return the full name of a member in `now`. Raises Failure unless exactly one matches."""
-    return entry_named(tuple(map(_address, _voters(now))), given, "no member")
+    return entry_named(tuple(map(_address, _voters(now))), given, "not a member")
 
 
 # --- What a change means, and what is left to do ---
@@ -628,7 +636,9 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
         print_line(f"failures that the pool survives: {_survives_in_words(result)}")
     if result.stop_on:
         stop = f"systemctl disable --now {HAD_UNIT}"
-        print_line(f"no member any more, run `{stop}` there: {' '.join(result.stop_on)}")
+        print_line(
+            f"run `{stop}` on each machine that has left the pool: {' '.join(result.stop_on)}"
+        )
     if result.write_on:
         print_line(
             f"write this on {' '.join(result.write_on)}, then type `{HADELECT} reload` there:"
@@ -694,11 +704,11 @@ def force(
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
     """Ask which members are gone for good. Raises Failure without a terminal, or after Ctrl-C."""
     silent = " ".join(row.member for row in status.members if not row.reachable)
-    print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
+    print_line(f"members that do not answer: {silent or 'none'}", err=True)
     if sys.stdin is None or not sys.stdin.isatty():
         text = "nothing was done; without a terminal, name each lost member with --lost MEMBER"
         raise Failure(text, Exit.REFUSED)
-    words = "type the names of those that are gone for good, and switched off"
+    words = "type the names of the members that are gone for good, and switched off"
     try:
         typed: str = click.prompt(words, err=True)
     except click.Abort:

@@ -156,13 +156,13 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
             announce(spec, _announcement(pool, news, outcome.present))
             memory = replace(memory, known=remembering.mark_announced(memory.known, news))
     except NotSent as error:
-        problems.append(f"nobody was told, the next run tries again: {error}")
+        problems.append(f"the report was not sent, so the next run tries again: {error}")
     listed = [entry.name for entry in pool.members + pool.witnesses]
     try:
         remembering.save(spec.state, remembering.pruned(memory, listed, outcome.present.now))
     except OSError as error:
         why = f"{spec.state} cannot be written: {error.strerror}"
-        problems.append(f"{why}; the next run announces the same again")
+        problems.append(f"{why}; the next run reports the same failures again")
     return _report(before.looked_at or before.since, shown, outcome, problems)
 
 
@@ -182,7 +182,7 @@ class Reader(RemoteHistory):
 
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
         if time.monotonic() >= self._until:
-            raise HistoryUnreadable("it is long: the next run reads on")
+            raise HistoryUnreadable("it is too long for one run")
         return await super().piece(cursor, since)
 
     def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
@@ -384,7 +384,7 @@ def _line(one: Known) -> str:
 
 def _unread(present: Present) -> list[str]:
     return [
-        f"not read: the history of {name}: {why}; it is read once it answers"
+        f"not read: the history of {name}: {why}; the next run tries to read the rest"
         for name, why in present.missing.items()
     ]
 

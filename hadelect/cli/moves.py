@@ -18,7 +18,7 @@ def move_line(move: Move) -> str:
         why = f"{move['from']}: {move['because'] or 'its end is not recorded'}"
     else:
         what = _two_schedulers(move["split"]) if move["split"] else _without_scheduler(move)
-        why = move["because"] or "the reason is in its own history"
+        why = move["because"] or "the reason is not in the histories that were read"
     by = f", by {move['operator']}" if move["operator"] else ""
     return f"{move['time']}  {move['from'] or '-'} -> {move['to']}  {what}  {why}{by}"
 

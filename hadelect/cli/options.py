@@ -140,7 +140,7 @@ class Time(click.ParamType[str]):
             return value
         found = parse_time(value, datetime.now(UTC))
         if found is None:
-            self.fail(f"{value!r} is no time; write {TIME_HELP}", param, ctx)
+            self.fail(f"{value!r} is not a time; write {TIME_HELP}", param, ctx)
         from hadelect.system.clock import stamp  # noqa: PLC0415 - `had` does not wait for it
 
         return stamp(found)

@@ -128,7 +128,7 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
         except OSError as error:
             raise Failure(f"{path}: {error.strerror}", Exit.NO_INPUT) from error
         if flight.torn:
-            printer.note(f"{path}: {flight.torn}; what is before it was replayed")
+            printer.note(f"{path}: {flight.torn}; the earlier part of the file was replayed")
     printer.end(len(files))
     return Exit.OK
 
@@ -167,8 +167,8 @@ class ReplayPrinter:
         self._boot = wall - timedelta(milliseconds=head.now)
         if head.software != __version__:
             self.note(
-                f"recorded by version {head.software}, replayed by {__version__}: where they differ"
-                " the decisions may"
+                f"recorded by version {head.software}, replayed by {__version__}:"
+                " the two releases may decide differently"
             )
 
     def _at(self, now: Millis) -> str:
@@ -197,7 +197,10 @@ class ReplayPrinter:
 
     def difference(self, path: Path, number: int, played: Played) -> None:
         what = next(_event_text(played), "")
-        text = f"{path}, line {number}: another decision after «{what}»: {played.difference}"
+        text = (
+            f"{path}, line {number}: the decision after «{what}» differs from the recorded one:"
+            f" {played.difference}"
+        )
         if self._json:
             at = self._at(played.now)
             click.echo(json.dumps({"time": at, "text": text, "difference": played.difference}))
@@ -209,8 +212,8 @@ class ReplayPrinter:
         if not self._as_recorded:
             self._as_recorded = True
             self.note(
-                f"{path}, line {number}: from here on all is shown as it was recorded, as this"
-                f" release differs: {played.difference}"
+                f"{path}, line {number}: the rest is shown as it was recorded, because this"
+                f" release decides differently: {played.difference}"
             )
 
     def end(self, files: int) -> None:
@@ -226,7 +229,7 @@ def _event_text(played: Played) -> Iterator[str]:
         case Beginning():
             yield "> the daemon starts"
         case Snapshot():
-            yield "> goes on"
+            yield "> the recording continues"
         case NewRules():
             yield "> new rules"
         case Foreign(event=event) if event:

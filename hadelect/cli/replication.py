@@ -212,13 +212,13 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     you repeat or cancel the restore.
     """
     if bool(name) == cancel:
-        raise click.UsageError("name a copy or a backup, or say --cancel without a name")
+        raise click.UsageError("name a copy or a backup, or give --cancel without a name")
     if member and backup_file.is_backup(name):
         raise click.UsageError("a backup is read on this machine, so --from does not apply")
     if cancel and next_job_id:
         raise click.UsageError(f"{OPTION} does not apply to --cancel")
     if not reason.strip():
-        return pb.OrderReply(ok=False, text="say --reason why")
+        return pb.OrderReply(ok=False, text="give a reason with --reason")
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     request = RestoreStateRequest(
@@ -386,7 +386,7 @@ ACCEPTANCES = {
 @click.option(
     "--accept-loss",
     is_flag=True,
-    help="Accept the loss of changes that are out of reach.",
+    help="Accept the loss of changes that this head node cannot fetch.",
 )
 @click.option(
     "--accept-empty-state", is_flag=True, help="Let the scheduler start with an empty state."
@@ -410,7 +410,7 @@ async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderRe
     given = [ACCEPTANCES[name] for name, is_given in flags.items() if is_given]
     if len(given) != 1:
         names = ", ".join(f"--{name.replace('_', '-')}" for name in ACCEPTANCES)
-        raise click.UsageError(f"say one of {names}")
+        raise click.UsageError(f"give exactly one of {names}")
     return await _send(source, pb.AcceptRequest(what=given[0], reason=reason))
 
 

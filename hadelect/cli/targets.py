@@ -65,7 +65,11 @@ def pool_to_ask(source: ConfigSource) -> PoolView:
             raise
         first, *others = failure.message.splitlines()
         more = f" (and {len(others)} more: `{HADELECT} check config`)" if others else ""
-        print_line(f"hadelect: {first}{more}; the member that runs here answers", err=True)
+        print_line(
+            f"hadelect: {first}{more};"
+            " this command asks the running member on this machine instead",
+            err=True,
+        )
         return pool
 
 
@@ -152,8 +156,8 @@ def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
     if not ours or not theirs or not ours.isdisjoint(map(str.lower, theirs)):
         return ""
     return printable(
-        f"the daemon on this machine is of another pool, {name}: this configuration lists none of"
-        f" its members ({', '.join(theirs)})"
+        f"the daemon on this machine belongs to another pool, {name}: this configuration lists"
+        f" none of its members ({', '.join(theirs)})"
     )
 
 
@@ -162,8 +166,8 @@ def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None
     why = other_members(pool, name, members)
     if not why and pool.is_named and name != pool.pool:
         why = printable(
-            f"the daemon on this machine is of another pool, {name}: this configuration has"
-            f" HAD_POOL = {pool.pool}"
+            f"the daemon on this machine belongs to another pool, {name}:"
+            f" this configuration has HAD_POOL = {pool.pool}"
         )
     if why:
         raise Failure(
@@ -215,7 +219,7 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
         remedy = "run this as root or as a member of the socket's group"
         return SocketProblem(f"you may not use {path}", remedy, Exit.REFUSED)
     if error.errno in {errno.EAGAIN, errno.ETIMEDOUT, None}:
-        text = f"the member behind {path} does not take calls: it hangs or is stopped"
+        text = f"the member at {path} does not accept connections: it hangs or is stopped"
         return SocketProblem(text, f"see `{HADELECT} status` and its log", Exit.NO_ANSWER)
     reasons = {
         errno.ENOENT: f"{path} does not exist",
@@ -224,8 +228,8 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
     }
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        f"commands are given on a member: run `systemctl start {HAD_UNIT}` there"
-        f" (in a new pool, run `{HADELECT} activate` instead), or name its configuration with"
-        " --config or --set HAD_STATE_DIR=…",
+        f"this command works only on a running member: run `systemctl start {HAD_UNIT}` there (in"
+        f" a new pool, run `{HADELECT} activate` instead), or name its configuration with --config"
+        " or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

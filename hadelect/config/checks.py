@@ -72,7 +72,7 @@ def _check_voters(settings: Settings, config: Config) -> None:
     if config.arbitration == "none" and config.witnesses:
         settings.warn(
             "HAD_WITNESS_LIST",
-            "in mode none a witness decides nothing in a partition",
+            "in mode none, a witness does not prevent a split brain",
             "set HAD_ARBITRATION = majority",
         )
 
@@ -121,21 +121,21 @@ def _check_timing(settings: Settings, config: Config) -> None:
     if config.lease < lease:
         settings.warn(
             "HAD_LEASE_DURATION",
-            f"{config.lease:g} is used (heartbeat {config.heartbeat:g}, margin {config.margin:g}):"
-            " in mode majority who lost its disk is silent for so long, and no longer",
+            f"{config.lease:g} is used (heartbeat {config.heartbeat:g}, margin {config.margin:g}),"
+            " because mode majority allows no longer lease",
             f"write {config.lease:g} or less",
         )
     elif config.margin > margin:
         settings.warn(
             "HAD_LEASE_MARGIN",
-            f"{config.margin:g} is used, a sixth of the lease: clocks that are being corrected may"
-            " differ by as much",
+            f"{config.margin:g} is used, a sixth of the lease,"
+            " because the members' clocks may run at different speeds",
             f"write {config.margin:g} or more",
         )
     if config.arbitration != "none" and lease < 1 and not settings.is_default("HAD_LEASE_DURATION"):
         settings.warn(
             "HAD_LEASE_DURATION",
-            "below 1 a busy host loses the lease without need",
+            "with less than 1 s, a leader may lose its lease only because its machine is busy",
             f"1 or more is advised in mode {config.arbitration}",
         )
     elif settings.is_set("HAD_LEASE_MARGIN") and margin < 0.1:
@@ -163,8 +163,8 @@ def _check_security(settings: Settings, config: Config) -> None:
     if trusts_hosts(settings):
         settings.warn(
             "HAD_ALLOW_INSECURE",
-            "HTCondor's ALLOW_* and HOSTALLOW_* are not looked at: without TLS, whoever reaches"
-            " the port counts as the member that it names",
+            "HTCondor's ALLOW_* and HOSTALLOW_* are ignored: without TLS, anybody who reaches the"
+            " port can pretend to be a member",
             "set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA, or let a firewall keep others away",
         )
     elif not settings.boolean("HAD_ALLOW_INSECURE"):
@@ -240,8 +240,10 @@ def _check_fence(settings: Settings, config: Config) -> None:
     if config.fence_tree == "subreaper" and not config.may_be_unfenced:
         settings.error(
             "HAD_FENCE_TREE",
-            f"a subreaper cannot be sure of all processes, which mode {config.arbitration} needs",
-            "remove it for the best fence that works here, or set HAD_ALLOW_UNFENCED = true",
+            "this method may fail to kill some of the scheduler's processes, which mode"
+            f" {config.arbitration} does not allow",
+            "remove this line, so that hadelect chooses the safest method, or set"
+            " HAD_ALLOW_UNFENCED = true",
         )
 
 
@@ -255,7 +257,7 @@ def _check_user(settings: Settings, config: Config) -> None:
         settings.absence_error(name, "no such user on this host", remedy)
         return
     if os.geteuid() not in {0, uid}:
-        settings.error(name, "only root runs programs as another user", f"run as root or {user}")
+        settings.error(name, "only root can run programs as another user", f"run as root or {user}")
 
 
 def _check_paths(settings: Settings, config: Config) -> None:
@@ -283,7 +285,7 @@ def _check_log(settings: Settings, name: str, path: Path | None) -> None:
     if path is None:
         return
     if is_dir(path):
-        settings.error(name, "must be a file, this is a directory", "name a file in it")
+        settings.error(name, "must be a file, but is a directory", "name a file in it")
     else:
         _check_writable(settings, name, path.parent)
 
@@ -372,12 +374,15 @@ def _check_encoding(settings: Settings) -> None:
             text = "the file is not UTF-8, so this value is not what was written"
             settings.warn(name, text, "save the file as UTF-8")
         elif row.private and re.search(r"[^\S \t\n]", found.text):
-            text = "has a space that separates no words, such as a web page's"
+            text = "has a special space character, perhaps copied from a web page"
             settings.warn(name, text, "type the spaces again")
         elif row.kind is ValueKind.ARGUMENTS and re.search(
             r"(^|[\s\"])[\u2010-\u2015\u2212]", found.text
         ):
-            text = "an argument begins with a dash that is no minus, such as a web page's"
+            text = (
+                "an argument begins with a dash that is not a minus sign,"
+                " perhaps copied from a web page"
+            )
             settings.warn(name, text, "type the dash again")
 
 
@@ -392,5 +397,5 @@ def _check_lock_file(settings: Settings, config: Config) -> None:
         remedy = "name a file on the file system that all head nodes share"
         settings.error("HAD_LOCK_FILE", "required in mode lock", remedy)
     if config.witnesses:
-        text = "in mode lock a witness decides nothing"
+        text = "a witness is not needed in mode lock, where the lock decides who leads"
         settings.warn("HAD_WITNESS_LIST", text, "remove it")

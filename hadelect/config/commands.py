@@ -74,14 +74,16 @@ def check_commands(settings: Settings, config: Config) -> None:
     if settings.is_set(FENCE) and config.arbitration != "none":
         settings.warn(
             FENCE,
-            f"is not used in mode {config.arbitration}, where the lease ends the old scheduler",
-            "remove it, or move what it does into HAD_PRE_START, which may veto",
+            f"is not used in mode {config.arbitration},"
+            " where the old leader kills its scheduler before its lease ends",
+            "remove it, or run the command in HAD_PRE_START,"
+            " whose failure prevents the scheduler's start",
         )
     hooks = dict(config.actions)
     if "HAD_PRE_START" in hooks and "HAD_POST_STOP" not in hooks:
         settings.warn(
             "HAD_PRE_START",
-            "nothing takes back what it does when the member leads no more",
+            "no hook undoes its changes when this member stops leading",
             "set HAD_POST_STOP, or have HAD_PRE_START change nothing",
         )
 
@@ -201,7 +203,7 @@ def check_external(settings: Settings, config: Config) -> None:
     if config.controllee.user:
         settings.error(
             f"{name}_USER",
-            "the other manager decides who it runs as",
+            "the other manager chooses the scheduler's user",
             "remove the line; hadelect's commands run as hadelect's user",
         )
     _check_can_be_killed(settings, config)
@@ -212,10 +214,10 @@ def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> Non
     program = words[0] if words else ""
     if words and shutil.which(program) is None:
         if "=" in program:  # Do not quote the word: it may be PASSWORD=x, written as for a shell.
-            program = "what it begins with"
+            program = "its first word"
         settings.absence_error(
             name,
-            f"{program} is no program that can be run",
+            f"{program} is not a program that can be run",
             "write the path of an existing one",
         )
 
@@ -228,8 +230,10 @@ def _check_can_be_killed(settings: Settings, config: Config) -> None:
         say = settings.warn if config.arbitration == "none" else settings.error
         say(
             f"{name}_START",
-            f"a leader cut off cannot be sure that it is dead without {name}_UNIT or {name}_KILL",
-            f"set {name}_UNIT to its systemd unit, or {name}_KILL to a command that surely kills",
+            f"a leader that loses its lease cannot reliably kill the scheduler without {name}_UNIT"
+            f" or {name}_KILL",
+            f"set {name}_UNIT to the scheduler's systemd unit, or {name}_KILL to a command that"
+            " always kills the scheduler",
         )
     elif external.kill_timeout >= config.margin:
         longest = config.arbitration == "majority" and config.lease >= LONGEST_LEASE
@@ -262,7 +266,7 @@ def _check_unit(settings: Settings, config: Config) -> None:
         say(
             name,
             f"it has Restart={restart}: systemd would start again what hadelect has killed",
-            f"systemctl edit {unit}: [Service] Restart=no",
+            f"run `systemctl edit {unit}`, and write Restart=no under [Service]",
         )
 
 
@@ -275,9 +279,9 @@ def sure_way(name: str, external: ExternalSpec) -> str:
     else:
         how = f"by {name}_STOP, as far as {name}_STATUS is right"
     return (
-        f"another manager runs {name}; it is killed and verified {how}. "
-        "ExecStopPost= in hadelect's own unit can end it even if all processes of hadelect are "
-        "killed at once"
+        f"another manager runs {name}; hadelect kills it, and verifies the kill, {how}."
+        " ExecStopPost= in hadelect's own unit can end it even if all processes of hadelect are"
+        " killed at once"
     )
 
 

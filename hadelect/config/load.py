@@ -73,7 +73,8 @@ def load_again(
     if not listed or running in listed:
         return _checked(settings, _own_entry(settings, port, member, host))
     text = (
-        f"this member, {running.name}, is not in it any more; it goes on, but would not start again"
+        f"this member, {running.name}, is not listed any more; it keeps running,"
+        " but would not start again"
     )
     remedy = f"add it, or take it out of the pool: `{HADELECT} member remove {running.name}`"
     settings.warn("HAD_LIST", text, remedy)

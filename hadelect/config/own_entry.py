@@ -125,8 +125,8 @@ def _no_entry_error(
     name_it = "name it: --member ENTRY or HAD_MEMBER = ENTRY"
     if silent:
         return Unresolved(
-            f"{words}, and nobody says now where {', '.join(sorted(silent))} is",
-            f"correct the name, look after the name server, or {name_it}",
+            f"{words}, and {', '.join(sorted(silent))} cannot be resolved at the moment",
+            f"correct the name, check the name server, or {name_it}",
         )
     namesake = any(_short(entry.host) == _short(host.name) for entry in asked)
     kind = Unresolved if host.waits or namesake else InvalidValue

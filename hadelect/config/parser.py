@@ -166,7 +166,8 @@ class _Expansion:
         self.length += len(result)
         if self.length > 16 * LONGEST_VALUE:
             raise InvalidValue(
-                "expands to more than can be meant", "look for $(NAME) used many times"
+                "becomes too long when its variables are expanded",
+                "look for $(NAME) used many times",
             )
         return result
 
@@ -174,7 +175,7 @@ class _Expansion:
         self.steps += 1
         if self.steps > 5_000:
             raise InvalidValue(
-                "expands to more than can be meant", "look for $(NAME) used many times"
+                "needs too many expansions of variables", "look for $(NAME) used many times"
             )
         name, colon, default = body.partition(":")
         name = name.strip()
@@ -202,7 +203,7 @@ class _Expansion:
         if key == "dollar":
             return "$"
         if key in trail:
-            raise InvalidValue(f"$({name}) leads back to itself", "break the loop")
+            raise InvalidValue(f"$({name}) refers to itself", "break the loop")
         found = self.macros.find(name)
         if found is not None:
             self.used.append(found)
@@ -298,7 +299,9 @@ def read_file(path: Path) -> str:
     with path.open("rb") as file:
         found = file.read(LARGEST_FILE + 1)
     if len(found) > LARGEST_FILE:
-        raise ValueError(f"longer than {LARGEST_FILE // 2**20} MB: this is no configuration")
+        raise ValueError(
+            f"longer than {LARGEST_FILE // 2**20} MB, which is too long for a configuration file"
+        )
     return decoded(found)
 
 
@@ -350,7 +353,10 @@ class Language:
         Raises OSError or ValueError if `path` itself cannot be read.
         """
         if len(self.files) >= MOST_FILES:
-            text = f"{path}: more than {MOST_FILES} files are read; look for a circle of includes"
+            text = (
+                f"{path}: more than {MOST_FILES} files are read;"
+                " look for files that include each other"
+            )
             raise ConfigError([printable(text)])
         text = self.read_text(path)
         if not text.isascii() and _UNDECODED.search(text):
@@ -416,7 +422,7 @@ class Language:
             finding = Finding(place, f"{match[1].lower()}: {self.macros.expand(match[2])}")
             (self.errors if match[1].lower() == "error" else self.warnings).append(finding)
         elif _NO_INCLUDE.fullmatch(line) or self._is_wrong_include(line, place):
-            raise InvalidValue("reads no file", "write include : FILE")
+            raise InvalidValue("is not a valid include line", "write include : FILE")
         elif not self._definition(line, place) and not line.startswith("["):
             # HTCondor skips a line that begins with [, too.
             raise InvalidValue(
@@ -492,7 +498,8 @@ class Language:
             return
         if depth >= DEEPEST_INCLUDE:
             raise InvalidValue(
-                f"more than {DEEPEST_INCLUDE} files include each other", "look for a circle"
+                f"more than {DEEPEST_INCLUDE} files include each other",
+                "look for a loop of include lines",
             )
         if not self.macros.expand(target):
             raise InvalidValue("names no file", "write include : FILE")
@@ -503,13 +510,13 @@ class Language:
         except FileNotFoundError as error:
             if not optional:
                 raise InvalidValue(
-                    f"{path} does not exist", "or say include ifexist : FILE"
+                    f"{path} does not exist", "correct the path, or write include ifexist : FILE"
                 ) from error
         except (OSError, ValueError) as error:
             if isinstance(error, InvalidValue):
                 raise
             raise InvalidValue(
-                f"{path} cannot be read ({_reason(error)})", "mend the file"
+                f"{path} cannot be read ({_reason(error)})", "correct the file or its permissions"
             ) from error
 
     def _path(self, name: str, place: Place) -> Path:
@@ -523,8 +530,8 @@ class Language:
         """
         remedy = "write the command's output to a file and include that"
         if not self._follows:
-            raise InvalidValue("commands are not run", remedy)
-        text = "commands are not run"
+            raise InvalidValue("hadelect runs no commands to read its configuration", remedy)
+        text = "hadelect runs no commands to read its configuration"
         self.warnings.append(Finding(place, f"{_short(line)}: {text}", remedy, f"include: {text}"))
 
     def _local_names(self) -> tuple[str, str]:
@@ -561,7 +568,10 @@ class Language:
             self._warn_once(Finding(found.place, message, refused.remedy))
             return []
         if found and "|" in text:
-            message, remedy = "commands are not run", "include a file with the command's output"
+            message, remedy = (
+                "hadelect runs no commands to read its configuration",
+                "include a file with the command's output",
+            )
             self._warn_once(Finding(found.place, f"{name} = {text}: {message}", remedy, message))
             return []
         return [item for item in re.split(r"[\s,]+", text) if item]
@@ -908,7 +918,7 @@ def _sets(language: Language, sets: Sequence[str]) -> None:
 def _define(language: Language, name: str, value: str, place: Place) -> None:
     try:
         if not NAME.fullmatch(name):
-            raise InvalidValue("the name has letters, digits, _ and .", "correct the name")
+            raise InvalidValue("a name may have only letters, digits, _ and .", "correct the name")
         language.macros.define(name, value, place)
     except InvalidValue as refused:
         text = f"{name} = {value[:80]}: {refused.allowed}"

@@ -99,7 +99,7 @@ def _check_daemons(settings: Settings, config: Config) -> None:
     if len(daemons) != len(config.members):
         settings.error(
             LIST,
-            f"must have one entry for each of the {len(config.members)} of HAD_LIST",
+            f"must have one entry for each of the {len(config.members)} head nodes in HAD_LIST",
             "list the replication daemons in the order of HAD_LIST, with ports of their own",
         )
         return
@@ -121,7 +121,7 @@ def _check_security(settings: Settings, config: Config) -> None:
     if outside and config.tls is None and not settings.text(KEY):
         settings.warn(
             KEY,
-            "whoever reaches a replication daemon's port can pass for a member",
+            "whoever reaches a replication daemon's port can pretend to be a member",
             f"set {KEY} (openssl rand -hex 32) on all head nodes, or HAD_TLS_*",
         )
 
@@ -138,7 +138,7 @@ def _check_http(settings: Settings, config: Config) -> None:
     if ours is not None and had is not None and ours[1] == had[1] != 0:
         settings.error(
             "REPLICATION_HTTP_ADDRESS",
-            f"port {ours[1]} is HAD_HTTP_ADDRESS's",
+            f"port {ours[1]} is already used by HAD_HTTP_ADDRESS",
             "give it a port of its own",
         )
 
@@ -157,7 +157,7 @@ def _check_key(settings: Settings, path: Path | None) -> None:
             KEY, f"must be a file of at least {SHORTEST_KEY} bytes", "openssl rand -hex 32"
         )
     if found.st_mode & 0o077:
-        settings.error(KEY, "others than its owner may read it", f"chmod 600 {path}")
+        settings.error(KEY, "other users than its owner may read it", f"chmod 600 {path}")
 
 
 # --- The checks of STATE_FILE ---
@@ -176,7 +176,9 @@ def check_files(settings: Settings, config: Config, roots: tuple[Path, ...]) -> 
     if undefined:
         settings.error(STATE, f"{', '.join(undefined)} is not defined", "write the path itself")
     elif not roots:
-        settings.error(STATE, "required: what is replicated", "STATE_FILE = /PATH, /PATH …")
+        settings.error(
+            STATE, "required: the files or directories to replicate", "STATE_FILE = /PATH, /PATH …"
+        )
     if len(roots) > MOST_ROOTS:
         settings.error(STATE, f"must be at most {MOST_ROOTS} paths", "name their directory")
         return
@@ -198,7 +200,7 @@ def never(root: Path) -> Iterator[tuple[str, str]]:
         yield "is a symbolic link", "name what it points to"
     if root == Path("/") or os.path.ismount(root):
         yield (
-            "is a mount point: it cannot be exchanged in one step",
+            "is a mount point, which hadelect cannot replace with a new version",
             "name a directory below it",
         )
 
@@ -213,7 +215,7 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
         settings.error(
             STATE,
             f"{root} and HAD_STATE_DIR ({config.state_dir}) overlap",
-            "keep hadelect's own records elsewhere",
+            "choose a HAD_STATE_DIR that is separate from the scheduler's state",
         )
     files = {"HAD_LOG": config.log.path, "HAD_CONTROL_SOCKET": config.control_socket}
     if config.replication is not None:
@@ -236,6 +238,7 @@ def _check_parent_directory(settings: Settings, root: Path) -> None:
     elif not os.access(parent, os.W_OK | os.X_OK):
         settings.warn(
             STATE,
-            f"uid {os.geteuid()} may not write to {parent}, where a second copy lies",
-            f"run `{HADELECT} replication` as a user who may",
+            f"uid {os.geteuid()} may not write to {parent},"
+            " where hadelect stores its second copy of the state",
+            f"run `{HADELECT} replication` as a user who may write there",
         )

@@ -27,7 +27,8 @@ def parse(text: str) -> ServiceAddress:
     ends = (network.network_address, network.broadcast_address) if network.num_addresses > 2 else ()
     if ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip in ends:
         raise InvalidValue(
-            "is no address of a machine", "choose a free address in the head nodes' subnet"
+            "is not an address that a machine can use",
+            "choose a free address in the head nodes' subnet",
         )
     return ServiceAddress(interface, (found and found[2]) or "")
 
@@ -67,7 +68,7 @@ def check(settings: Settings, config: Config) -> None:
     if config.lease < SHORTEST_LEASE and config.arbitration != "none":
         settings.warn(
             NAME,
-            "if all of hadelect is killed or frozen, the address may stay a second longer than"
-            f" a lease of {config.lease:g} s",
+            "if all of hadelect is killed or frozen, the old leader may still have the address a"
+            f" second after its lease of {config.lease:g} s has ended",
             f"set HAD_LEASE_DURATION to {SHORTEST_LEASE:g} or more",
         )

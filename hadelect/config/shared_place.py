@@ -59,14 +59,14 @@ def place_warnings(config: Config) -> Iterator[str]:
         )
     elif (kind := file_system_of(path.parent)) in NO_ATOMIC_RENAME:
         yield (
-            f"HAD_LOCK_FILE = {path}: on {kind} a rename is not one step, so two schedulers may"
-            " run; put the lock on NFS, or use mode majority"
+            f"HAD_LOCK_FILE = {path}: on {kind} a rename is not atomic, so two schedulers may run;"
+            " put the lock on NFS, or use mode majority"
         )
     elif kind in CLUSTER:
         yield (
-            f"HAD_LOCK_FILE = {path}: {kind} waits for a dead client, often for a minute; for so"
-            " long no scheduler runs, even if a standby died; put the lock on NFS, or use mode"
-            " majority"
+            f"HAD_LOCK_FILE = {path}: {kind} waits for a dead client, often for a minute; no"
+            " scheduler runs during that time, even if only a standby has died; put the lock on"
+            " NFS, or use mode majority"
         )
 
 
@@ -77,14 +77,21 @@ def place_advice(config: Config) -> Iterator[str]:
     kind = file_system_of(config.lock_file.parent)
     if kind == "nfs4":
         yield (
-            "the lock is on NFSv4: a restart of the server stops the scheduler for its grace"
-            " period (up to 90 s); on Linux later than 6.12, set nfsv4.directory_delegations=0, or"
-            " a dead member does so, too"
+            "the lock is on NFSv4: a restart of the file server stops the scheduler for the"
+            " server's grace period (up to 90 s); on Linux later than 6.12, set"
+            " nfsv4.directory_delegations=0,"
+            " because otherwise a dead member stops the scheduler, too"
         )
     elif kind == "nfs":
-        yield "the lock is on NFSv3: a server that is away for a lease stops the scheduler"
+        yield (
+            "the lock is on NFSv3:"
+            " the scheduler stops if the file server does not answer for the length of the lease"
+        )
     elif kind not in LOCAL_FILE_SYSTEMS + CLUSTER + NO_ATOMIC_RENAME:
-        yield f"the lock is on {kind or 'an unknown file system'}: a rename must be one step there"
+        yield (
+            f"the lock is on {kind or 'an unknown file system'}:"
+            " make sure that a rename is atomic there"
+        )
 
 
 def unmounted(path: Path) -> str:

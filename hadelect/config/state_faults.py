@@ -55,7 +55,7 @@ def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
         for point in mounts_within(second_copy_of(root)):
             yield (
                 f"STATE_FILE: {point} is a mount point in the second copy of {root}, so no version"
-                " is taken or installed; unmount it"
+                " is recorded or installed; unmount it"
             )
 
 

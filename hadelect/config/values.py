@@ -129,7 +129,7 @@ def path(text: str) -> Path:
     if not text.startswith("/"):
         raise InvalidValue("must be an absolute path", usual_remedy(text) or "begin it with /")
     if has_comment(text):
-        raise InvalidValue("must be a path alone", usual_remedy(text))
+        raise InvalidValue("must be a path without a comment", usual_remedy(text))
     return Path(text)
 
 
@@ -172,7 +172,7 @@ def address(entry: str) -> Address:
     if match is None or not 1 <= int(match[2][:6]) <= 65535:
         raise InvalidValue(f"{entry} is not {_ENTRY}", usual_remedy(entry) or "correct the entry")
     if (bare[0] == "[" or re.fullmatch(r"[0-9.]+", match[1])) and not is_literal(match[1]):
-        raise InvalidValue(f"{entry}: {match[1]} is no IP address", "correct the address")
+        raise InvalidValue(f"{entry}: {match[1]} is not an IP address", "correct the address")
     return Address(name=bare, host=match[1], port=int(match[2]))
 
 
@@ -270,7 +270,7 @@ def _new_syntax(text: str) -> tuple[str, ...]:
         raise InvalidValue("the closing double quote is missing", remedy)
     inner = text[1:-1].replace('""', "\0")
     if '"' in inner:
-        raise InvalidValue("a double quote inside", 'double it: ""')
+        raise InvalidValue("has a double quote inside the quoted text", 'double it: ""')
     words: list[str] = []
     word: list[str] | None = None
     quoted = False
@@ -429,7 +429,9 @@ class Settings:
             self._refuse(name, shared_port(name, texts))
             return ()
         if is_shared:
-            text = "names the port of HTCondor's collector, so none can run on these machines"
+            text = (
+                "names the port of HTCondor's collector, so no collector can run on these machines"
+            )
             self.warn(name, text, "choose another port when you set the pool up anew")
         for entry in texts:
             try:
@@ -612,7 +614,7 @@ class Settings:
     def _expanded(self, name: str) -> str:
         value = self.macros.expand(self._raw(name)[0])
         if any(ord(char) < 32 and char not in "\t\n" for char in value):
-            raise InvalidValue("no control characters", "remove them")
+            raise InvalidValue("must not contain control characters", "remove them")
         return value
 
     def _parsed(self, name: str, parse: Callable[[str], T]) -> T:

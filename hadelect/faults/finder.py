@@ -94,8 +94,8 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
         return f" (`{HADELECT} restart` starts it)"
     if leader.controllee.restarts and list(filter(could_lead, view.members)) == [leader]:
         return (
-            "; it is tried again, as no other head node could lead; once it is repaired,"
-            f" `{HADELECT} retry {leader.member}` starts it at once"
+            "; hadelect keeps trying to start it, because no other head node could lead; after"
+            f" the repair, `{HADELECT} retry {leader.member}` starts it at once"
         )
     return ""
 
@@ -123,8 +123,8 @@ def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
     may_lead = not (row.witness or row.drained or is_held_back(view, row))
     if view.arbitration == Arbitration.NONE.value and may_lead and view.leader not in ("", name):
         text = (
-            f"in mode none, {name} may be running a second scheduler if only the network is"
-            " broken; look at that machine"
+            f"a split brain is possible: in mode none, {name} may be running a second scheduler if"
+            " only the network is broken; look at that machine"
         )
         yield Fault(FaultName.POSSIBLE_SPLIT_BRAIN, FaultSeverity.WARNING, text, name)
 
@@ -156,9 +156,7 @@ def _of_member(
     is_unfit = not (row.fit or row.witness or is_held_back(view, row))
     if row.role == "PRE":
         why = row.unfit_because if is_unfit else ""
-        yield fault(
-            row.unfit_name or FaultName.MEMBER_STARTING, "does not take part yet (PRE)", why
-        )
+        yield fault(row.unfit_name or FaultName.MEMBER_STARTING, "is still starting (PRE)", why)
         return
     yield from _drained(row)
     if is_unfit:
@@ -174,7 +172,7 @@ def _of_member(
     if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
         yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
     elif row.mute:  # A fault, because the leader may lose its majority if another member stops now.
-        yield fault(FaultName.MEMBER_STARTING, "has just started", "its vote does not count yet")
+        yield fault(FaultName.MEMBER_STARTING, "has just started", "it may not vote yet")
     elif why := _why_not_elected(view, row):
         yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
     elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):

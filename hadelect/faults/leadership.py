@@ -17,7 +17,9 @@ def leadership_fault(view: StatusReply) -> Fault | None:
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
         return Fault(
-            FaultName.TWO_LEADERS, FaultSeverity.CRITICAL, f"{len(found)} LEADERS: {named}"
+            FaultName.TWO_LEADERS,
+            FaultSeverity.CRITICAL,
+            f"{len(found)} LEADERS (split brain): {named}",
         )
     if found:
         return None
@@ -30,7 +32,7 @@ def leadership_fault(view: StatusReply) -> Fault | None:
         f"NO LEADER: {reached} of {len(view.members)} members are reachable",
     )
     if needed := _needed_for_majority(view):
-        name, text = FaultName.TOO_FEW_MEMBERS, f"{text}, and {needed} must be"
+        name, text = FaultName.TOO_FEW_MEMBERS, f"{text}, but a majority needs {needed}"
     elif reached and not any(map(could_lead, view.members)):
         name, text = FaultName.NOBODY_MAY_LEAD, f"{text}, and none of them may lead"
     return Fault(name, FaultSeverity.CRITICAL, text, "", Effect.OUTAGE, {"advice": _way_out(view)})
@@ -49,7 +51,7 @@ def _way_out(view: StatusReply) -> str:
     if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
         on = view.paused.holder or living[0].member
         disable = f"{HADELECT} disable --on {on} --reason …"
-        return f"bring the file server of the lock back; if it stays away: `{disable}`"
+        return f"repair the file server of the lock; if that takes too long, run `{disable}`"
     return ""
 
 

@@ -72,8 +72,8 @@ def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
 def _set_recipients(message: EmailMessage, mail_to: str) -> None:
     """Raises NotSent. For a bad address, older Pythons raise any error, and newer ones guess."""
     refusal = NotSent(
-        f"HAD_MONITOR_MAIL_TO = {mail_to}: that is no list of mail addresses; write it like"
-        " root, ops@example.org"
+        f"HAD_MONITOR_MAIL_TO = {mail_to}: that is not a list of mail addresses;"
+        " write it like root, ops@example.org"
     )
     try:
         message["To"] = mail_to

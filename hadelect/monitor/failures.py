@@ -203,7 +203,7 @@ def _no_scheduler_now(
     text = "no scheduler is known to run"
     begin = events[0].at if events else present.now
     if last is not None:
-        text += f"; the last one was that of {last.member}"
+        text += f"; the last one ran on {last.member}"
         begin = last.end
         seconds = _seconds_outside(_pauses(events, present), begin, present.now)
         if seconds <= limits.bound + GRACE + last.doubt:
@@ -265,9 +265,8 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
     paused = " outside a pause" if seconds < run.begin - last.end else ""
     ran = "ran" if run.after or (last.exact and last.last) else "is known to have run"
     text = (
-        f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take"
-        f" {limits.bound:.1f} s); the last one was that of {last.member}, the next that of"
-        f" {run.member}"
+        f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take {limits.bound:.1f}"
+        f" s); the last one ran on {last.member}, and the next one on {run.member}"
     )
     return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
 
@@ -280,7 +279,8 @@ def two_schedulers(split: Split) -> Failure:
         else f" for {split.seconds:.1f} s"
     )
     ran = "ran" if split.is_certain else "may have run"
-    text = f"two schedulers {ran} at once{length}: on {' and '.join(places)}"
+    name = "split brain" if split.is_certain else "possible split brain"
+    text = f"{name}: two schedulers {ran} at once{length}, on {' and '.join(places)}"
     return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
 
 
@@ -301,8 +301,8 @@ def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]
     for span in merged(spans, 0):
         counted = [e for e in changes if span.begin <= e.at <= (span.end or present.now)]
         text = (
-            f"the leader changed {len(counted)} times, and nobody ordered it;"
-            f" last {counted[-1].member} took over: {counted[-1].text}"
+            f"the leader changed {len(counted)} times because of failures; the last time,"
+            f" {counted[-1].member} took over: {counted[-1].text}"
         )
         yield lasting(replace(span, text=text), present.now, HOUR)
 
@@ -332,10 +332,10 @@ def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
         left = next((e for e in later if e.kind in {Mark.LEFT, Mark.STARTED}), None)
         if left is None or left.cause in {Cause.SHUTDOWN.value, Cause.UNFIT.value}:
             continue
-        what = f"{named.member} was to hand over to {named.other}"
+        what = f"{named.member} began to hand over to {named.other}"
         if left.cause not in {Cause.HANDOVER.value, Cause.PRIMARY.value}:
-            why = "its daemon ended" if left.kind is Mark.STARTED else left.text
-            text = f"{what} and lost its place before: {why}"
+            why = "its HAD exited" if left.kind is Mark.STARTED else left.text
+            text = f"{what}, but lost the leadership too early: {why}"
             yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
             continue
         follows = (e for e in later if e.at >= left.at and e.kind in {Mark.FOLLOWS, Mark.LEADS})
@@ -364,7 +364,10 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
             text += f"; `{HADELECT} lost` names them"
         elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
-            what, text = What.UNFIT, f"{event.member} gave up its place as leader: {event.text}"
+            what, text = (
+                What.UNFIT,
+                f"{event.member} stopped leading, because it is unfit: {event.text}",
+            )
         else:
             continue
         found.append(Failure(what, text, event.at, event.at, subject))

@@ -93,7 +93,7 @@ def locked(path: Path) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Busy(f"another `{HADELECT} monitor` is at work on {path}") from None
+            raise Busy(f"another `{HADELECT} monitor` is using {path}") from None
         yield
     finally:
         os.close(lock)

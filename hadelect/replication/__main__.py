@@ -57,8 +57,11 @@ M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # From malloc.h.
 KEPT = 32 << 20  # malloc may keep this many free bytes instead of returning them to the kernel.
 STOP_SECONDS = 5.0  # A clean stop is abandoned after this time, because a disk may hang.
 LAST_COPY_SECONDS = 20.0  # With STOP_SECONDS, this stays below the unit's TimeoutStopSec.
-WAITS = "hadelect: HAD's stand-in or another daemon starts or runs here: waiting for it\n"
-NOT_NEEDED = "the stand-in for the last copy does not start: a replication daemon runs here"
+WAITS = (
+    "hadelect: another replication daemon, perhaps HAD's temporary one, starts or runs here:"
+    " waiting for it\n"
+)
+NOT_NEEDED = "HAD needs no temporary replication daemon, because a replication daemon runs here"
 
 
 def main(argv: list[str]) -> NoReturn:
@@ -187,7 +190,9 @@ class Process:
         self._stopping = True
         self._systemd.stopping()
         leaves = self._daemon.local.update.leaving
-        self._daemon.note("clean stop, after the last copy" if leaves else "clean stop")
+        self._daemon.note(
+            "clean stop, as soon as the last changes are copied" if leaves else "clean stop"
+        )
         self._stop_after_last_copy(asyncio.get_running_loop().time() + LAST_COPY_SECONDS)
 
     def _stop_after_last_copy(self, latest: float) -> None:
@@ -214,7 +219,7 @@ class Process:
         end(BUG, "".join(traceback.format_exception(error)))
 
     def _log_crash(self, because: str) -> None:
-        self._say(f"ends: a bug of ours: {because}")
+        self._say(f"exits because of a bug in hadelect: {because}")
         self._prepared.log.close()
 
     def _say(self, text: str) -> None:

@@ -99,7 +99,7 @@ def read_below(top: Path, path: Path) -> bytes:
             opened.callback(os.close, fd)
         found = os.fstat(fd)
         if not stat.S_ISREG(found.st_mode) or found.st_size > LONGEST_FILE:
-            raise OSError(f"{path} is no plain file of at most {LONGEST_FILE // MB} MB")
+            raise OSError(f"{path} is not a plain file of at most {LONGEST_FILE // MB} MB")
         return os.read(fd, found.st_size)
 
 

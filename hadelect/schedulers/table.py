@@ -106,7 +106,7 @@ def background_warnings(config: Config) -> Iterator[str]:
         if option and option not in spec.argv[1:]:
             yield (
                 f"{spec.name}: {name} goes to the background without {option}; add {option} to"
-                f" {spec.name}_ARGS, so that its end is seen at once"
+                f" {spec.name}_ARGS, so that hadelect notices its exit at once"
             )
 
 
@@ -135,9 +135,9 @@ def recipe_named(text: str) -> Recipe:
     if module := module_named(program):
         return module.recipe(None)
     if not program.startswith("/"):
-        raise SetupError(f"{text} is no scheduler: name {NAMES}, or a program's full path")
+        raise SetupError(f"{text} is not a known scheduler: name {NAMES}, or a program's full path")
     if not (is_file(Path(program)) and os.access(program, os.X_OK)):
-        raise SetupError(f"{program} is no program; correct the path")
+        raise SetupError(f"{program} is not a program; correct the path")
     return Recipe(program, arguments=arguments.strip())
 
 

@@ -186,7 +186,9 @@ def variables_in(file: Path) -> dict[str, str]:
         if not is_file(file):
             return {}
         if file.stat().st_size > MAX_FILE_BYTES:
-            raise SetupError(f"{file} is too large for the variables of a unit; correct it")
+            raise SetupError(
+                f"{file} is too large for an EnvironmentFile of a systemd unit; correct it"
+            )
         text = os.fsdecode(file.read_bytes())
     except OSError as error:
         raise SetupError(f"{file} cannot be read: {error.strerror}; run this as root") from None

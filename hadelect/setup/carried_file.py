@@ -79,7 +79,9 @@ class CarriedFile:
 def _as_file(body: dict[str, Any]) -> bytes:
     packed = json.dumps(body, indent=1).encode() + b"\n"
     if len(packed) > LARGEST_FILE:
-        raise SetupError("hadelect.conf is too large to be carried; move a part of it to config.d")
+        raise SetupError(
+            "hadelect.conf is too large for a carry file; move a part of it to config.d"
+        )
     return packed
 
 
@@ -103,7 +105,9 @@ def read_carried_file(path: Path) -> CarriedFile:
     try:
         body = _body_of(text)
         if body["format"] > FORMAT:
-            raise SetupError(f"{path} is of a newer release; install that one here, too")
+            raise SetupError(
+                f"{path} was written by a newer release; install that release here, too"
+            )
         return _carried_file_of(body)
     except _Damaged as cause:
         raise SetupError(
@@ -131,7 +135,7 @@ def _body_of(text: str) -> dict[str, Any]:
 def _between_marks(text: str) -> str:
     """Decode the base64 between the marks, and verify and remove its checksum. Raises _Damaged."""
     if text.count(BEGIN) > 1:
-        raise _Damaged("it holds more than one carried file")
+        raise _Damaged("it holds more than one carry file")
     _, begin, rest = text.partition(BEGIN)
     block, end, _ = rest.partition(END)
     if not (begin and end):
@@ -159,7 +163,7 @@ def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
     """Raise _Damaged if a part of `body` is invalid."""
     checksum = body.pop("sha256", None)
     if not all(isinstance(value, str | int) for value in body.values()):
-        raise _Damaged("it has a part that is no text")
+        raise _Damaged("it has a part that is not text")
     if checksum is not None and checksum != _checksum_of(body):
         raise _Damaged("its checksum is wrong, so it was edited")
     host, purpose, conf = (_text_of(body, name, "utf-8") for name in ("host", "purpose", "conf"))

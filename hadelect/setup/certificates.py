@@ -113,8 +113,9 @@ class Authority:
                 # Other machines get `trusted`, so it must not contain a private key.
                 return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))
         raise SetupError(
-            "the key is of no authority in HAD_TLS_CA; it may be left from an earlier pool. Run"
-            f" this where the first init ran, or give `{HADELECT} certs` the right key: --ca-key"
+            "the key belongs to no authority in HAD_TLS_CA; it may be left from an earlier pool."
+            " Run this where the first init ran,"
+            f" or give `{HADELECT} certs` the right key: --ca-key"
         )
 
     @property
@@ -130,7 +131,7 @@ class Authority:
         end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
         if end <= _now():
             steps = manual("admin/members.md", "Replacing the authority")
-            raise SetupError(f"the authority has ended; follow {steps}")
+            raise SetupError(f"the authority's certificate has expired; follow {steps}")
         key = ec.generate_private_key(ec.SECP256R1())
         names = [_alternative_name(host) for host in dict.fromkeys(map(plain_name, hosts))]
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]

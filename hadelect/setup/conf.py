@@ -83,11 +83,14 @@ def choose(request: InitRequest) -> Choice:
         because = f"{voters} machines vote, so a split network cannot cause two schedulers"
         return Choice("majority", because, is_shared, state_because)
     if lock_file := request.lock_file or (_lock_beside(request.state[0]) if is_shared else None):
-        because = "a lock on the shared file system decides, so never two schedulers"
+        because = (
+            "a lock on the shared file system decides who leads,"
+            " so two schedulers never run at once"
+        )
         return Choice("lock", because, is_shared, state_because, lock_file)
     because = (
-        "two machines with nothing between them allow no better: if the network splits, each runs"
-        " a scheduler. A third machine (--witness) or a shared file (--lock-file) prevents that"
+        "two machines alone cannot rule out a split brain: if the network splits, each runs a"
+        " scheduler. A third machine (--witness) or a shared file (--lock-file) prevents that"
     )
     return Choice("none", because, is_shared, state_because)
 
@@ -106,7 +109,7 @@ def _sharing(request: InitRequest) -> tuple[bool, str]:
     kinds = {file_system_of(path) for path in request.state}
     named = ", ".join(sorted(kinds))
     if request.state_is:
-        is_shared, why = request.state_is == "shared", "as you say"
+        is_shared, why = request.state_is == "shared", "according to --state-is"
     elif kinds <= set(SHARED_FILE_SYSTEMS):
         is_shared, why = True, named
     elif kinds <= set(LOCAL_FILE_SYSTEMS) and not request.scheduler.shared_because:
@@ -114,8 +117,8 @@ def _sharing(request: InitRequest) -> tuple[bool, str]:
     else:
         doubt = request.scheduler.shared_because and f", but {request.scheduler.shared_because}"
         raise SetupError(
-            f"the state is on {named}{doubt}: do all head nodes see the same files there?"
-            " Say --state-is shared, or --state-is local"
+            f"the state is on {named}{doubt}: do all head nodes see the same files there? Add"
+            " --state-is shared, or --state-is local"
         )
     paths = " ".join(map(str, request.state))
     if is_shared:

@@ -21,7 +21,7 @@ from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.schedulers.recipe import SetupError
 from hadelect.state_dir.activation import Stage
 
-LAST = "The one where the scheduler runs, or ran, comes last."
+LAST = "Run it last on the machine where the scheduler runs or ran."
 LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stages may lead.
 
 
@@ -265,7 +265,7 @@ def plan_deactivation(survey: Survey) -> WayBack:
             if me.is_witness
             else f", or first move it here with `{HADELECT} handover --to {me.name}`"
         )
-        raise SetupError(f"the scheduler belongs to {leaders[0]}: run this command there{move}")
+        raise SetupError(f"{leaders[0]} is the leader: run this command there{move}")
     if me.is_witness or survey.stored not in LEADING:
         raise SetupError(f"the pool is still active: run this command on {active[0]} first")
     if me.stage is None:

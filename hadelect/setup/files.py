@@ -106,8 +106,9 @@ def write_all(files: Sequence[File], home: Path) -> list[str]:
         except OSError as error:
             return [
                 (
-                    f"the new files are in force, but {error.filename or home} could not be tidied"
-                    f" up ({error.strerror}); check that disk, and do not delete {switch.directory}"
+                    f"the new files are in place, but {error.filename or home} could not be tidied"
+                    f" up ({error.strerror}); check that disk, and do not delete"
+                    f" {switch.directory}"
                 )
             ]
     return []

@@ -40,7 +40,8 @@ def drill(sessions: Sessions) -> Instruction:
 def _restart() -> Instruction:
     """HAD stops first, because a leader needs its replication daemon to copy the last changes."""
     return Instruction(
-        "This member runs. Restart on one machine at a time, the leader last:",
+        "This member is already running. Restart hadelect on one machine at a time,"
+        " the leader last:",
         (
             f"systemctl stop {HAD_UNIT}",
             f"systemctl try-restart {REPLICATION_UNIT}",
@@ -66,8 +67,8 @@ def carry(layout: Layout, hosts: list[str], command: str) -> Instruction:
         install = shlex.join(("ssh", host, f"{command} {name} && rm {name}"))
         lines.append(f"scp {name} {there} && {install} && rm {name}")
     return Instruction(
-        f"In each member's firewall, open the ports that `{HADELECT} check config` names. Carry"
-        " each file to its machine, then delete it; it holds a key:",
+        f"In each member's firewall, open the ports that `{HADELECT} check config` names. Copy"
+        " each file to its machine. Then delete it, because it contains a private key:",
         tuple(lines),
     )
 

@@ -47,8 +47,8 @@ from hadelect.system.text import printable
 class Refusal(Enum):
     """What a failed check prevents. The most serious value comes first."""
 
-    HAD_START = "hadelect had would not start"
-    REPLICATION_START = "hadelect had would start, but hadelect replication would not"
+    HAD_START = "HAD would not start"
+    REPLICATION_START = "HAD would start, but the replication daemon would not"
     SECOND_VOTE = "the daemons would start, but would not count one machine as two members"
     SERVICE_ADDRESS = "the daemons would start, but no other head node would take that address"
     REPLICATION = "the daemons would start, but replication would fail"

@@ -20,7 +20,7 @@ def why_no_start(config: Config) -> str:
     try:
         return printable(next(unmet_start_needs(config), ""))
     except OSError as error:
-        return printable(f"a program for the start cannot be reached: {error}")
+        return printable(f"a program that the scheduler's start needs cannot be accessed: {error}")
 
 
 def unmet_start_needs(config: Config) -> Iterator[str]:
@@ -73,5 +73,5 @@ def why_unwritable(record: Path) -> str:
     except FileNotFoundError:  # The file was deleted, but HAD still has it open and can write it.
         return ""
     except OSError as error:
-        return f"HAD_STATE_DIR does not take writes: {error.strerror}"
+        return f"HAD_STATE_DIR cannot be written: {error.strerror}"
     return ""

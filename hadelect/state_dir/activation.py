@@ -60,9 +60,9 @@ class Activation:
             )
         if self.stage is Stage.DEACTIVATED:
             return ActivationChanged(
-                f"it is deactivated, and the scheduler belongs to {self.home} alone. Run"
-                f" `{HADELECT} deactivate` on each machine to finish that, or"
-                f" `{HADELECT} activate` on each to return",
+                f"it is deactivated, and only {self.home} may run the scheduler. Run `{HADELECT}"
+                " deactivate` on each machine to finish that,"
+                f" or `{HADELECT} activate` on each to return",
                 is_deactivated=True,
             )
         return ActivationChanged("")

@@ -35,8 +35,8 @@ class DrillResults:
         """
         failed = self.failed
         return [
-            f"{name} failed its last drill ({stamp_of(failed[name])}): repair it, then"
-            f" `{HADELECT} drill`"
+            f"{name} failed its last drill ({stamp_of(failed[name])}): repair it,"
+            f" then run `{HADELECT} drill`"
             for name in members
             if name in failed
         ]

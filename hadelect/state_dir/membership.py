@@ -96,16 +96,17 @@ def in_force(config: Config, store: RecordFile | Preview) -> Membership:
     alone = names == (config.me.name,) and config.arbitration == "majority"
     if alone and not current and len(config.voters) > 1:
         raise StateDirError(
-            f"HAD_LIST: {config.state_dir} remembers {config.me.name} as the only member, the file"
-            " lists more: it may be a backup from before the pool grew, and this member would lead"
-            f" beside the others; to take the list of the file: {_how_to_take_the_list()};"
-            f" to lead alone: HAD_LIST = {config.me.name}"
+            f"HAD_LIST: {config.state_dir} remembers {config.me.name} as the only member, but"
+            " hadelect.conf lists more. That directory may be a backup from before the pool grew,"
+            " so a start could cause a split brain. To use the list in hadelect.conf:"
+            f" {_how_to_take_the_list()}. To let this member lead alone,"
+            f" write HAD_LIST = {config.me.name}"
         )
     if config.me.name not in names and not is_agreed:
         raise StateDirError(
-            f"HAD_LIST: {config.me.name} is not in the list of members in force"
-            f" ({' '.join(names)}), which {config.state_dir} remembers; write it as it is there, or"
-            f" to take the list of the file: {_how_to_take_the_list()}"
+            f"HAD_LIST: {config.me.name} is not in the list of members in use ({' '.join(names)}),"
+            f" which {config.state_dir} remembers; write this member's name as in that list. To"
+            f" use the list in hadelect.conf instead: {_how_to_take_the_list()}"
         )
     known = {address.name: address for address in config.voters}
     others = (name for name in names if name != config.me.name)
@@ -132,8 +133,8 @@ def _address(name: str) -> Address:
         return values.address(name)
     except InvalidValue as refused:
         raise StateDirError(
-            f"the list of members in force holds {name}: {refused}; to take the list of the file:"
-            f" {_how_to_take_the_list()}"
+            f"the list of members in use contains {name}: {refused}. To use the list in"
+            f" hadelect.conf instead: {_how_to_take_the_list()}"
         ) from None
 
 
@@ -151,9 +152,9 @@ def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
     if wanted == voters:
         return ""
     return (
-        "the list of members in force is"
-        f" {' '.join((*voters.members, *voters.witnesses))}, the configuration proposes"
-        f" {' '.join((*wanted.members, *wanted.witnesses))}; to take it: {_how_to_take_the_list()}"
+        f"the list of members in use is {' '.join((*voters.members, *voters.witnesses))}, but"
+        f" hadelect.conf lists {' '.join((*wanted.members, *wanted.witnesses))}. To use the list"
+        f" in hadelect.conf: {_how_to_take_the_list()}"
     )
 
 
@@ -244,5 +245,6 @@ def check_digest(config: Config) -> str:
 def _how_to_take_the_list() -> str:
     return (
         f"if all other members run with that list already, stop this one, type `{HADELECT} had"
-        " --reset-membership` and start it; else stop all members, type it on each, then start them"
+        " --reset-membership` and start it; otherwise stop all members,"
+        " type that command on each, then start them"
     )

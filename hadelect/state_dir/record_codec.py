@@ -100,7 +100,7 @@ def decode(content: bytes) -> Memory:
 
 def _names(listed: Any) -> tuple[Name, ...]:
     if not isinstance(listed, list) or not all(isinstance(name, str) and name for name in listed):
-        raise ValueError(f"{listed!r} is no list of members")
+        raise ValueError(f"{listed!r} is not a list of members")
     return tuple(Name(name) for name in listed)
 
 
@@ -122,7 +122,7 @@ def _record(body: dict[str, Any], number: int) -> Record:
         if not may_be_none and type(value) is not wanted:
             raise ValueError(f"{name} is {value!r}")
         if name in TERMS and not 0 <= value <= MAX_TERM:
-            raise ValueError(f"{name} is {value}, at most {MAX_TERM} can be")
+            raise ValueError(f"{name} is {value}, but at most {MAX_TERM} is allowed")
         known[fields[name]] = value
     return Record(**known, mark=_mark(body["mark"]) if number >= MARK_SINCE else None)
 
@@ -218,7 +218,7 @@ def _settings(
         )
     hold = None if body["hold"] is None else _hold(body["hold"])
     if hold is not None and hold.holder not in members:
-        raise ValueError(f"the pool is paused or disabled on {hold.holder}, which is no member")
+        raise ValueError(f"the pool is paused or disabled on {hold.holder}, which is not a member")
     voters = dict(enumerate(members + witnesses))
     machines = tuple([(voters[place], str(one)) for place, one in body.get("machines", ())])
     return PoolSettings(

@@ -259,8 +259,9 @@ class RecordFile:
             self._old_fd, self._fd = self._fd, fd
         if because:
             self._warn(
-                f"{self.path} cannot be made anew ({because}): it is copied at every write, so on a"
-                " full disk this member cannot vote; make room and restart hadelect"
+                f"{self.path} cannot be created again without copy-on-write ({because}): each"
+                " write needs free space, so on a full disk this member cannot vote;"
+                " make room and restart hadelect"
             )
 
     def _warn(self, warning: str) -> None:
@@ -281,7 +282,8 @@ class RecordFile:
         if found.torn:
             self._warn(
                 f"one half of {self.path} was damaged, by a loss of power during a write or by a"
-                " failing disk: started with the other half; a reload takes this warning away"
+                " failing disk. HAD has started with the intact half;"
+                " a reload clears this warning"
             )
         # The damaged half may have had a newer record, so do not trust the note of a clean stop.
         if found.torn and memory.record:
@@ -375,7 +377,7 @@ def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
 def _decoded(path: Path, slot: Slot | None) -> Memory:
     """Decode the file's newest intact entry. Raises StateDirError if it is missing or unusable."""
     if slot is None:
-        raise _damaged(path, "no whole record is in it")
+        raise _damaged(path, "it contains no complete record")
     try:
         return decode(slot.content)
     except double_slot_file.NewerSlotError as error:
@@ -386,8 +388,8 @@ def _decoded(path: Path, slot: Slot | None) -> Memory:
 
 def _damaged(path: Path, why: str) -> StateDirError:
     return StateDirError(
-        f"{path} is damaged ({why}): this member no longer knows what it promised; make"
-        f" sure that it leads nowhere and remove the file: it then starts without memory"
+        f"{path} is damaged ({why}): this member no longer knows how it has voted; make sure that"
+        " no scheduler runs on this machine, remove the file, and start HAD again"
     )
 
 
@@ -403,8 +405,8 @@ def _boot_id() -> str:
         return boot_id()
     except OSError as error:
         raise StateDirError(
-            f"{error.filename}: {error.strerror}; a promise holds for one boot, which this file"
-            " names: let this container see /proc/sys"
+            f"{error.filename}: {error.strerror}; HAD needs this file to notice a reboot: let this"
+            " container see /proc/sys"
         ) from error
 
 

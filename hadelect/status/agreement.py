@@ -61,7 +61,7 @@ def own_file_difference(facts: Facts, state: State) -> str:
 def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
     """Return the warning that hadelect.conf on these members differs from the agreed settings."""
     return (
-        f"the file of {', '.join(names)} differs from the lists and the lease"
+        f"the hadelect.conf of {', '.join(names)} differs from the lists and the lease"
         f" ({seconds(rules.lease_ms):g} s) that the pool agreed on: {differs}; correct it and type"
-        f" `{HADELECT} reload` there, or, if it is right, `{HADELECT} member apply`"
+        f" `{HADELECT} reload` there; if the file is right, type `{HADELECT} member apply`"
     )

@@ -159,7 +159,7 @@ def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
     # next probe is due later than the first one was, a probe must have failed.
     first_due = check.grace_until - rules.start_grace_ms
     if check.because:
-        yield f"{check.because}; {check.failures} in a row"
+        yield f"{check.because}; failed probes in a row: {check.failures}"
     elif not check.passed and check.due is not None and check.due > first_due:
         name, grace = rules.identity.controllee, seconds(rules.start_grace_ms)
         yield (

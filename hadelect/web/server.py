@@ -164,7 +164,9 @@ class Pages(BaseHTTPRequestHandler):
             case _:
                 more = "/explain.json /timeline.json " if view.web else ""
                 known = f"/leader /health /ready /metrics /status.json {more}/\n"
-                self._answer(404, "text/plain; charset=utf-8", f"there is: {known}".encode())
+                self._answer(
+                    404, "text/plain; charset=utf-8", f"not found; the paths are: {known}".encode()
+                )
 
     do_HEAD = do_GET  # noqa: N815 - the base class asks for this name
     do_OPTIONS = do_GET  # noqa: N815 - the same. HAProxy's usual check asks with this method.

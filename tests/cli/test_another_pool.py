@@ -79,4 +79,4 @@ def test_the_state_of_another_pool_is_left_alone(pool: Pool, hadelect: Terminal,
     finally:
         server.stop(0).wait()
     assert answer.code == 1
-    assert "is of another pool, condor" in answer.err
+    assert "belongs to another pool, condor" in answer.err

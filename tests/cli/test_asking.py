@@ -99,7 +99,10 @@ def test_a_broken_configuration(pool: Pool, hadelect: Terminal, command: str) ->
     assert pool.names[0] in answer.out
     (line,) = answer.err.splitlines()
     assert f"{pool.config}:" in line
-    assert "more: `hadelect check config`); the member that runs here answers" in line
+    assert (
+        "more: `hadelect check config`); this command asks the running member on this machine"
+        " instead" in line
+    )
 
 
 def test_a_broken_configuration_and_no_member(pool: Pool, hadelect: Terminal) -> None:
@@ -152,7 +155,7 @@ def test_reasons_with_a_broken_configuration(pool: Pool, hadelect: Terminal, com
     pool.config.write_text(pool.config.read_text() + BROKEN)
     answer = hadelect(command)
     assert answer.code == 0, answer.err
-    assert "the member that runs here answers" in answer.err
+    assert "this command asks the running member on this machine instead" in answer.err
 
 
 @pytest.mark.parametrize("command", ["explain", "history", "member list", "state list", "leader"])

@@ -43,8 +43,12 @@ def run(*arguments: str) -> tuple[int, str]:
             "OK: 127.0.0.1:5001 of pool hadelect, mode majority, 4 members, including 1 witness;",
         ),
         (["--set", "HAD_LEASE_DURATON=3"], 1, "WARNING: 1 warning; 127.0.0.1:5001 of pool"),
-        (["--set", "FOO"], 2, "CRITICAL: 1 error; hadelect"),
-        (["--set", "NEGOTIATOR=/no", "--set", "HAD_POOL=$(X"], 2, "CRITICAL: 2 errors; hadelect"),
+        (["--set", "FOO"], 2, "CRITICAL: 1 error; HAD would not"),
+        (
+            ["--set", "NEGOTIATOR=/no", "--set", "HAD_POOL=$(X"],
+            2,
+            "CRITICAL: 2 errors; HAD would not",
+        ),
     ],
 )
 def test_verdicts(good: Path, sets: list[str], code: int, first: str) -> None:
@@ -84,7 +88,7 @@ def test_any_machine_may_check(good: Path, there: str) -> None:
     assert code == 1
     first, second = output.splitlines()[:2]
     assert first.startswith(f"WARNING: 1 warning; {there.partition(',')[0]} of pool hadelect")
-    assert "here hadelect had would not start" in second
+    assert "HAD would not start on this machine" in second
     code, output = run("--config", str(good), *sets, "--set", "NEGOTIATOR=/none")
     assert (code, output.count("error: ")) == (2, 2)
 

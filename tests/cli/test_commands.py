@@ -46,7 +46,7 @@ def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
     member.change(view(one, [leading(one, 2), leading(two, 1, term=65), row(three, 0)]))
     answer = hadelect("leader")
     assert (answer.code, answer.out) == (1, "")
-    assert answer.err.startswith("hadelect: 2 LEADERS: ")
+    assert answer.err.startswith("hadelect: 2 LEADERS (split brain): ")
 
 
 def test_leader_of_nobody(pool: Pool, hadelect: Terminal) -> None:

@@ -71,7 +71,7 @@ def test_since_and_until(pool: Pool, hadelect: Terminal) -> None:
     bounds = ("--since", "2026-01-01T10:00:01", "--until", "2026-01-01T10:00:03Z")
     answer = hadelect("history", *bounds)
     assert [line[17:19] for line in answer.out.splitlines()] == ["01", "02"]
-    assert "is no time; write 10m (ago)" in hadelect("history", "--since", "yesterday").err
+    assert "is not a time; write 10m (ago)" in hadelect("history", "--since", "yesterday").err
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_of_the_pool_merged_by_time(pool: Pool, hadelect: Terminal, tmp_path: Pa
     told = [(line[17:19], line.split()[1]) for line in answer.out.splitlines()]
     one, two, three = pool.names
     assert told == [("00", one), ("01", two), ("02", one), ("03", two)]
-    assert "merged by each member's own wall clock" in answer.err
+    assert "sorted by each member's own clock" in answer.err
     ahead = re.search(rf"{two}: its wall clock is (.+) s ahead of this machine's", answer.err)
     assert ahead
     assert 60 < float(ahead[1]) < 120  # The way of the answer counts: a busy machine adds to it.
@@ -225,7 +225,7 @@ def test_follow_of_a_member_that_restarts(pool: Pool, tmp_path: Path) -> None:
             writer.write(entry("10:00:01"))
         second = pool.remote(0, healthy(pool.names, pool.names[0]))
         second.past = there
-        assert "is read again" in lines.get(timeout=60)
+        assert "can be read again" in lines.get(timeout=60)
         assert lines.get(timeout=60)[17:19] == "01"
 
 

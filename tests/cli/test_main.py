@@ -80,7 +80,7 @@ def test_every_command_has_help(name: str) -> None:
         (["stauts"], "did you mean status?"),
         (["switchover"], "did you mean handover?"),
         (["maintenance"], "did you mean pause?"),
-        (["pause", "--for", "2 hours", "--reason", "x"], "'2 hours' is no length; write 90s"),
+        (["pause", "--for", "2 hours", "--reason", "x"], "'2 hours' is not a duration; write 90s"),
         (["status", "--set", "HAD_PRESET"], "is not NAME=VALUE"),
         (["status", "--format", "xml"], "'xml' is not one of"),
         (["had", "-p", "0"], "0 is not in the range"),

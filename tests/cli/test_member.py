@@ -257,7 +257,10 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     answer = hadelect("member remove", three)
     assert answer.code == 0, answer.err
     assert answer.out.splitlines()[2:] == [
-        f"no member any more, run `systemctl disable --now hadelect-had` there: {three}",
+        (
+            "run `systemctl disable --now hadelect-had` on each machine that has left the pool:"
+            f" {three}"
+        ),
         f"write this on {one} {two}, then type `hadelect reload` there:",
         f"  HAD_LIST = {one}, {two}",
         "  HAD_WITNESS_LIST =",
@@ -353,7 +356,9 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
     answer = hadelect("member remove", one)
     assert answer.code == 1
-    assert answer.err == f"hadelect: refused: its copy is too old; this did not remove {one}\n"
+    assert (
+        answer.err == f"hadelect: refused: its copy is too old; this command did not remove {one}\n"
+    )
     agreed.begin([one])
     agreed.up()
     answer = hadelect("member replace", one, two)
@@ -453,7 +458,7 @@ def test_force_asks_for_the_names(agreed: Agreed, hadelect: Terminal) -> None:
     agreed.local.change(now)
     answer = hadelect("member force", "--reason", "fire", typed=f"{two}, {three}\n")
     assert answer.code == 0, answer.err
-    assert f"not heard: {two} {three}\n" in answer.err
+    assert f"members that do not answer: {two} {three}\n" in answer.err
     assert list(agreed.asked.lost) == [two, three]
 
 
@@ -485,22 +490,22 @@ def test_force_wants_a_reason(agreed: Agreed, hadelect: Terminal) -> None:
 @pytest.mark.parametrize(
     "words, why",
     [
-        (["remove", "127.0.0.9"], "127.0.0.9 is no member; name one of 127.0.0.1:"),
-        (["replace", "127.0.0.9", "127.0.0.4"], "127.0.0.9 is no member"),
+        (["remove", "127.0.0.9"], "127.0.0.9 is not a member; name one of 127.0.0.1:"),
+        (["replace", "127.0.0.9", "127.0.0.4"], "127.0.0.9 is not a member"),
         (["add", "127.0.0.2"], "is a member already"),
         (["replace", "127.0.0.3", "127.0.0.2"], "is a member already"),
-        (["add", "127.0.0.4", "--before", "127.0.0.9"], "127.0.0.9 is no member"),
-        (["add", "127.0.0.4", "--witness", "--before", "127.0.0.1"], "is no witness"),
+        (["add", "127.0.0.4", "--before", "127.0.0.9"], "127.0.0.9 is not a member"),
+        (["add", "127.0.0.4", "--witness", "--before", "127.0.0.1"], "is not a witness"),
         (["add", "cm4:0"], "with a port of 1 to 65535"),
         (["add", "cm4:70000"], "with a port of 1 to 65535"),
-        (["add", "127.0.0.400"], "is no IP address"),
+        (["add", "127.0.0.400"], "is not an IP address"),
         (["add", "::1"], "put an IPv6 address in []"),
         (["add", ""], "is not HOST:PORT"),
         (["add", "cm4,cm5"], "is not HOST:PORT"),
         (["add", "cm\x1b[2J4:1"], r"cm\x1b[2J4:1 is not HOST:PORT"),
         (["add", "cm4\n:1"], r"cm4\n:1 is not HOST:PORT"),
-        (["remove", "cm\x1b[2J"], r"cm\x1b[2J is no member"),
-        (["force", "--reason", "x", "--lost", "c\x07m"], r"c\x07m is no member"),
+        (["remove", "cm\x1b[2J"], r"cm\x1b[2J is not a member"),
+        (["force", "--reason", "x", "--lost", "c\x07m"], r"c\x07m is not a member"),
     ],
 )
 def test_wrong_names(agreed: Agreed, hadelect: Terminal, words: list[str], why: str) -> None:
@@ -548,7 +553,10 @@ def test_before_the_first_leader(pool: Pool, hadelect: Terminal, words: str) -> 
     pool.member(view(pool.names[0], [row(name, 0) for name in pool.names]))
     answer = hadelect(f"member {words}")
     assert answer.code == 1
-    assert "has had no leader yet: until then HAD_LIST in the files counts" in answer.err
+    assert (
+        "has had no leader yet, so the members still use HAD_LIST from their hadelect.conf"
+        in answer.err
+    )
 
 
 def test_during_an_upgrade(pool: Pool, hadelect: Terminal) -> None:
@@ -573,4 +581,4 @@ def test_a_new_member_is_known_before_its_name_stands_in_this_file(
     hadelect("handover", "--dry-run", "--to", "127.0.0.9")
     assert [asked.to for asked in agreed.local.asked] == [new]
     answer = hadelect("handover", "--to", "127.0.0.8")
-    assert f"127.0.0.8 is no member of this pool; name one of {one}, {new}" in answer.err
+    assert f"127.0.0.8 is not a member of this pool; name one of {one}, {new}" in answer.err

@@ -271,7 +271,9 @@ def test_a_mail_that_cannot_be_sent(monitored: Monitored) -> None:
     for _ in range(2):
         answer = monitored.hadelect("monitor")
         assert answer.code == 3
-        assert answer.out.startswith("UNKNOWN: nobody was told, the next run tries again")
+        assert answer.out.startswith(
+            "UNKNOWN: the report was not sent, so the next run tries again"
+        )
         assert f"{monitored.home}/sendmail exited with 75: no route to relay" in answer.err
     (monitored.home / "sendmail").unlink()
     assert "No such file or directory; install a mail server" in monitored.hadelect("monitor").err
@@ -313,7 +315,7 @@ def test_a_history_without_an_end(monitored: Monitored, monkeypatch: pytest.Monk
         patched.setattr(monitor, "READ_SECONDS", 0)
         answer = monitored.hadelect("monitor")
     assert answer.code == 1
-    assert answer.out.count("it is long: the next run reads on") == 3
+    assert answer.out.count("it is too long for one run") == 3
     assert monitored.run() == 1
     assert "exit code 2" in monitored.mail()
 
@@ -403,7 +405,7 @@ def test_a_file_that_cannot_be_written(monitored: Monitored) -> None:
     for _ in range(2):
         answer = monitored.hadelect("monitor")
         assert answer.code == 3
-        assert "cannot be written: Is a directory; the next run announces" in answer.err
+        assert "cannot be written: Is a directory; the next run reports" in answer.err
         assert "exit code 2" in monitored.mail()
     blocked.rmdir()
     assert monitored.run("--set", f"HAD_MONITOR_STATE={monitored.pool.config}/x") == 3
@@ -414,7 +416,7 @@ def test_two_runs_at_once(monitored: Monitored) -> None:
     with memory.locked(monitored.state):
         answer = monitored.hadelect("monitor")
     assert answer.code == 3
-    assert "another `hadelect monitor` is at work" in answer.out
+    assert "another `hadelect monitor` is using" in answer.out
 
 
 def test_the_file_stays_small(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:

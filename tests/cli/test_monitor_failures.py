@@ -311,10 +311,13 @@ def test_a_handover_that_ends_elsewhere() -> None:
         at(102, "cm1", Mark.FOLLOWS, 66, other="cm3"),
     ]
     (found,) = find(elsewhere, present(105, "cm3"), LIMITS)
-    assert found.text == "cm1 was to hand over to cm2, but cm3 took over (disk swap)"
+    assert found.text == "cm1 began to hand over to cm2, but cm3 took over (disk swap)"
     lost = [named, at(101, "cm1", Mark.LEFT, cause="lost_authority", text="too few acked")]
     (found,) = find(lost, present(104, "cm3"), LIMITS)
-    assert found.text == "cm1 was to hand over to cm2 and lost its place before: too few acked"
+    assert (
+        found.text
+        == "cm1 began to hand over to cm2, but lost the leadership too early: too few acked"
+    )
 
 
 def test_a_replication_daemon_that_restarts() -> None:

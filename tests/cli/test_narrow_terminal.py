@@ -80,7 +80,10 @@ def certs_list() -> None:
 
 
 def drill_report() -> None:
-    remedy = f"see the scheduler's log there, repair it, `hadelect retry {TWO}`, drill again"
+    remedy = (
+        f"see the scheduler's log there, repair the cause, run `hadelect retry {TWO}`,"
+        " and repeat the drill"
+    )
     trials = [drill.Trial(ONE, "passed", 1.2), drill.Trial(TWO, "failed", remedy=remedy)]
     drill._print(drill.Report("critical", "one has failed", members=trials), "table")
 

@@ -57,7 +57,9 @@ def test_hearsay_of_who_does_not_answer_us() -> None:
     reply = merge_answers(answers(a, b, silent=(C,)))
     assert (by_name(reply)[C].reachable, by_name(reply)[C].fit) == (True, True)
     (warning,) = reply.warnings
-    assert warning.startswith(f"{C} did not answer here (no answer in time); the others reach it")
+    assert warning.startswith(
+        f"{C} did not answer here (no answer in time); other members reach it"
+    )
 
 
 def test_nobody_reaches_it() -> None:
@@ -108,10 +110,13 @@ def test_warnings_come_once() -> None:
     """A warning of all members is shown once; one of some members has their names."""
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs"])
     b = view(B, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs", "no TLS"])
-    assert list(merge_answers(answers(a, b)).warnings) == ["lease differs", "no TLS (told by b:2)"]
+    assert list(merge_answers(answers(a, b)).warnings) == [
+        "lease differs",
+        "no TLS (reported by b:2)",
+    ]
     c = view(C, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["no TLS"])
     told = list(merge_answers(answers(a, b, c)).warnings)
-    assert told == ["lease differs (told by a:1, b:2)", "no TLS (told by b:2, c:3)"]
+    assert told == ["lease differs (reported by a:1, b:2)", "no TLS (reported by b:2, c:3)"]
 
 
 def test_a_member_that_does_not_know_itself() -> None:

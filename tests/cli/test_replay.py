@@ -92,9 +92,7 @@ def test_another_decision_exits_1_and_says_where(flight: Path) -> None:
     changed.write_text("\n".join(lines) + "\n")
     code, out, _ = typed(str(changed))
     assert code == 1
-    assert (
-        f"DIFFERENT: {changed}, line 4: another decision after «> its supervisor is ready»" in out
-    )
+    assert f"DIFFERENT: {changed}, line 4: the decision after «> its supervisor is ready»" in out
     assert "recorded: Stop «kills»; now: Emit «PASSIVE (was PRE)" in out
     code, out, _ = typed(str(changed), "--format", "json")
     assert (code, "difference" in json.loads(out.splitlines()[-1])) == (1, True)
@@ -118,4 +116,4 @@ def test_what_cannot_be_read_exits_66(flight: Path, tmp_path: Path) -> None:
     code, _, err = typed(str(bad))
     assert code == 0
     assert "recorded by version 9" in err
-    assert "has no end; what is before it was replayed" in err
+    assert "has no end; the earlier part of the file was replayed" in err

@@ -85,8 +85,8 @@ DEGRADED: dict[str, tuple[dict[str, object], str]] = {
         {"fit": False, "unfit_because": "restart limit"},
         "is not fit: restart limit",
     ),
-    "not yet": ({"role": "PRE"}, "does not take part yet (PRE)"),
-    "mute": ({"mute": True}, "has just started: its vote does not count yet"),
+    "not yet": ({"role": "PRE"}, "is still starting (PRE)"),
+    "mute": ({"mute": True}, "has just started: it may not vote yet"),
     "astray": ({"leader": "elsewhere:1"}, "follows elsewhere:1"),
 }
 
@@ -138,7 +138,7 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     first, _, problems = hadelect("status").out.split("\n\n")
     then, *others, more = problems.splitlines()
     assert first.splitlines()[0].endswith(
-        "NO LEADER: 1 of 3 members are reachable, and 2 must be [too_few_members]"
+        "NO LEADER: 1 of 3 members are reachable, but a majority needs 2 [too_few_members]"
     )
     assert then.startswith("what to do: start the members that are off")
     assert f"`hadelect member force --lost {two} --lost {three} --reason …`" in then
@@ -271,7 +271,7 @@ def test_two_leaders_are_seen(pool: Pool, hadelect: Terminal) -> None:
     answer = hadelect("status")
     assert answer.code == 2
     assert answer.out.startswith(
-        f"pool pool.example.org: 2 LEADERS: {one} (term 7) and {two} (term 65)"
+        f"pool pool.example.org: 2 LEADERS (split brain): {one} (term 7) and {two} (term 65)"
     )
     assert hadelect("status", "--format", "json").json["leader"] == two
 

@@ -47,7 +47,7 @@ def test_without_certificates(pool: Pool, hadelect: Terminal, certificates: TlsS
     serve(pool, certificates)
     answer = hadelect("status")
     assert (answer.code, answer.seconds < ANSWER_SECONDS) == (3, True)
-    assert "TLS on one side only" in answer.out
+    assert "only one side uses TLS" in answer.out
 
 
 def test_with_certificates_at_a_pool_without(

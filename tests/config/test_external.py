@@ -33,9 +33,12 @@ def cgroup_v2_is_mounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
         (["NEGOTIATOR=", KILL], "set NEGOTIATOR_START, NEGOTIATOR_STOP, NEGOTIATOR_STATUS"),
         ([*COMMANDS, MAJORITY], "without NEGOTIATOR_UNIT or NEGOTIATOR_KILL"),
         ([*COMMANDS, KILL, "NEGOTIATOR_KILL_TIMEOUT=0.5"], "must be below HAD_LEASE_MARGIN (0.5)"),
-        ([*COMMANDS, "NEGOTIATOR_STOP=/no/x"], "/no/x is no program that can be run"),
-        ([*COMMANDS, "NEGOTIATOR_STOP=no-such-program"], "no-such-program is no program"),
-        ([*COMMANDS, KILL, "NEGOTIATOR_USER=root"], "the other manager decides who it runs as"),
+        ([*COMMANDS, "NEGOTIATOR_STOP=/no/x"], "/no/x is not a program that can be run"),
+        ([*COMMANDS, "NEGOTIATOR_STOP=no-such-program"], "no-such-program is not a program"),
+        (
+            [*COMMANDS, KILL, "NEGOTIATOR_USER=root"],
+            "the other manager chooses the scheduler's user",
+        ),
         ([*COMMANDS, "NEGOTIATOR_UNIT=/tmp"], "must be a unit, or a directory below"),
         ([*COMMANDS, "NEGOTIATOR_STATUS_INTERVAL=0"], "must be seconds from 0.1"),
     ],
@@ -50,7 +53,9 @@ def test_errors(loaded: Load, sets: list[str], said: str) -> None:
 def test_mode_none_warns(loaded: Load) -> None:
     """Without a sure way to kill, mode none says what it cannot be sure of, and starts."""
     (warning,) = loaded(*COMMANDS).warnings
-    assert "cannot be sure that it is dead without NEGOTIATOR_UNIT or NEGOTIATOR_KILL" in warning
+    assert (
+        "cannot reliably kill the scheduler without NEGOTIATOR_UNIT or NEGOTIATOR_KILL" in warning
+    )
 
 
 def test_a_sure_way(loaded: Load) -> None:
@@ -104,7 +109,9 @@ def test_a_unit_that_restarts(
     monkeypatch.setattr(commands, "SYSTEMD_RUNS", tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     sets = [*COMMANDS, "NEGOTIATOR_UNIT=x.service"]
-    assert "systemctl edit x.service: [Service] Restart=no" in "\n".join(loaded(*sets).warnings)
+    assert "run `systemctl edit x.service`, and write Restart=no under [Service]" in "\n".join(
+        loaded(*sets).warnings
+    )
     with pytest.raises(ConfigError, match="it has Restart=always"):
         loaded(*sets, MAJORITY)
 

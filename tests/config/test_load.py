@@ -34,7 +34,7 @@ def test_sample_of_htcondors_manual(tmp_path: Path) -> None:
     assert dict(config.values)["REPLICATION_LIST"] == "cm1.wisc.edu:41450, cm2.wisc.edu:41450"
     assert not any("no such variable" in line for line in config.warnings)
     said = "\n".join(config.warnings)
-    assert "whoever reaches the port counts as the member" in said
+    assert "reaches the port can pretend to be a member" in said
     assert config.replication is not None
     assert [str(root) for root in config.replication.roots] == [
         "/var/lib/condor/spool/Accountantnew.log"
@@ -211,7 +211,9 @@ def test_files_as_windows_saves_them(good: Path, encoding: str) -> None:
 
 def test_what_is_no_configuration_is_refused_at_once(good: Path) -> None:
     """A file without end, a log, or includes that grow for ever: one clear message."""
-    with pytest.raises(ConfigError, match="longer than 16 MB: this is no configuration"):
+    with pytest.raises(
+        ConfigError, match="longer than 16 MB, which is too long for a configuration file"
+    ):
         load(Path("/dev/zero"), [], {})
     good.write_text("Dec 20 cm1 kernel: up\nok\n" * 10_000)
     with pytest.raises(

@@ -47,7 +47,7 @@ def test_htcondors_variables(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("sets", "said"),
     [
-        (("HAD_WITNESS_LIST=127.0.0.1:1003",), "a witness decides nothing"),
+        (("HAD_WITNESS_LIST=127.0.0.1:1003",), "a witness is not needed"),
         (("HAD_LEASE_MARGIN=0.1",), "a sixth of the lease"),
     ],
 )
@@ -99,9 +99,9 @@ def test_a_file_system_of_this_machine_alone(
     [
         ("nfs", "", "NFSv3"),
         ("nfs4", "", "grace period"),
-        ("ceph", "even if a standby died", ""),
+        ("ceph", "even if only a standby has died", ""),
         ("fuse.s3fs", "two schedulers may run", ""),
-        ("cifs", "", "a rename must be one step"),
+        ("cifs", "", "make sure that a rename is atomic"),
     ],
 )
 def test_what_holds_on_a_file_system(tmp_path, monkeypatch, kind, warning, advice):

@@ -96,7 +96,7 @@ def test_one_member_under_two_names(entries: str, double: str) -> None:
 
 def test_a_name_that_nobody_knows_now() -> None:
     """The name server may boot later than we do: that is no mistake of the configuration's."""
-    with pytest.raises(Unresolved, match="nobody says now where unknown is"):
+    with pytest.raises(Unresolved, match="unknown cannot be resolved at the moment"):
         find((address("cm1.wisc.edu:1"), address("unknown:1")), 1, HOST)
 
 

@@ -139,8 +139,8 @@ def test_values(text: str, expected: str) -> None:
         ("include = /etc/x.conf", 1, "write include : FILE"),
         ("include /etc/x.conf", 1, "write include : FILE"),
         ("include : $(A", 1, "not closed"),
-        ("include : /bin/ls |", 1, "commands are not run"),
-        ("include command : /bin/ls", 1, "commands are not run"),
+        ("include : /bin/ls |", 1, "hadelect runs no commands to read its configuration"),
+        ("include command : /bin/ls", 1, "hadelect runs no commands to read its configuration"),
         ("include : loop.conf", 1, "include each other"),
         ("error : no way", 1, "error: no way"),
         ("if defined $RANDOM(1)\nendif", 1, "$RANDOM() is not understood"),
@@ -192,7 +192,9 @@ def test_files_that_htcondors_main_file_names(tmp_path: Path) -> None:
     language.read(main)
     assert language.macros.expand("$(X)") == "1"
     command, missing = map(str, language.warnings)
-    assert command.startswith(f"{tmp_path}/commands:1: include: commands are not run")
+    assert command.startswith(
+        f"{tmp_path}/commands:1: include: hadelect runs no commands to read its configuration"
+    )
     assert missing.startswith(f"{main}:1: LOCAL_CONFIG_FILE: {tmp_path}/none is not read (No such")
     (error,) = map(str, language.errors)
     assert f"{tmp_path} is not read (Is a directory)" in error
@@ -228,12 +230,15 @@ def test_warning_statement() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("A = $(B)\nB = $(A)\nX = $(A)", "leads back to itself"),
+        ("A = $(B)\nB = $(A)\nX = $(A)", "refers to itself"),
         ("X = $RANDOM_CHOICE(1,2)", "$RANDOM_CHOICE() is not understood"),
         ("X = $ENV(NONE)", "the environment has no NONE"),
         ("X = $(a b)", "names no variable"),
         ("X = $(A", "not closed"),
-        ("\n".join(f"A{i} = $(A{i + 1})$(A{i + 1})" for i in range(30)) + "\nX = $(A0)", "expands"),
+        (
+            "\n".join(f"A{i} = $(A{i + 1})$(A{i + 1})" for i in range(30)) + "\nX = $(A0)",
+            "too many expansions",
+        ),
     ],
 )
 def test_expansion_ends(text: str, said: str) -> None:

@@ -94,7 +94,7 @@ def test_a_name_server_that_boots_later(good: Path, monkeypatch: pytest.MonkeyPa
     """Worth another try: exit code 75. With a mistake beside it: 78, and both are said."""
     monkeypatch.setattr(own_entry, "resolve_within_limit", lambda _: {})
     sets = (*USE, "REPLICATION_LIST = r1:6001, r2:6001, r3:6001", "REPLICATION_ARGS = -p 6001")
-    with pytest.raises(ConfigError, match="nobody says now where r1") as error:
+    with pytest.raises(ConfigError, match="r1.* cannot be resolved") as error:
         load_replication(good, sets, {})
     assert error.value.passing
     with pytest.raises(ConfigError, match="REPLICATION_INTERVAL = x") as error:
@@ -122,7 +122,7 @@ def test_a_name_server_that_boots_later(good: Path, monkeypatch: pytest.MonkeyPa
         ("REPLICATION_LOG = /srv/sched/log/r", "REPLICATION_LOG (/srv/sched/log/r) lies in /srv"),
         ("REPLICATION_LOG = /proc/x/r", "cannot be written"),
         ("REPLICATION_SNAPSHOT_COMMAND = scontrol x", "full path"),
-        ("REPLICATION_HTTP_ADDRESS = :9460", "port 9460 is HAD_HTTP_ADDRESS's"),
+        ("REPLICATION_HTTP_ADDRESS = :9460", "port 9460 is already used by HAD_HTTP_ADDRESS"),
         ("REPLICATION_KEY_FILE = /nowhere/key", "cannot be read"),
         ("REPLICATION_MAX_LAG = soon", "must be seconds"),
     ],
@@ -151,7 +151,7 @@ def test_a_key_is_secret_and_long_enough(loaded: Loaded, tmp_path: Path) -> None
     key = tmp_path / "key"
     key.write_bytes(b"x" * 32)
     key.chmod(0o644)
-    assert "others than its owner" in refused(loaded, *USE, f"REPLICATION_KEY_FILE = {key}")
+    assert "other users than its owner" in refused(loaded, *USE, f"REPLICATION_KEY_FILE = {key}")
     key.chmod(0o600)
     assert loaded(*USE, f"REPLICATION_KEY_FILE = {key}").replication is not None
     key.write_bytes(b"short")

@@ -140,7 +140,7 @@ def took_the_list(host: Host) -> None:
     """As the manual says: one command, which ends."""
     done = host.cli("had", "-p", str(host.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
-    assert "the list of members in force is now" in done.stdout
+    assert "the list of members in use is now" in done.stdout
 
 
 def test_reset_membership_takes_the_new_list(build: Build) -> None:

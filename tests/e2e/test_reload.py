@@ -74,7 +74,7 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     rewrite(lab, leader, HAD_LIST=", ".join(host.name for host in lab.peers(leader)))
     code, answer = reload(leader)
     assert (code, outcomes(answer)["HAD_LIST"]) == (0, "kept")
-    assert "is not in it any more" in " ".join(answer["warnings"])
+    assert "is not listed any more" in " ".join(answer["warnings"])
     assert leader.metric(failed) == 0
 
     leader.config.write_text(leader.config.read_text() + "\nif defined\n")

@@ -124,7 +124,7 @@ def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode:
     """Both directories get the newest version. The old files of the disk are saved."""
     pool = keyed(mode)
     host, disk = without_its_disk(pool)
-    not_ok(pool.lab[1], host.name, "another directory", "--accept-directory")
+    not_ok(pool.lab[1], host.name, "not the same directory", "--accept-directory")
     pool.stop_all()
     disk.mount()
     assert scripts_in(pool.state(host)) == 10
@@ -168,7 +168,7 @@ def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
     """By the command that the warning names; it holds after a restart, too."""
     pool = keyed("majority")
     host, _ = without_its_disk(pool)
-    typed(host, *command_in(warning(host, "another directory"), "state accept"))
+    typed(host, *command_in(warning(host, "not the same directory"), "state accept"))
     all_ok(pool.lab.hosts)
     pool.stop_all()
     pool.start_all()

@@ -158,7 +158,9 @@ def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> 
     assert leader.replication is not None
     assert standby.replication is not None
     leader.replication.terminate()
-    until(lambda: "after the last copy" in leader.log.read_text(), END, leader.tail)
+    until(
+        lambda: "as soon as the last changes are copied" in leader.log.read_text(), END, leader.tail
+    )
     standby.replication.send_signal(signal.SIGCONT)
     assert leader.replication.wait(END) == 0
     wait_for_end(leader)

@@ -82,7 +82,10 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
 def test_a_damaged_catalog_names_its_remedy(kept: Path, value: object) -> None:
     """A value that no release writes stops the start with a sentence, not with a traceback."""
     changed(kept, "live", value)
-    with pytest.raises(StoreError, match="the live side is .* remove .*/replication: this member"):
+    with pytest.raises(
+        StoreError,
+        match="its field `live` has the invalid value .* remove .*/replication: this member",
+    ):
         Member(kept)
 
 
@@ -167,7 +170,7 @@ def test_a_number_that_no_release_gave_is_refused_in_words(kept: Path, value: ob
 def test_roots_that_cannot_be_read_are_refused_in_words(kept: Path) -> None:
     """As any other damage."""
     changed(kept, "roots", "junk")
-    with pytest.raises(StoreError, match="if it is damaged, remove"):
+    with pytest.raises(StoreError, match="if the file is damaged, remove"):
         Member(kept)
 
 

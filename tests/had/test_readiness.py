@@ -131,7 +131,7 @@ def test_a_command_that_cannot_be_run_is_named(monkeypatch):
     assert "could not run" in said[1]
 
 
-EMPTY = "the collector on cm1 knows no slots or no idle jobs, and another does"
+EMPTY = "the collector on cm1 knows no slots or no idle jobs, but another collector knows some"
 
 
 @pytest.mark.parametrize(

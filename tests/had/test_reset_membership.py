@@ -41,14 +41,14 @@ def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
     done = completed(had.command("--reset-membership"))
     assert (done.returncode, done.stderr) == (0, "")
     said, following = done.stdout.splitlines()
-    assert said == f"{me}: the list of members in force is now {me} {other}, before {me} old:1"
+    assert said == f"{me}: the list of members in use is now {me} {other}; it was {me} old:1"
     assert "hadelect had" in following or "systemctl start hadelect-had" in following
-    assert "--reset-membership on every other member" in following
+    assert "--reset-membership` on every other member" in following
     assert in_force(had) == (me, other)
     assert not (had.home / "state" / "history").exists()
     again = completed(had.command("--reset-membership"))
     assert again.returncode == 0
-    assert f"the list of members in force is {me} {other} already" in again.stdout
+    assert f"the list of members in use is {me} {other} already" in again.stdout
 
 
 @pytest.mark.full
@@ -74,7 +74,7 @@ async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     store.close(60)
     other = other_list(had)
     had.start()
-    await until(lambda: had.says(f"the configuration proposes {me} {other}; to take it"))
+    await until(lambda: had.says(f"hadelect.conf lists {me} {other}. To use the list"))
     had.process.terminate()
     assert had.ends() == 0
 
@@ -101,7 +101,7 @@ async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
         systemd.bind(path)
         supervisor = had.run(had.command("--reset-membership"), NOTIFY_SOCKET=path).pid
         await until(lambda: had.says("PASSIVE (was PRE)"))
-        assert had.says(f"the list of members in force is now {me} {other}")
+        assert had.says(f"the list of members in use is now {me} {other}")
         had.config.write_text(had.config.read_text().replace(f", {other}", ""))
         os.kill(children(supervisor)[0], signal.SIGKILL)
         await until(lambda: in_force(had) == (me,))

@@ -238,7 +238,7 @@ def wrong_owner_of_the_journals(judge, leader, standby):
     ):
         host.sh(f"chown root: {journal}")
         refusal = host.sh(f"{one.cluster.hadelect} restart", code=1)
-        is_degraded(one, "is closed to condor")
+        is_degraded(one, "is not accessible to condor")
         host.sh(re.findall("`(chown [^`]*)`", refusal)[0])
 
 

@@ -228,7 +228,7 @@ def test_the_units_around_the_scheduler_start_after_a_reboot(cluster):
 def test_the_way_back_begins_on_the_leader(cluster):
     (first, second), login = cluster.heads, cluster.login
     for machine in (first, login):
-        assert "belongs to cm2:51450" in machine.sh("hadelect deactivate", code=1)
+        assert "cm2:51450 is the leader" in machine.sh("hadelect deactivate", code=1)
     cluster.submit(3)
     second.write(f"{LOCAL}/portal.service.d/had.conf", "[Unit]\nRequires=hadelect-had.service\n")
     second.sh("systemctl daemon-reload")

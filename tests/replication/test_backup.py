@@ -126,8 +126,8 @@ async def test_a_bad_file_changes_nothing(one: Running, file: Path) -> None:
     with tarfile.open(fileobj=other, mode="w") as tar:
         tar.add(one.root, "0.slurmctld")
     bad = [
-        (b"", "no backup of hadelect"),
-        (other.getvalue(), "no backup of hadelect"),
+        (b"", "not a backup of hadelect"),
+        (other.getvalue(), "not a backup of hadelect"),
         (gzip.compress(whole) + bytes(PIECE), "uncompressed"),
         (whole[:-1], "cut off"),
         (whole.replace(b"abc\0", b"abd\0"), "damaged"),
@@ -137,7 +137,7 @@ async def test_a_bad_file_changes_nothing(one: Running, file: Path) -> None:
         (backup_of(ITEMS, state_file=("/a", "/b", "/c")), "as many paths"),
         (backup_of(ITEMS, users={"root": 7}), "user root has uid 0 on this member and 7"),
         (only(replace(JOB, path=b"../../../../out")), "not a valid name"),
-        (only(LINK, replace(JOB, path=b"link/out")), "do not form a file tree"),
+        (only(LINK, replace(JOB, path=b"link/out")), "lists a file without its directory"),
     ]
     before = described(one.root), one.store.held
     for content, words in bad:

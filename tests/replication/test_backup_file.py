@@ -106,10 +106,10 @@ def test_a_member_outside_the_state_is_refused(name: str) -> None:
     job.name = name
     body = data[: job.offset] + job.tobuf() + data[job.offset_data : last.offset]
     end = last.tobuf() + blake3(body).hexdigest().encode() + data[last.offset_data + 64 :]
-    with pytest.raises(InvalidFromPeer, match="no file, directory or link of the state"):
+    with pytest.raises(InvalidFromPeer, match="not a file, directory or link of the state"):
         read(body + end)
 
 
 def test_a_version_that_does_not_match_its_digest_gives_no_backup() -> None:
-    with pytest.raises(StoreError, match="does not match its digest"):
+    with pytest.raises(StoreError, match="does not match its checksum"):
         backup_of(ITEMS, digest="0" * 64)

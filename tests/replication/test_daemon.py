@@ -71,7 +71,7 @@ async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) 
         await had.leads(7)
         await until(lambda: backup.state.failures)
         assert backup.state.failures[0].failure is Failure.PEER
-        assert "wrong digest" in backup.state.failures[0].because
+        assert "wrong checksum" in backup.state.failures[0].because
         assert content(backup) == {}
         assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
 
@@ -92,7 +92,7 @@ async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.leads(7)
         await until(lambda: backup.state.failures)
-        assert "its seal is wrong" in backup.state.failures[0].because
+        assert "its signature is wrong" in backup.state.failures[0].because
         assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
         assert content(backup) == {}
 

@@ -122,7 +122,7 @@ async def test_content_that_changes_on_its_way_is_thrown_away(pair: Pair) -> Non
     (theirs.root / "job").write_bytes(b"whole")
     name = await take_version(theirs)
     theirs.store.altered = bytes.upper
-    assert "does not match its digest" in (await fetch(ours, name)).text
+    assert "does not match its checksum" in (await fetch(ours, name)).text
     assert not ours.store.saved_copies()
 
 

@@ -64,7 +64,7 @@ def _full_at_a_start(source: Member, disk: Path) -> None:
     with (disk / "others").open("wb", buffering=0) as others, contextlib.suppress(OSError):
         while others.write(bytes(BLOCK)):
             pass
-    with pytest.raises(StoreError, match="see that there is room") as refused:
+    with pytest.raises(StoreError, match="is not full") as refused:
         target.open()
     assert is_transient(refused.value)
     (disk / "others").unlink()

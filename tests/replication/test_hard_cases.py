@@ -137,11 +137,7 @@ def test_another_state_file(pair: tuple[Member, Member], more: bool) -> None:
     leader, _ = pair
     leader.store.close()
     roots = [leader.path / "elsewhere", leader.spool, *([leader.queue] if more else [])]
-    way = (
-        "stop the pool.*and .*replication.note on all"
-        if more
-        else "on one head node after the other"
-    )
+    way = "stop the pool.*on all.*and .*replication.note" if more else "on one head node at a time"
     with pytest.raises(StoreError, match=way):
         Store.open(leader.path / "replication", roots, Options(leader.lock))
     leader.store = leader.open()

@@ -101,7 +101,7 @@ def test_a_break_arrives_as_it_was_sent() -> None:
     said.last_break.cause = "flood"
     assert wire.take_lineage(said) == as_break(lineage, BreakCause.UNKNOWN)
     said.last_break.sequence += 1
-    with pytest.raises(wire.ProtocolError, match="comes after its version"):
+    with pytest.raises(wire.ProtocolError, match="is later than itself"):
         wire.take_lineage(said)
 
 

@@ -283,7 +283,9 @@ def test_a_restore_that_cannot_work_changes_nothing(source: Member) -> None:
     source.queue.write_bytes(b"adopted")
     source.store.adopt(source.lineage_of(1))
     before, path = files_of(source), source.store.saved_copy("1.1").path
-    with pytest.raises(GoneError, match=r"9\.9 is not kept here; .*1\.2, 1\.1; saved copies: 1\.1"):
+    with pytest.raises(
+        GoneError, match=r"9\.9 is not stored here; .*1\.2, 1\.1; saved copies: 1\.1"
+    ):
         source.store.source_named("9.9")
     with source.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)

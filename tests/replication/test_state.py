@@ -86,7 +86,7 @@ async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
         assert found == {("", "directory"), ("job", "file")}
         refused = await typed(leader, "show", "9.9")
         assert refused.exit_code == 1
-        assert "9.9 is not kept here; there is: 7.1" in refused.stderr
+        assert "9.9 is not stored here; stored versions: 7.1" in refused.stderr
 
 
 async def test_orders_are_answered(tmp_path: Path) -> None:
@@ -102,7 +102,7 @@ async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[
     async with pool(tmp_path) as (one, _):
         answer = await typed(one, *order, "--reason", " ")
         assert answer.exit_code == 1
-        assert "--reason why" in answer.stderr
+        assert "a reason with --reason" in answer.stderr
 
 
 async def test_accept_wants_one_consent(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ async def test_accept_wants_one_consent(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, _):
         answer = await typed(one, "accept", "--reason", "x")
         assert answer.exit_code == 2  # click's own; main() makes it 64.
-        assert "say one of --accept-loss, " in answer.output
+        assert "give exactly one of --accept-loss, " in answer.output
 
 
 def test_no_daemon(tmp_path: Path) -> None:
@@ -213,4 +213,4 @@ async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Pa
     async with running(settings, policy) as one:
         await until(lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings))
         answer = await done(one, "restore", "64.1")
-        assert "may have a newer state than 64.1. That state is given up" in answer
+        assert "may have a newer state than 64.1. The pool goes on without that" in answer

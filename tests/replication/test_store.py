@@ -398,7 +398,7 @@ def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) 
     target.queue.write_bytes(b"a stranger's")
     held = target.store.held
     assert held is not None
-    with pytest.raises(GoneError, match="not kept any more"):  # The shadow is behind.
+    with pytest.raises(GoneError, match="no longer stored"):  # The shadow is behind.
         target.store.install(held, ALARM)
     assert target.store.saved_copies() == []
 
@@ -741,7 +741,7 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
     monkeypatch.setattr(disk, "before", delete)
     lineage = target.store.received
     assert lineage is not None
-    with pytest.raises(GoneError, match="is gone: fetched again"):
+    with pytest.raises(GoneError, match="is gone, so the version is fetched again"):
         target.store.install(lineage)
     assert target.store.held == before
     assert not target.store.look(exact=True).dirty

@@ -54,11 +54,11 @@ def doubled(pieces: Iterator[bytes]) -> Iterator[bytes]:
 @pytest.mark.parametrize(
     ("sends", "told"),
     [
-        (lambda pieces: reversed(list(pieces)), "were asked for|wrong digest"),
-        (first_only, "wrong digest"),
-        (halved, "were asked for"),
+        (lambda pieces: reversed(list(pieces)), "were requested|wrong checksum"),
+        (first_only, "wrong checksum"),
+        (halved, "were requested"),
         (doubled, "blocks of"),
-        (lambda pieces: list(pieces)[:-1], "break off"),
+        (lambda pieces: list(pieces)[:-1], "ends too early"),
     ],
     ids=["reordered", "replayed", "truncated", "oversized", "cut short"],
 )
@@ -155,7 +155,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         await had.leads(7)
         await until(lambda: backup.state.failures)
         because = backup.state.failures[0].because
-        assert "longer than MAX_TRANSFER_LIFETIME (1 s)" in because or "is over" in because
+        assert "longer than MAX_TRANSFER_LIFETIME" in because
         await fetched(leader, backup)
         assert backup.daemon.metrics.bytes_in < 14 * MIB
 
@@ -246,7 +246,7 @@ async def test_a_replayed_greeting_is_refused(tmp_path: Path) -> None:
             await call.write(overheard)
             assert (await read_word(call)).sender == leader.daemon.driver.rules.me
             await call.write(overheard)
-            with pytest.raises(StreamEnded, match="repeated by somebody else"):
+            with pytest.raises(StreamEnded, match="may be replaying old messages"):
                 await read_word(call)
         assert link.peer_stream is first
 
@@ -331,7 +331,11 @@ def word(number: int, term: int, greetings: tuple[bytes, bytes] = GREETINGS) -> 
         ((word(2, 4), word(1, 5)), [], "altered or replayed"),
         ((word(1, 4, (b"another", b"stream")),), [], "altered or replayed"),
         ((word(1, 4)[:-1],), [], "not a Word"),
-        ((word(1, 4).replace(b"cm2", b"cm3"),), [], "cm3 speaks on the stream of cm2"),
+        (
+            (word(1, 4).replace(b"cm2", b"cm3"),),
+            [],
+            "from cm3 has arrived on the connection with cm2",
+        ),
     ],
     ids=["sound", "replayed", "reordered", "of another stream", "truncated", "another's"],
 )

@@ -133,7 +133,7 @@ OTHER = Authority.new("other").issue(["cm2"])
         (RELEASED | {"cert": ""}, "do not belong together"),
         (RELEASED | {"cert": "€"}, '"cert" has a character'),
         (RELEASED | {"conf": "\ud800"}, '"conf" has a character'),
-        (RELEASED | {"conf": None}, "no text"),
+        (RELEASED | {"conf": None}, "not text"),
         (RELEASED | {"conf": 1}, '"conf" is missing'),
         (RELEASED | {"purpose": "king"}, "purpose"),
         (RELEASED | {"format": 2}, '"pool_name" is missing'),

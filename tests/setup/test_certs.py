@@ -180,7 +180,7 @@ def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
     """The administrator is told, because such a machine may as well have left the pool."""
     first.certs("issue", host, "--days", 10)
     shutil.rmtree(first.etc / "carry")
-    assert "is in no list" in first.certs("renew").stdout
+    assert "is not listed as a member" in first.certs("renew").stdout
     assert min(days_left(first).values()) > 1000
     parcels = [read_carried_file(path) for path in first.etc.glob("carry/*")]
     assert len(parcels) == 3

@@ -120,7 +120,7 @@ def reply(machine: Machine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> 
 def test_renew_knows_the_agreed_list(machine: Machine, reply: StatusReply):
     reply.agreed.now.members.extend(["127.0.0.1:51450", "10.77.0.4:51450"])
     reply.agreed.now.witnesses.append("[fd77::5]:51450")
-    assert "is in no list" not in machine.certs("renew").stdout
+    assert "is not listed as a member" not in machine.certs("renew").stdout
     carried = (
         read_carried_file(path).identity.cert for path in sorted(machine.etc.glob("carry/*"))
     )

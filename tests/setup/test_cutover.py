@@ -87,7 +87,7 @@ IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
 @pytest.mark.parametrize(
     ("found", "why"),
     [
-        (survey(IDLE, replace(ACTIVE, leads=True)), "belongs to b"),
+        (survey(IDLE, replace(ACTIVE, leads=True)), "b is the leader"),
         (survey(LEADER, Voter("b")), "--lost b"),
         (survey(LEADER, replace(ACTIVE, is_held=True)), "paused"),
         (survey(LEADER, replace(ACTIVE, runs_own_scheduler=True)), "without hadelect on b"),

@@ -159,7 +159,7 @@ def test_a_member_that_the_list_in_force_does_not_know(tmp_path: Path) -> None:
     first, second = addresses(2)
     put_away(led_once(prepare(config_of(first, (first,), tmp_path))))
     config = replace(config_of(second, (second,), tmp_path), state_dir=tmp_path / str(first.port))
-    with pytest.raises(ConfigError, match="write it as it is there, or .* stop this one, type"):
+    with pytest.raises(ConfigError, match="name as in that list.* stop this one, type"):
         prepare(config)
 
 
@@ -193,7 +193,9 @@ def test_a_backup_from_before_the_pool_grew_leads_nothing(tmp_path: Path) -> Non
     put_away(led_once(prepare(alone)))
     LastWrite.path_for(alone.state_dir, member_key(alone)).unlink()  # As a reboot does.
     grown = config_of(one, entries, tmp_path)
-    with pytest.raises(ConfigError, match="remembers .* as the only member, the file lists more"):
+    with pytest.raises(
+        ConfigError, match="remembers .* as the only member, but hadelect.conf lists"
+    ):
         prepare(grown)
     reset(grown)
     put_away(prepare(grown))

@@ -318,7 +318,7 @@ def test_a_drain_hides_no_other_fault() -> None:
     assert judge_pool(view).faults[:3] == (
         f"{B} is drained; `hadelect undrain {B}` ends this",
         f"{B} is not ready yet: no address",
-        f"{B} has just started: its vote does not count yet",
+        f"{B} has just started: it may not vote yet",
     )
 
 
@@ -412,7 +412,7 @@ def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
     reply.members[0].controllee.state = "stopped"
     reply.members[1].fit = False
     fault = judge_pool(reply).faults[0]
-    assert "it is tried again" in fault
+    assert "keeps trying to start it" in fault
     assert f"`hadelect retry {A}`" in fault
 
 

@@ -71,7 +71,9 @@ class AnsweredAlarms:
                         if copy.alarms and (copy.name == chosen or await self._is_answered(copy)):
                             await self._end(copy)
             except StoreError as error:
-                self._changed(f"an alarm stays although a restore may have answered it: {error}")
+                self._changed(
+                    f"the alarms of the saved copies could not be updated after a restore: {error}"
+                )
 
     async def _is_answered(self, copy: SavedCopy) -> bool:
         known = self._restores.newest

@@ -158,7 +158,9 @@ class Backups:
         text = f"version {manifest.version} of {manifest.member}, {utc_text(manifest.made_at)}"
         loaded = pb.LoadedBackup(ok=True, text=printable(text), name=name, member=config.me.name)
         if manifest.pool != config.pool:  # A pool that was set up anew may have a new name.
-            loaded.warning = printable(f"it is of the pool {manifest.pool}, not of {config.pool}")
+            loaded.warning = printable(
+                f"it is a backup of the pool {manifest.pool}, not of {config.pool}"
+            )
         return loaded
 
 

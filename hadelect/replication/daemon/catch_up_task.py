@@ -60,4 +60,4 @@ class CatchUpTask:
                 while await self._worker.do(piece):
                     pass
         except StoreError as error:
-            self._warn(f"the last version is in the live files only: {error}")
+            self._warn(f"the newest version could not be written to the second copy: {error}")

@@ -104,7 +104,7 @@ class CopyFinder:
             why = f"head nodes have different copies named {printable(name)}; choose one"
             raise NoCopy(f"{why}: {_choices(name, copies)}")
         if any(copy.altered for copy in copies) and not is_chosen:
-            why = f"{printable(name)} is damaged or was edited; you may restore it all the same"
+            why = f"{printable(name)} is damaged or was edited; you may restore it anyway"
             raise NoCopy(f"{why}: {_choices(name, copies)}")
         return copies
 
@@ -143,7 +143,7 @@ class CopyFinder:
                     return await self._verify_own(name)
                 return await self._download(name, copy)
             except (PeerError, StoreError) as error:
-                failures.append(f"{printable(name)} cannot be had from {copy.member}: {error}")
+                failures.append(f"{printable(name)} cannot be fetched from {copy.member}: {error}")
         raise NoCopy("; ".join(failures))
 
     async def _verify_own(self, name: str) -> str:

@@ -200,7 +200,7 @@ class FileWork:
         def scan() -> Scanned:
             in_use, found = store.is_in_use(), store.look(exact=effect.exact)
             in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
-            missing = found.missing or ("all that the state held is gone" if found.empty else "")
+            missing = found.missing or ("the state has lost all its content" if found.empty else "")
             changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
             changed_ms = Millis(round(changed * 1000))
             return Scanned(

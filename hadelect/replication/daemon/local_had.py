@@ -109,7 +109,9 @@ class LocalHad:
     async def follow(self, _requests: Any, context: Any) -> None:
         """Serve HAD's gRPC call Follow until the stream ends."""
         if not str(context.peer()).startswith("unix:"):
-            await context.abort(grpc.StatusCode.PERMISSION_DENIED, "by the Unix socket only")
+            await context.abort(
+                grpc.StatusCode.PERMISSION_DENIED, "this call is accepted on the Unix socket only"
+            )
         stream = HadStream(context, self._counts)
         before, self._current = self._current, stream
         if before is not None:
@@ -118,7 +120,7 @@ class LocalHad:
         self.note("the HAD of this member is connected")
         if self._replica is not None:
             stream.report(self._replica)
-        why = "it ended the stream"
+        why = "it closed the connection"
         try:
             await stream.run(partial(self._on_message, stream))
         except ProtocolError as error:
@@ -146,7 +148,10 @@ class LocalHad:
         """
         message = parsed(pb.FromHad, data)
         if message.protocol != PROTOCOL:
-            raise ProtocolError(f"protocol {message.protocol}, we speak {PROTOCOL}: restart both")
+            raise ProtocolError(
+                f"HAD speaks protocol {message.protocol}, but the replication daemon speaks"
+                f" {PROTOCOL}: restart both"
+            )
         if message.pool != self._pool or message.member != self._me:
             raise ProtocolError(
                 f"this is the replication daemon of {self._me} in pool {self._pool}, not of"

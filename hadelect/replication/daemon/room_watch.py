@@ -60,10 +60,13 @@ class RoomWatch:
                 deps.warn(text)
             self._warnings = report.warnings
         if report.dropped_versions and not self._has_told_of_versions:
-            deps.warn("old versions of the state are dropped, because room is short")
+            deps.warn("old versions of the state are deleted, because the disk is nearly full")
         is_told = self._has_told_of_versions and bool(report.warnings)
         self._has_told_of_versions = is_told or bool(report.dropped_versions)
         for name in report.deleted_copies:
-            deps.warn(f"the saved copy {name} is deleted, because room is short; it had no alarm")
+            deps.warn(
+                f"the saved copy {name} is deleted, because the disk is nearly full;"
+                " it had no alarm"
+            )
         if has_news or report.dropped_versions or report.deleted_copies:
             deps.changed()

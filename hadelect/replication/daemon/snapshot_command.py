@@ -77,4 +77,4 @@ def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> str:
             return ""
         output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
         tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
-    return f"ended with {process.returncode}: {tail or 'no output'}"
+    return f"exited with {process.returncode}: {tail or 'no output'}"

@@ -107,7 +107,7 @@ class StateView:
         while self._again:
             self._again = False
             try:
-                with store_errors("the store"):
+                with store_errors("the stored versions and saved copies"):
                     found = await self._sources.worker.do(
                         lambda: (store.versions(), store.saved_copies())
                     )
@@ -156,7 +156,7 @@ class StateView:
         if self._was_restored_after(copy):
             return (
                 f"saved copy {copy.name} is from before the last restore. If the state is right"
-                f" now, {forget}. Only if it is not, look at the copy; `{restore}` takes it"
+                f" now, {forget}. Only if it is not, look at the copy; `{restore}` restores it"
             )
         return (
             f"{what}. Look at it first. Either command ends this alarm: `{restore}` makes it the"
@@ -182,7 +182,7 @@ class StateView:
             return ""
         away = " or ".join(name for name, _ in replica.unreachable)
         here = replica.version or "the one here"
-        return f"{away} is out of reach, and may have a newer state than {here}"
+        return f"{away} is unreachable, and may have a newer state than {here}"
 
     def touch(self) -> None:
         """Wake all callers that wait in `change`."""
@@ -234,7 +234,7 @@ class StateView:
 def directory_warning(roots: Sequence[Path]) -> str:
     above = ", ".join(dict.fromkeys(str(root.parent) for root in roots))
     return (
-        f"{above} is another directory than before: mount the disk of the state, or run"
+        f"{above} is not the same directory as before: mount the disk of the state, or run"
         f" `{HADELECT} state accept --accept-directory --reason WHY` on this member"
     )
 
@@ -365,7 +365,7 @@ class StateService(StateServicer):
     async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
         if not request.reason.strip():
-            return pb.OrderReply(ok=False, text="say --reason why")
+            return pb.OrderReply(ok=False, text="give a reason with --reason")
         if request.after_stop:
             await self._hear_of_stop()
         try:
@@ -408,7 +408,7 @@ class StateService(StateServicer):
         if request.at_start and self._first_adoption is not None:
             return await asyncio.shield(self._first_adoption)
         if not request.reason.strip():
-            return pb.OrderReply(ok=False, text="say --reason why")
+            return pb.OrderReply(ok=False, text="give a reason with --reason")
         return await self._restore(None, reason(request.reason, request.operator))
 
     async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
@@ -423,8 +423,8 @@ class StateService(StateServicer):
         text = answer.text
         if answer.ok and newer_state and self._driver.replica.unreachable:
             loss = (
-                f"{newer_state}. That state is given up, as with --accept-loss, and becomes a"
-                " saved copy when its head node returns"
+                f"{newer_state}. The pool goes on without that state, as with --accept-loss, and"
+                " that state becomes a saved copy when its head node returns"
             )
             self._log(loss)
             text += f"; warning: {loss}"
@@ -436,7 +436,9 @@ class StateService(StateServicer):
         loss, empty = what == pb.ACCEPTANCE_LOSS, what == pb.ACCEPTANCE_EMPTY_STATE
         unsaved, directory = what == pb.ACCEPTANCE_UNSAVED, what == pb.ACCEPTANCE_DIRECTORY
         if not request.reason.strip() or not (loss or empty or unsaved or directory):
-            return pb.OrderReply(ok=False, text="say what is accepted, and --reason why")
+            return pb.OrderReply(
+                ok=False, text="give one of the --accept options, and a reason with --reason"
+            )
         because = reason(request.reason, request.operator)
         if directory:
             return await self._accept_directory(because)
@@ -447,11 +449,11 @@ class StateService(StateServicer):
 
     async def _accept_directory(self, because: str) -> pb.OrderReply:
         try:
-            with store_errors("the provenance of STATE_FILE"):
+            with store_errors("hadelect's record of where the state comes from"):
                 await self._worker.do(self._store.provenance_file.accept_directory)
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
-        text = f"the state belongs in the directory where it is now: {because}"
+        text = f"the present directory of the state is accepted: {because}"
         self._log(text)
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=text)
@@ -501,7 +503,7 @@ class StateService(StateServicer):
             if place and version.place == (int(place[1]), int(place[2])):
                 return version
         names = ", ".join(str(kept.lineage.version) for kept in versions) or "none"
-        raise StoreError(f"{printable(text[:100])} is not kept here; there is: {names}")
+        raise StoreError(f"{printable(text[:100])} is not stored here; stored versions: {names}")
 
 
 def reason(text: str, operator: str) -> str:

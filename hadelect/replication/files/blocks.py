@@ -510,7 +510,7 @@ class Reader:
         Raises GoneError if the version has no such blocks, or if this disk has lost one of them.
         """
         if not 0 <= ref.root < len(self.roots):
-            raise GoneError(f"there is no root {ref.root} here")
+            raise GoneError(f"STATE_FILE has no path with the index {ref.root} here")
         row = self.rows.at(number, ref.root, ref.path)
         wanted = self.wanted(row, number, ref)
         if row is None or wanted is None:
@@ -526,7 +526,7 @@ class Reader:
             if found[at] is None:
                 found[at] = self.packs.read(digest)
         if any(block is None for block in found):
-            raise GoneError(f"a block of {ref.path[:200]!r} is not kept any more")
+            raise GoneError(f"this version of {ref.path[:200]!r} is no longer stored completely")
         return b"".join(block for block in found if block is not None)
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:

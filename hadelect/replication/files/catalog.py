@@ -179,7 +179,7 @@ class Catalog:
         if (old_roots := json.loads(made_for)) != roots:
             raise self._roots_changed(old_roots, roots)
         if self.get("live") not in (0, 1):
-            raise ValueError(f"the live side is {self.get('live')!r}")
+            raise ValueError(f"its field `live` has the invalid value {self.get('live')!r}")
 
     def _check_format(self) -> None:
         """Raise StoreError unless the database has the format of this release.
@@ -193,7 +193,7 @@ class Catalog:
         if found != FORMAT:
             raise StoreError(
                 f"{self.path} has an unknown format ({found}): remove {self.path.parent}; this"
-                " member then begins without a version of its own"
+                " member then starts without stored versions or saved copies"
             )
 
     def _roots_changed(self, old_roots: list[str], roots: list[str]) -> StoreError:
@@ -204,14 +204,13 @@ class Catalog:
         """
         store = self.path.parent
         remedy = (
-            f"rename {store}, which has the saved copies, on one head node after the other, each"
-            f" once the one before has its copy again (`{HADELECT} status`)"
+            f"rename {store}, which has the saved copies, on one head node at a time; before the"
+            f" next one, wait until `{HADELECT} status` shows that this one has a copy again"
         )
         if len(old_roots) != len(roots):
             remedy = (
-                f"stop the pool, rename {store}, which has the saved copies, and remove"
-                f" {store.parent}/replication.note on all head nodes, and start first the one that"
-                " led last"
+                f"stop the pool. Then, on all head nodes, rename {store}, which has the saved"
+                f" copies, and remove {store.parent}/replication.note. Start the last leader first"
             )
         listed = ", ".join(old_roots), ", ".join(roots)
         return StoreError(
@@ -220,8 +219,9 @@ class Catalog:
 
     def _damaged(self, why: str) -> StoreError:
         return StoreError(
-            f"{self.path} cannot be used ({why}): see that there is room; if it is damaged, remove "
-            f"{self.path.parent}: this member then begins without a version of its own"
+            f"{self.path} cannot be used ({why}): check that its disk is not full; if the file is"
+            f" damaged, remove {self.path.parent}:"
+            " this member then starts without stored versions or saved copies"
         )
 
     @contextmanager
@@ -432,7 +432,7 @@ class Catalog:
         """Return the catalog's record of this version. Raises GoneError if there is none."""
         taken = self.find(version)
         if taken is None:
-            raise GoneError(f"version {version} is not kept here (any more)")
+            raise GoneError(f"version {version} is not stored here")
         return taken
 
 
@@ -938,7 +938,7 @@ class PendingFile:
             self._load_chunk(chunk)
             count = min(len(digests) // DIGEST, CHUNK - at)
             if at * DIGEST > len(self._now):
-                raise InvalidFromPeer(f"block {first} is named and the one before it is not")
+                raise InvalidFromPeer(f"the checksum of the block before block {first} is missing")
             self._now[at * DIGEST : (at + count) * DIGEST] = digests[: count * DIGEST]
             self._sums[at * SUM : (at + count) * SUM] = sums[: count * SUM]
             digests, sums = digests[count * DIGEST :], sums[count * SUM :]
@@ -988,7 +988,9 @@ class PendingFile:
             named += len(digests) // DIGEST
             hasher.update(digests)
         if named != count:
-            raise InvalidFromPeer(f"{change.path[:200]!r}: {named} of {count} blocks are named")
+            raise InvalidFromPeer(
+                f"{change.path[:200]!r}: there are checksums for {named} of its {count} blocks"
+            )
         return self.pending.put(change, hasher.digest(), self.file, sign)
 
     def _all(self, count: int) -> Iterable[tuple[int, bytes]]:

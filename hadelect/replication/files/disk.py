@@ -415,7 +415,7 @@ REMEDIES = {
     errno.EIO: "the disk is failing: look at the kernel's log and replace it",
     errno.EBUSY: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
     errno.EXDEV: "a mount point cannot be replaced: name a directory below it in STATE_FILE",
-    errno.EINVAL: "its file system cannot exchange two names: use ext4, XFS, btrfs or tmpfs",
+    errno.EINVAL: "its file system cannot swap two files atomically: use ext4, XFS, btrfs or tmpfs",
     errno.EMFILE: "raise the limit of open files",
 }
 
@@ -431,7 +431,9 @@ def store_error(what: str | Path, error: OSError) -> StoreError:
 
     Unless the OSError names an absolute path, the message begins with `what`, such as "STATE_FILE".
     """
-    remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
+    remedy = REMEDIES.get(
+        error.errno or 0, "make sure that no other program writes there; hadelect tries again"
+    )
     has_path = isinstance(error.filename, str | bytes | Path)
     path = printable(error.filename) if has_path else ""
     if not path.startswith("/"):
@@ -447,4 +449,6 @@ def store_errors(what: object) -> Iterator[None]:
     except OSError as error:
         raise store_error(str(what), error) from error
     except sqlite3.Error as error:
-        raise StoreError(f"the catalog: {error}; see that there is room") from error
+        raise StoreError(
+            f"the catalog of versions: {error}; check that the disk of HAD_STATE_DIR is not full"
+        ) from error

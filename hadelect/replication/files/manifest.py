@@ -139,25 +139,30 @@ def check_entry(change: EntryChange, roots: int) -> None:
     """Raise InvalidFromPeer unless the entry is valid for a STATE_FILE that lists `roots` paths."""
     why = _entry_error(change, roots)
     if why:
-        raise InvalidFromPeer(f"entry {change.path[:200]!r} of root {change.root}: {why}")
+        raise InvalidFromPeer(
+            f"entry {change.path[:200]!r} in STATE_FILE's path with the index {change.root}: {why}"
+        )
 
 
 def _entry_error(change: EntryChange, roots: int) -> str:
     if not 0 <= change.root < roots:
-        return f"there are {roots} roots here: is STATE_FILE the same on all head nodes?"
+        return (
+            f"the number of paths in STATE_FILE is {roots} here:"
+            " is STATE_FILE the same on all head nodes?"
+        )
     if why := _path_error(change.path):
         return why
     if change.kind is EntryKind.SYMLINK:
         if not change.path:
-            return "a root is a file or a directory, never a symbolic link"
+            return "a path in STATE_FILE is a file or a directory, never a symbolic link"
         if not 0 < len(change.target) <= MAX_TARGET or b"\0" in change.target:
             return "its target is invalid"
     elif change.target:
         return "only a symbolic link has a target"
     if not 0 <= change.mode <= 0o7777:
-        return f"mode {change.mode:o}"
+        return f"its mode {change.mode:o} is invalid"
     if not (0 <= change.uid <= MAX_ID and 0 <= change.gid <= MAX_ID):
-        return f"owner {change.uid}:{change.gid}"
+        return f"its owner {change.uid}:{change.gid} is invalid"
     if not MIN_TIME_NS <= change.mtime_ns <= MAX_TIME_NS:
         return "its modification time is out of range"
     return _blocks_error(change)
@@ -167,7 +172,7 @@ def _path_error(path: bytes) -> str:
     if not path:
         return ""
     if len(path) > MAX_PATH:
-        return f"a path of {len(path)} bytes, {MAX_PATH} are allowed"
+        return f"its path has {len(path)} bytes, but at most {MAX_PATH} are allowed"
     for component in path.split(b"/"):
         if component in {b"", b".", b".."} or b"\0" in component or len(component) > MAX_NAME:
             return f"{component[:80]!r} is not a valid name"
@@ -178,10 +183,10 @@ def _blocks_error(change: EntryChange) -> str:
     if change.kind is not EntryKind.FILE:
         return "only a file has blocks" if change.size or change.blocks or change.more else ""
     if not 0 <= change.size <= MAX_SIZE:
-        return f"a size of {change.size} bytes, {MAX_SIZE} are allowed"
+        return f"its size is {change.size} bytes, but at most {MAX_SIZE} are allowed"
     count, rest = divmod(len(change.blocks), DIGEST)
     if rest or count > PART:
         return f"{len(change.blocks)} bytes of digests, at most {PART} x {DIGEST} are allowed"
     if change.first < 0 or change.first + count > blocks_of(change.size):
-        return "it names blocks behind its end"
-    return "it says that more follows and names nothing" if change.more and not count else ""
+        return "it lists blocks beyond the end of the file"
+    return "it announces more blocks, but lists none" if change.more and not count else ""

@@ -116,8 +116,8 @@ class CopyExchange:
         for kept in await self._deps.worker.do(self._deps.store.versions):
             if kept.lineage.version == source:
                 content = Content(source.digest, kept.entries, kept.size)
-                return Description(me, content, kept.taken_at, "a kept version")
-        raise GoneError(f"version {source} is not kept here any more")
+                return Description(me, content, kept.taken_at, "a stored version")
+        raise GoneError(f"version {source} is not stored here any more")
 
     async def read_through(self, source: Version | SavedCopy) -> Content:
         """Read all of a version or saved copy, and return its summary. Raises StoreError."""
@@ -188,7 +188,11 @@ class CopyExchange:
         ours, outcome = self._local, Forgotten.OUTCOME_DIFFERENT
         async with self._admitted(request, context):
             if not compare_digest(request.seal, ours.seal.of_deletion(ours.life, request)):
-                await context.abort(grpc.StatusCode.PERMISSION_DENIED, "the seal is wrong")
+                await context.abort(
+                    grpc.StatusCode.PERMISSION_DENIED,
+                    "the request has a wrong signature;"
+                    " compare REPLICATION_KEY_FILE on both head nodes",
+                )
             if ours.tls is None and not ours.seal.is_secret:
                 why = "without TLS or REPLICATION_KEY_FILE, anybody could have sent this request"
                 await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)
@@ -243,7 +247,9 @@ class CopyExchange:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(error))
             raise AssertionError from error  # Not reached, because abort() raises.
         if self._running[peer] >= UPLOADS:
-            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, f"{peer} is reading already")
+            await context.abort(
+                grpc.StatusCode.RESOURCE_EXHAUSTED, f"{peer} has too many transfers running already"
+            )
         self._running[peer] += 1
         try:
             async with asyncio.timeout(self._deps.lifetime()):
@@ -251,7 +257,10 @@ class CopyExchange:
         except StoreError as error:
             await context.abort(grpc.StatusCode.INTERNAL, str(error))
         except TimeoutError:
-            await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "MAX_TRANSFER_LIFETIME is over")
+            await context.abort(
+                grpc.StatusCode.DEADLINE_EXCEEDED,
+                "the transfer took longer than MAX_TRANSFER_LIFETIME",
+            )
         finally:
             self._running[peer] -= 1
 
@@ -266,7 +275,9 @@ class CopyExchange:
             ask: Any = channel.unary_unary(f"{SERVICE}/DescribeCopy")
             message = wire.parsed(pb.CopyDescription, await ask(request))
             if not compare_digest(message.seal, self._seal(name, message)):
-                raise InvalidFromPeer("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+                raise InvalidFromPeer(
+                    "its signature is wrong: REPLICATION_KEY_FILE differs, or the data is forged"
+                )
             return _take_description(peer, message) if message.digest else None
 
     async def forget(self, peer: Name, name: str, digest: str, because: str) -> int:
@@ -285,7 +296,9 @@ class CopyExchange:
                 return wire.parsed(Forgotten, await ask(request.SerializeToString())).outcome
             except grpc.aio.AioRpcError as error:
                 if error.code() in UNKNOWN_CALL:
-                    raise PeerError("its replication daemon is older than 0.5.0, or ends") from None
+                    raise PeerError(
+                        "its replication daemon is older than 0.5.0, or is stopping"
+                    ) from None
                 raise
 
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:

@@ -144,16 +144,18 @@ class LocalMember:
         name = Name(asker.sender)
         if asker.pool != self.pool or name not in self.peers:
             raise HandshakeRefused(
-                f"{asker.sender[:255]!r} of pool {asker.pool[:255]!r} is no peer of ours"
+                f"{asker.sender[:255]!r} of pool {asker.pool[:255]!r} is not one of this pool's"
+                " other head nodes"
             )
         if asker.protocol != PROTOCOL:
             raise HandshakeRefused(
-                f"{name} speaks protocol {asker.protocol}, we speak {PROTOCOL}; install the same"
-                " release on both"
+                f"{name} speaks protocol {asker.protocol}, but {self.me} speaks {PROTOCOL};"
+                " install the same release on both"
             )
         if not secrets.compare_digest(asker.seal, self.seal.of_asker(name, self.life)):
             raise HandshakeRefused(
-                f"{name} has another key, or its request was meant for an earlier daemon here"
+                f"{name} has another key (REPLICATION_KEY_FILE), or has not noticed that this"
+                " replication daemon has restarted"
             )
         return name
 
@@ -181,11 +183,16 @@ def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, wher
 def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> str:
     sender = f"{opened.sender} at {where}"
     if opened.pool != ours.pool:
-        return f"{sender} is of pool {opened.pool}, we are of {ours.pool}; correct HAD_POOL"
+        return (
+            f"{sender} belongs to pool {opened.pool}, but {ours.me} belongs to pool {ours.pool};"
+            " correct HAD_POOL"
+        )
     if opened.sender == ours.me:
         if greeting.life == ours.life:
-            return f"{where} leads back to this very daemon; correct REPLICATION_LIST"
-        return f"another replication daemon runs under my name at {where}; stop one of the two"
+            return f"{where} is this replication daemon's own address; correct REPLICATION_LIST"
+        return (
+            f"another replication daemon runs under the same name at {where}; stop one of the two"
+        )
     if opened.sender not in ours.members:
         return stranger(opened.sender)
     if ours.me not in greeting.members:
@@ -203,8 +210,8 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
         )
     if greeting.roots != ours.roots:
         return (
-            f"{sender} has {greeting.roots} entries in STATE_FILE, we have {ours.roots}; it must"
-            " name the same files in the same order on all head nodes"
+            f"{sender} has {greeting.roots} entries in STATE_FILE, but {ours.me} has {ours.roots};"
+            " it must name the same files in the same order on all head nodes"
         )
     if root := root_order.misplaced(ours.paths, greeting):
         return (
@@ -355,7 +362,9 @@ class PeerStream:
                 asked = exchange if greeting.compares_files else None
                 await self._setup.compare_files(self._peer, self._transcript, asked)
         except TimeoutError:
-            raise StreamEnded("the disk with STATE_FILE does not answer, here or there") from None
+            raise StreamEnded(
+                "the disk with STATE_FILE does not answer on one of the two head nodes"
+            ) from None
 
     async def _read_all(self, heard: Callable[[Advert], None], restores: KnownRestores) -> None:
         while True:
@@ -371,13 +380,16 @@ class PeerStream:
             async with asyncio.timeout(SILENT_SECONDS):
                 opened = await read_word(self._stream)
         except TimeoutError:
-            raise StreamEnded(f"nothing heard for {SILENT_SECONDS:g} s") from None
+            raise StreamEnded(f"no message has arrived for {SILENT_SECONDS:g} s") from None
         if opened.sender != self._peer:
-            raise ProtocolError(f"{opened.sender} speaks on the stream of {self._peer}")
+            raise ProtocolError(
+                f"a message from {opened.sender} has arrived on the connection with {self._peer}"
+            )
         if not self._sealer.sealed(opened, self._transcript, next(self._received)):
             raise ProtocolError(
-                f"a message of {self._peer} has a wrong seal: altered or replayed; or from"
-                " before the first release: then install the same release on both"
+                f"a message of {self._peer} has a wrong signature, so it may have been altered or"
+                " replayed; if the two head nodes run different releases,"
+                " install the same release on both"
             )
         return opened.payload
 
@@ -531,14 +543,14 @@ class Peers:
         # The Link of a removed member stays, because a running transfer may still look it up.
         for link in self._links.values():
             if link.peer_stream is not None and link.name not in members:
-                link.peer_stream.end("it is no member of the pool any more")
+                link.peer_stream.end("it is not a member of the pool any more")
         self._dial()
 
     def close(self) -> None:
         self._closing = True
         for link in self._links.values():
             if link.peer_stream is not None:
-                link.peer_stream.end("this daemon ends")
+                link.peer_stream.end("this daemon is stopping")
 
     # --- Dialling ---
 
@@ -624,7 +636,10 @@ class Peers:
         """Accept or refuse a call of Watch, whose messages are raw bytes, and run its stream."""
         address = transport.caller(context)
         if not address or self._closing:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "not accepting peers")
+            await context.abort(
+                grpc.StatusCode.UNAVAILABLE,
+                "this replication daemon does not accept the connection",
+            )
             return
         link: Link | None = None
         try:
@@ -637,7 +652,7 @@ class Peers:
                 await self._check_proof(context, opened.sender, greeting, stream)
         except (StreamEnded, ProtocolError, TimeoutError) as error:
             self._listener.refused("junk")
-            why = str(error) or "no greeting in time"
+            why = str(error) or "it did not identify itself in time"
             self._log_refusal(f"{address} is refused: {why}")
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
             return
@@ -671,8 +686,8 @@ class Peers:
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
             raise ProtocolError(
-                f"the greeting of {sender} was repeated by somebody else; or it is of before the"
-                f" first release (it says version {greeting.version}, we are {__version__}): then"
+                f"the caller cannot prove that it is {sender}, so it may be replaying old"
+                f" messages; if the releases differ ({greeting.version} and {__version__}),"
                 " install the same release on both"
             )
 
@@ -726,7 +741,7 @@ class Peers:
         if self._closing or link.name not in self._local.members:
             return 0.0
         if link.peer_stream is not None:
-            link.peer_stream.end("a newer stream of the same daemon")
+            link.peer_stream.end("the same daemon has opened a new connection")
         link.peer_stream, link.life = peer_stream, greeting.life
         link.trouble, link.advert = "", None
         link.log(f"the replication daemon of {link.name} is connected")

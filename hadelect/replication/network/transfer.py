@@ -151,7 +151,7 @@ class Uploads:
         read_only = self._deps.store.read_only
         lineage = read_only.knows(version)
         if lineage is None:
-            raise GoneError(f"version {version} is not kept here any more")
+            raise GoneError(f"version {version} is not stored here any more")
         base = asked if asked is not None and read_only.knows(asked) is not None else None
         source = read_only.changes(version, base)
         part = pb.ChangesPart(
@@ -170,7 +170,8 @@ class Uploads:
         async with self._admitted(request.asker, request.version, context) as version:
             if len(request.wanted) > MAX_WANTED:
                 raise InvalidFromPeer(
-                    f"{len(request.wanted)} pieces, at most {MAX_WANTED} at a time"
+                    f"the request asks for {len(request.wanted)} pieces of files, but at most"
+                    f" {MAX_WANTED} are allowed"
                 )
             refs = [wire.take_ref(ref) for ref in request.wanted]
             packed = request.zstd and self._deps.packed()
@@ -219,7 +220,10 @@ class Uploads:
         except Busy as error:
             code, why = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
         except TimeoutError:
-            code, why = grpc.StatusCode.DEADLINE_EXCEEDED, "MAX_TRANSFER_LIFETIME is over"
+            code, why = (
+                grpc.StatusCode.DEADLINE_EXCEEDED,
+                "the transfer took longer than MAX_TRANSFER_LIFETIME",
+            )
         if why:
             self._deps.metrics.transfer("out", code.name.lower())
             await context.abort(code, why)
@@ -407,8 +411,9 @@ class Downloads:
                 await self._fetch(source, lineage)
         except TimeoutError:
             raise PeerError(
-                f"{lineage.version} from {source} took longer than MAX_TRANSFER_LIFETIME"
-                f" ({limit:g} s); it goes on where it stopped"
+                f"the transfer of {lineage.version} from {source} took longer than"
+                f" MAX_TRANSFER_LIFETIME ({limit:g} s);"
+                " the next attempt continues where this one stopped"
             ) from None
 
     async def _fetch(self, source: Name, lineage: Lineage) -> None:
@@ -449,7 +454,7 @@ class Downloads:
                     await self._take_entries(incoming, part)
                     ended = part.last
             if incoming is None or not ended:
-                raise InvalidFromPeer("its entries break off")
+                raise InvalidFromPeer("its list of files is incomplete")
             whole = True
             return incoming
         finally:
@@ -460,12 +465,14 @@ class Downloads:
         self, part: pb.ChangesPart, lineage: Lineage, base: Version | None
     ) -> IncomingVersion:
         if wire.take_lineage(part.line) != lineage:
-            raise InvalidFromPeer("another version than the one asked for")
+            raise InvalidFromPeer("it is not the requested version")
         if not compare_digest(part.mac, self._local.seal.of_lineage(lineage)):
-            raise InvalidFromPeer("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+            raise InvalidFromPeer(
+                "its signature is wrong: REPLICATION_KEY_FILE differs, or the data is forged"
+            )
         used = take_version(part.base) if part.HasField("base") else None
         if used is not None and used != base:
-            raise InvalidFromPeer("relative to a version that is not the one named")
+            raise InvalidFromPeer("its changes are based on another version than requested")
         store = self._deps.store
         return await self._deps.worker.do(lambda: store.receive(lineage, used))
 
@@ -518,7 +525,9 @@ class Downloads:
                     yield list(zip(refs, found, strict=False))
                     refs = refs[len(found) :]
             if refs:
-                raise InvalidFromPeer(f"its blocks break off, {len(refs)} pieces are missing")
+                raise InvalidFromPeer(
+                    f"the data ends too early, and {len(refs)} pieces of files are missing"
+                )
 
     async def _put(self, incoming: IncomingVersion, part: Blocks) -> None:
         await self._deps.worker.do(lambda: incoming.blocks(part))

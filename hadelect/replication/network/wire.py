@@ -111,11 +111,11 @@ Parsed = TypeVar("Parsed", bound=Message)
 def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
     """Parse a protobuf message. Raises ProtocolError if `data` is malformed or too long."""
     if len(data) > limit:
-        raise ProtocolError(f"{len(data)} bytes, at most {limit} are allowed")
+        raise ProtocolError(f"the message has {len(data)} bytes, at most {limit} are allowed")
     try:
         return kind.FromString(data)
     except DecodeError:
-        raise ProtocolError(f"not a {kind.__name__} of hadelect") from None
+        raise ProtocolError(f"the data is not a {kind.__name__} message of hadelect") from None
 
 
 # --- Lineages ---
@@ -137,11 +137,12 @@ def put_lineage(lineage: Lineage | None) -> pb.Line | None:
 
 def take_lineage(message: pb.Line) -> Lineage:
     if not message.HasField("version"):
-        raise ProtocolError("a lineage without a version")
+        raise ProtocolError("the description of a version lacks the version's number")
     version = take_version(message.version)
     if len(message.ends) > ENDS_KEPT:
         raise ProtocolError(
-            f"a lineage of {len(message.ends)} ends, at most {ENDS_KEPT} are allowed"
+            f"a version lists {len(message.ends)} earlier terms,"
+            f" but at most {ENDS_KEPT} are allowed"
         )
     ends = tuple(
         TermEnd(
@@ -153,10 +154,12 @@ def take_lineage(message: pb.Line) -> Lineage:
     )
     places = [(end.term, end.sequence) for end in ends] + [version.place]
     if any(later <= earlier for earlier, later in itertools.pairwise(places)):
-        raise ProtocolError("the ends of a lineage are not in their order")
+        raise ProtocolError("a version lists its earlier terms in the wrong order")
     last = take_break(message.last_break) if message.HasField("last_break") else None
     if last is not None and last.place > version.place:
-        raise ProtocolError("the last break of a lineage comes after its version")
+        raise ProtocolError(
+            "a version names an event, such as a restore, that is later than itself"
+        )
     origin = take_origin(message.origin) if message.origin.state_id else None
     return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last, origin)
 
@@ -191,7 +194,7 @@ def take_daemons(message: pb.Daemons) -> Members:
     if len(set(term_offsets)) < len(term_offsets) or len({one.name for one in daemons}) < len(
         term_offsets
     ):
-        raise ProtocolError("two members with one name or term offset")
+        raise ProtocolError("two members have the same name or term offset")
     return Members(daemons, term_offsets)
 
 
@@ -234,7 +237,9 @@ def take_greeting(message: bytes) -> Greeting:
         raise ProtocolError("the first message is not a greeting")
     greeting = spoken.greeting
     if len(greeting.life) != NONCE or len(greeting.nonce) != NONCE:
-        raise ProtocolError(f"life and nonce are {NONCE} bytes each")
+        raise ProtocolError(
+            f"the fields `life` and `nonce` of the first message must have {NONCE} bytes each"
+        )
     members = tuple(text(name, "member") for name in greeting.members)
     version = text(greeting.version, "version")
     life, nonce = greeting.life, greeting.nonce
@@ -254,7 +259,7 @@ def take_markers(message: bytes) -> bool:
     """
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "markers":
-        raise ProtocolError("no answer about the marker files")
+        raise ProtocolError("the other daemon has not answered the test for a shared STATE_FILE")
     return spoken.markers
 
 
@@ -336,7 +341,7 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 def take_advert(message: bytes) -> Advert:
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
-        raise ProtocolError("neither a greeting nor an advert")
+        raise ProtocolError("the message is not the expected report about a copy")
     advert = spoken.advert
     return Advert(
         lineage=take_lineage(advert.line) if advert.HasField("line") else None,
@@ -392,7 +397,9 @@ def take_entry(message: pb.EntryChange) -> EntryChange:
     try:
         kind = EntryKind(message.kind)
     except ValueError:
-        raise InvalidFromPeer(f"entry {message.path[:200]!r}: kind {message.kind}") from None
+        raise InvalidFromPeer(
+            f"entry {message.path[:200]!r}: its kind {message.kind} is invalid"
+        ) from None
     return EntryChange(
         root=message.root,
         path=message.path,
@@ -416,7 +423,9 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 def take_ref(message: pb.BlockRef) -> BlockRef:
     """Decode a request for 1 to RUN consecutive blocks, or raise InvalidFromPeer."""
     if not 1 <= message.count <= RUN:
-        raise InvalidFromPeer(f"{message.count} blocks at once; 1 to {RUN} are allowed")
+        raise InvalidFromPeer(
+            f"the request asks for {message.count} blocks at once; 1 to {RUN} are allowed"
+        )
     return BlockRef(message.root, message.path, message.index, message.count)
 
 
@@ -459,13 +468,15 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
         part = _parsed(data)
         pieces = list(_unpacked(part, asked) if part.packed else part.pieces)
     if not pieces:
-        raise InvalidFromPeer("a message without blocks")
+        raise InvalidFromPeer("a message contains no data of files")
     if len(pieces) > len(asked):
-        raise InvalidFromPeer(f"{len(pieces)} pieces where {len(asked)} were asked for")
+        raise InvalidFromPeer(
+            f"a message has {len(pieces)} pieces of files, but only {len(asked)} were requested"
+        )
     for piece, ref in zip(pieces, asked, strict=False):
         if len(piece) > ref.count * BLOCK:
             raise InvalidFromPeer(
-                f"{len(piece)} bytes for {ref.count} blocks of {ref.path[:200]!r}"
+                f"{len(piece)} bytes are too many for {ref.count} blocks of {ref.path[:200]!r}"
             )
     return pieces
 
@@ -501,7 +512,7 @@ def _parsed(data: bytes) -> pb.BlocksPart:
     try:
         return pb.BlocksPart.FromString(data)
     except DecodeError:
-        raise InvalidFromPeer("not a BlocksPart of hadelect") from None
+        raise InvalidFromPeer("the data is not a BlocksPart message of hadelect") from None
 
 
 def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]:
@@ -509,17 +520,18 @@ def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]
     allowed = min(MAX_UNPACKED, sum(ref.count for ref in asked[: len(part.sizes)]) * BLOCK)
     if total > allowed:
         raise InvalidFromPeer(
-            f"{total} bytes are said to be packed, {allowed} at most were expected"
+            f"the compressed data would unpack to {total} bytes,"
+            f" but at most {allowed} were expected"
         )
     try:
         frame = zstandard.get_frame_parameters(part.packed)
         if frame.content_size != total:
-            raise InvalidFromPeer("the packed data does not have the stated length")
+            raise InvalidFromPeer("the compressed data does not have the stated length")
         whole = zstandard.ZstdDecompressor().decompress(part.packed, max_output_size=total)
     except zstandard.ZstdError as error:
-        raise InvalidFromPeer(f"the packed data cannot be unpacked: {error}") from None
+        raise InvalidFromPeer(f"the compressed data cannot be unpacked: {error}") from None
     if len(whole) != total:
-        raise InvalidFromPeer("the packed data does not have the stated length")
+        raise InvalidFromPeer("the compressed data does not have the stated length")
     at = 0
     for size in part.sizes:
         yield whole[at : at + size]

@@ -35,7 +35,9 @@ TYPES = {
 }
 KINDS = {flag: kind for kind, flag in TYPES.items()}
 NANOSECONDS = 10**9
-FOREIGN = f"it is no backup of hadelect, which is an uncompressed tar that begins with {MANIFEST}"
+FOREIGN = (
+    f"it is not a backup of hadelect, which is an uncompressed tar that begins with {MANIFEST}"
+)
 DAMAGED = "it is damaged or was edited"
 
 Count = Annotated[int, msgspec.Meta(ge=1, le=1 << 62)]
@@ -100,7 +102,7 @@ def _body(manifest: Manifest, items: Iterable[Item]) -> Iterator[bytes]:
         else:  # Only the last piece of a file needs padding.
             yield item + _padding(len(item))
     if tally.content() != manifest.content:
-        raise StoreError(f"version {manifest.version} does not match its digest on this disk")
+        raise StoreError(f"version {manifest.version} does not match its checksum on this disk")
 
 
 def _own_member(manifest: Manifest, name: str, content: bytes) -> bytes:
@@ -247,7 +249,7 @@ def _entry_of(info: tarfile.TarInfo, tops: list[str]) -> EntryChange:
     top, _, path = info.name.partition("/")
     if top not in tops or info.type not in KINDS:
         raise InvalidFromPeer(
-            f"{printable(info.name[:200])} is no file, directory or link of the state"
+            f"{printable(info.name[:200])} is not a file, directory or link of the state"
         )
     kind = KINDS[info.type]
     return EntryChange(

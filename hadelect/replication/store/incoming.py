@@ -202,7 +202,9 @@ class IncomingVersion:
     def _gone(self, change: EntryChange) -> None:
         row = self._pending.at(change.root, change.path)
         if row is None or not self._relative:
-            raise InvalidFromPeer(f"entry {change.path[:200]!r} is gone, and was never here")
+            raise InvalidFromPeer(
+                f"entry {change.path[:200]!r} is listed as deleted, but does not exist here"
+            )
         self._pending.drop(row)
 
     def _continue_file(self, change: EntryChange) -> None:
@@ -284,7 +286,7 @@ class IncomingVersion:
 
     def _check(self) -> None:
         if self._file is not None:
-            raise InvalidFromPeer(f"entry {self._file[1].path[:200]!r} breaks off")
+            raise InvalidFromPeer(f"entry {self._file[1].path[:200]!r} is incomplete")
         if not self._relative:
             for row in self._parts.reader.rows.unlisted(self._pending.number):
                 self._pending.drop(row)
@@ -295,8 +297,8 @@ class IncomingVersion:
         wanted = self.lineage.version
         if digest != wanted.digest:
             raise InvalidFromPeer(
-                f"the entries of version {wanted} make digest {digest[:16]}..., not "
-                f"{wanted.digest[:16]}...: fetched again"
+                f"the files of version {wanted} have the checksum {digest[:16]}..., not"
+                f" {wanted.digest[:16]}..., so the version is fetched again"
             )
 
     def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
@@ -337,7 +339,7 @@ class IncomingVersion:
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
         if self._shadow is None or found is None or found[0] != ref.count:
-            raise InvalidFromPeer(f"blocks of {ref.path[:200]!r} that nobody asked for")
+            raise InvalidFromPeer(f"it has blocks of {ref.path[:200]!r} that were not requested")
         if found[1]:
             return
         row = self._parts.reader.rows.at(self._pending.number, ref.root, ref.path)
@@ -345,11 +347,11 @@ class IncomingVersion:
         length = length_of(ref, row.size)
         if len(data) != length:
             raise InvalidFromPeer(
-                f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for"
+                f"{len(data)} bytes of {ref.path[:200]!r} have arrived, but {length} were requested"
             )
         wanted = self._parts.reader.wanted(row, self._pending.number, ref)
         if wanted is None or digests_of(data) != wanted.digests:
-            raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong digest")
+            raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong checksum")
         try:
             if not self._shadow.create_small(row, data):
                 self._write(ref, data)

@@ -172,7 +172,9 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
             copy = incoming.save(source, Save(wanted.because, Concern.KEPT))
         except OSError as error:
             if error.errno in {errno.EEXIST, errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
-                raise InvalidFromPeer("its entries do not form a file tree") from error
+                raise InvalidFromPeer(
+                    "the copy lists a file twice, or lists a file without its directory"
+                ) from error
             raise
         copy.path.rename(store.copies.path / copy.name)
 
@@ -194,14 +196,14 @@ def _checked_entries(
     tally = Tally()
     for entry in items:
         if not isinstance(entry, EntryChange) or entry.kind is EntryKind.GONE:
-            raise InvalidFromPeer("something else came where an entry was expected")
+            raise InvalidFromPeer("the copy has other data where the next file should begin")
         check_entry(entry, roots)
         tally.add(entry)
         if tally.entries > promised.entries or tally.size > promised.size:
-            raise InvalidFromPeer("it is larger than was said")
+            raise InvalidFromPeer("the copy is larger than announced")
         yield entry, _filler(entry, items, tally.add)
     if tally.content() != promised:
-        raise InvalidFromPeer("it does not match its digest")
+        raise InvalidFromPeer("the copy does not match its checksum")
 
 
 def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], None]) -> Fill:
@@ -210,7 +212,7 @@ def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], N
             range(0, entry.size, PIECE), itertools.chain(items, [b""]), strict=False
         ):
             if not isinstance(piece, bytes) or len(piece) != min(PIECE, entry.size - at):
-                raise InvalidFromPeer(f"the content of {entry.path[:200]!r} breaks off")
+                raise InvalidFromPeer(f"the content of {entry.path[:200]!r} is incomplete")
             count(piece)
             disk.fill(into, piece, at)
         disk.truncate(into, entry.size)  # The file may end with a hole.

@@ -34,9 +34,9 @@ from hadelect.replication.store.saved_copies import (
 from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 NO_SHADOW = (
-    "the second copy of {} has given way to the scheduler, because its disk is short of bytes or"
-    " inodes. So this head node cannot restore recent versions. Make room until that copy fits"
-    " without a warning"
+    "the second copy of {} was deleted to make room for the scheduler, because its disk is short"
+    " of bytes or inodes. So this head node cannot restore recent versions. Make room until that"
+    " copy fits without a warning"
 )
 
 

@@ -607,7 +607,7 @@ class SnapshotTaker:
         if not why and self.emptied():
             why = "the files of STATE_FILE are all empty, but had content before"
         if why:
-            raise EmptyStateError(f"{why}: no version is taken")
+            raise EmptyStateError(f"{why}: no new version is recorded")
 
     def warnings(self) -> tuple[str, ...]:
         special = tuple(

@@ -59,8 +59,8 @@ def exclusive_lock(path: Path) -> Iterator[None]:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise LockedError(
-                f"a scheduler runs ({path} is held): nothing is installed under it; "
-                "stop it or hand over first"
+                f"a scheduler runs ({path} is locked), so its files are not replaced; stop the"
+                " scheduler or hand over first"
             ) from None
         yield
     finally:
@@ -108,7 +108,7 @@ def _exchange(root: Root) -> None:
 
 
 def _gone(root: Root) -> GoneError:
-    return GoneError(f"the second copy of {root.path} is gone: fetched again")
+    return GoneError(f"the second copy of {root.path} is gone, so the version is fetched again")
 
 
 class Switch:

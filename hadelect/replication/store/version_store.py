@@ -165,7 +165,9 @@ def _lock_store(directory: Path) -> int:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.close(fd)
-        raise StoreError(f"{directory} is in use by another replication daemon: end it") from None
+        raise StoreError(
+            f"{directory} is in use by another replication daemon: stop that daemon"
+        ) from None
     return fd
 
 
@@ -433,7 +435,7 @@ class Store:
                 self.provenance_file.note_held_version_here(for_good=for_good)
 
     def persist(self, record: Provenance) -> None:
-        with store_errors("the provenance of STATE_FILE"):
+        with store_errors("hadelect's record of where the state comes from"):
             self.provenance_file.keep(record, self.held)
 
     def is_in_use(self) -> bool:
@@ -527,7 +529,10 @@ class Store:
         if held is None or not self.provenance_file.is_other_directory:
             return
         if damage.last_written(self._parts.roots) <= held.taken_at:
-            raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
+            raise EmptyStateError(
+                "STATE_FILE is not in the same directory as before,"
+                " and the scheduler has not written to it"
+            )
 
     def compare_early(self) -> None:
         """Find the live entries whose stat() changed, before a planned move stops the scheduler.
@@ -581,11 +586,11 @@ class Store:
         catalog = self._parts.catalog
         side, held = catalog.live, catalog.version(catalog.live_number)
         if held is None:
-            raise GoneError("there is no version here that could be marked: take a snapshot")
+            raise GoneError("this head node has no version yet with which the new term could begin")
         if because := self.expected_files.missing():
             raise EmptyStateError(because)
         shadow = catalog.version_of(1 - side)
-        with store_errors("the catalog"), catalog.transaction():
+        with store_errors("the catalog of versions"), catalog.transaction():
             pending = PendingVersion(catalog)
             if shadow > held.id:
                 pending.rewind_to(held.id)
@@ -691,14 +696,14 @@ class Store:
         # lineage without `last_break`.
         if lineage.version != held and not newer(lineage.version, held):
             raise InvalidFromPeer(
-                f"version {lineage.version} is not newer than {held}, which is held"
+                f"version {lineage.version} is not newer than {held}, which this head node has"
             )
         if len(lineage.version.digest) != 64 or set(lineage.version.digest) - set(
             "0123456789abcdef"
         ):
             raise InvalidFromPeer(f"version {lineage.version} has no digest")
         number = self._parts.catalog.need(base).id if base is not None else None
-        with store_errors("the catalog"):
+        with store_errors("the catalog of versions"):
             self._incoming = IncomingVersion(self._parts, lineage, number, self._read_held)
         return self._incoming
 
@@ -930,7 +935,7 @@ class Store:
             return copy.name
         versions, saved = ", ".join(reversed(kept)), ", ".join(one.name for one in copies)
         raise GoneError(
-            f"{printable(name[:100])} is not kept here; there is: {versions or 'none'};"
+            f"{printable(name[:100])} is not stored here; stored versions: {versions or 'none'};"
             f" saved copies: {saved or 'none'}"
         )
 

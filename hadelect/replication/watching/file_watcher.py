@@ -211,7 +211,13 @@ class SnapshotTrigger:
     def _show(self, problem: str) -> None:
         if problem != self._problem:
             self._problem = problem
-            self._warn(problem or "changes of STATE_FILE are seen at once again")
+            self._warn(
+                problem
+                or (
+                    "the kernel reports changes of STATE_FILE again,"
+                    " so they are noticed without delay"
+                )
+            )
             self._submit(Warned(FaultName.TOO_FEW_WATCHES, (problem,) if problem else ()))
 
     def _seen(self) -> None:

@@ -113,7 +113,7 @@ class CollectorAd:
                 output, because = process.communicate(ad, LIMIT)
             except subprocess.TimeoutExpired:
                 process.kill()
-                return "", f"no end within {LIMIT:g} s"
+                return "", f"it did not finish within {LIMIT:g} s"
         last = printable(because.strip().rpartition("\n")[2][:200])
         return output, (last or f"exit code {process.returncode}") if process.returncode else ""
 

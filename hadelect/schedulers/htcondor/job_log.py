@@ -89,7 +89,7 @@ def raise_next_cluster(path: str, old: int, new: int) -> None:
     with open(os.open(path, os.O_RDWR | os.O_NOFOLLOW), "r+b") as file:  # noqa: PTH123 - No link.
         end = file.seek(committed_end(file.fileno()))
         if next_cluster(file.fileno(), end) != old:
-            sys.exit(f"{path} has changed since the plan, so no cluster ids are skipped")
+            sys.exit(f"{path} has changed since hadelect read it, so no cluster ids are skipped")
         unfinished = file.read()
         # If we overwrote in place, a kill could leave half a transaction without its begin.
         file.truncate(file.seek(end))

@@ -195,8 +195,8 @@ def judge_machines(
         lacking = [one for one in answered if not is_collector(host, one, known)]
         if lacking:
             warnings.append(
-                f"COLLECTOR_HOST on {names_of(lacking)} lacks {host}: what runs there does not find"
-                " the negotiator when that is the only collector left"
+                f"COLLECTOR_HOST on {names_of(lacking)} lacks {host}: HTCondor there cannot find"
+                " the negotiator if only that head node's collector is left"
             )
         refusing = [one for one in answered if refuses(one, host, known)]
         if refusing:

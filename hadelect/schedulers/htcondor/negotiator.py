@@ -81,7 +81,10 @@ class NegotiatorService(CondorService):
         if not leads:
             return self._ask_collectors([member.host for member in config.members])
         if not self._wait_for_activity(config.check.timeout):
-            return QueryResult(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
+            return QueryResult(
+                Outcome.FAILED,
+                f"the negotiator has shown no activity for {config.check.timeout:g} s",
+            )
         # The first probe comes before the negotiator's first ad, and the next probe comes only much
         # later. So the first probe waits for that ad.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS

@@ -89,7 +89,10 @@ class CondorDaemon(Program):
         return collectors.lacks_ads(self._tools, me, members)
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
-        because = f"the collector on {me.host} knows no slots or no idle jobs, and another does"
+        because = (
+            f"the collector on {me.host} knows no slots or no idle jobs,"
+            " but another collector knows some"
+        )
         return collectors.could_match_instead(self._tools, me, members), because
 
     @staticmethod

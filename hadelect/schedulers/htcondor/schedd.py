@@ -236,7 +236,7 @@ class ScheddService(CondorService):
             )
         if closed := closed_directory("condor", [log.parent]):
             remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"
-            text = f"the schedd cannot save its queue, because {closed} is closed to condor"
+            text = f"the schedd cannot save its queue, because {closed} is not accessible to condor"
             found.append(Obstacle(grave, f"{text}; run `{remedy}`", FaultName.STATE_NOT_WRITABLE))
         return found
 

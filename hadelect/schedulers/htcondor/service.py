@@ -92,8 +92,8 @@ def journal_obstacles(journal: Path, *, leads: bool) -> list[Obstacle]:
         found.append(Obstacle(Severity.WARNING, text, FaultName.DISK_FILLING))
     if user := locked_out_owner(journal):
         text = (
-            f"the next start would fail, because {journal} is closed to {user}; run"
-            f" `chown {user}: {shlex.quote(str(journal))}` on the leader"
+            f"the next start would fail, because {journal} is not accessible to {user}; run `chown"
+            f" {user}: {shlex.quote(str(journal))}` on the leader"
         )
         # The leader stays, because its scheduler has the file open already.
         severity = Severity.NOT_READY if leads else Severity.UNABLE

@@ -31,7 +31,9 @@ CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - N
 def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Instruction]:
     """Yield a step for each setting in slurm.conf that works against the service address `ip`."""
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
-        yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
+        yield removal_step(
+            conf.lines("slurmctldaddr"), f"it sends Slurm's commands to another address than {ip}"
+        )
     yield from _communication(conf, ip)
     programs = conf.lines(*PRIMARY_PROGRAMS)
     if any(_mentions(conf.path.parent / line.value, ip) for line in programs):

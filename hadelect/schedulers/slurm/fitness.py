@@ -62,7 +62,10 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
             if closed in directories
             else f"run `chmod o+x {closed}`"
         )
-        yield f"slurmctld cannot save its state, because {closed} is closed to {user}; {remedy}"
+        yield (
+            "slurmctld cannot save its state,"
+            f" because {closed} is not accessible to {user}; {remedy}"
+        )
 
 
 def locked_out_user(conf: SlurmConf, state: Path) -> int | None:

@@ -49,8 +49,9 @@ class Slurmctld(Program):
     def advice(self) -> Iterator[str]:
         if "-D" in self.argv:
             yield (
-                f"remove -D from {self.spec.name}_ARGS: with it, slurmctld 23.11 and later ends"
-                " when `scontrol reconfigure` finds a mistake; without it, the old one goes on"
+                f"remove -D from {self.spec.name}_ARGS: with it, slurmctld 23.11 and later exits"
+                " when `scontrol reconfigure` finds a mistake; without it,"
+                " slurmctld goes on with its old configuration"
             )
         with contextlib.suppress(ConfError):  # `conflicts` reports it.
             if (conf := self._certain_conf()) and not conf.mistake:

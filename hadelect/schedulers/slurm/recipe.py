@@ -288,7 +288,7 @@ SLURMCTLD_START_GRACE  = 120
         named = conf.values.get("slurmctldaddr")
         adds_it = "slurmctldprimaryonprog" in conf.values
         if named and not adds_it and not controllers.is_reached_here(named, pool.members, ip):
-            because = "commands go there, and not to this machine"
+            because = "it sends Slurm's commands to another address than this machine's"
             steps.append(conflicts.removal_step(conf.lines("slurmctldaddr"), because))
         if state_directory.state_of(conf) != self.state[0]:
             name = "statesavelocation"
@@ -326,7 +326,7 @@ SLURMCTLD_START_GRACE  = 120
         lines = list(map(str, present))
         text = (
             f"Make the same changes to {_files_with(conf, lines)} on every other machine, and"
-            " restart slurmd. It then names no controller but this:"
+            " restart slurmd. Only these lines may then name a controller:"
         )
         return self._on_clients(present[0].address, text, lines)
 
@@ -339,7 +339,7 @@ def _files_with(conf: SlurmConf, lines: list[str]) -> str:
 def _about_the_names(controller: Controller) -> str:
     if controllers.UNKNOWN_NAME in str(controller):
         return f"Write the `hostname -s` of that machine for each {controllers.UNKNOWN_NAME}…"
-    return "Each host must be as in its `hostname -s`"
+    return "Write each host as `hostname -s` prints it there"
 
 
 def _program_of(spec: ControlleeSpec | None) -> str:

@@ -57,7 +57,9 @@ def give_back(state: Path, uid: int) -> None:
     A slurmctld that cannot list these directories takes every script for lost, and fails every
     waiting job.
     """
-    sys.stdout.write(f"{state}/hash.* is closed to SlurmUser: giving it back to that user\n")
+    sys.stdout.write(
+        f"{state}/hash.* is not accessible to SlurmUser: giving it back to that user\n"
+    )
     buckets = list(state.glob("hash.?"))
     # The directories hash.* themselves come first, because the repair has a time limit.
     for depth in (0, 2):
@@ -96,7 +98,7 @@ def repair(state: Path, old_id: int, new_id: int) -> None:
         return
     with (state / JOB_STATE).open("r+b", buffering=0) as jobs:
         if next_id_in(jobs.read(HEADER.size)) != old_id:
-            sys.exit(f"{jobs.name} has changed since the plan, so no job ids are skipped")
+            sys.exit(f"{jobs.name} has changed since hadelect read it, so no job ids are skipped")
         os.pwrite(jobs.fileno(), NEXT_ID.pack(new_id), HEADER.size - NEXT_ID.size)
         os.fsync(jobs.fileno())
 

@@ -92,7 +92,7 @@ def finish_saves(state: Path) -> None:
 def set_aside(path: Path) -> None:
     """Give the file the suffix of TORQUE's own bad job files, which pbs_server never reads."""
     kept = path.rename(path.with_name(f"hadelect-{time.time_ns()}-{path.name}.BD"))
-    sys.stdout.write(f"{path} is of no use to pbs_server: kept as {kept.name}\n")
+    sys.stdout.write(f"{path} cannot be used by pbs_server, and was renamed to {kept.name}\n")
 
 
 def skip_ids(state: Path, old_id: int, new_id: int) -> None:
@@ -100,7 +100,7 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
     path = state / SERVERDB
     content, new = path.read_bytes(), path.with_name(f"{SERVERDB}.new")
     if next_id_in(content) != old_id:
-        sys.exit(f"{path} has changed since the plan, so no job ids are skipped")
+        sys.exit(f"{path} has changed since hadelect read it, so no job ids are skipped")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
     with os.fdopen(os.open(new, flags, 0o600), "wb") as file:
         file.write(BOTH_IDS.sub(rb"\g<1>%d" % new_id, content))

@@ -49,9 +49,10 @@ async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
         leader.file = lambda: replace(config, lease=12, digest="f00d")
         await asked(leader)
         said = (
-            f"the file of {standbys[0].name}, {standbys[1].name} differs from the lists and the"
-            " lease (12 s) that the pool agreed on: HAD_LEASE_DURATION = 60; correct it and type"
-            " `hadelect reload` there, or, if it is right, `hadelect member apply`"
+            f"the hadelect.conf of {standbys[0].name}, {standbys[1].name} differs from the lists"
+            " and the lease (12 s) that the pool agreed on: HAD_LEASE_DURATION = 60; correct it"
+            " and type `hadelect reload` there; if the file is right,"
+            " type `hadelect member apply`"
         )
         await until(lambda: all(warnings(one) == [said] for one in pool))
 
