@@ -284,7 +284,7 @@ def test_a_restart_of_replication_alone_moves_nothing(build: Build) -> None:
     stop(leader, "replication")
     site.lost_nothing()
     assert site.lab.ran().pid == before.pid
-    assert "a temporary one is started" not in leader.log.read_text()
+    assert "temporary" not in leader.log.read_text()
 
 
 @pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])
