@@ -213,7 +213,7 @@ class ReplayPrinter:
             self._as_recorded = True
             self.note(
                 f"{path}, line {number}: the rest is shown as it was recorded, because this"
-                f" release decides differently: {played.difference}"
+                f" release decides or words it differently: {played.difference}"
             )
 
     def end(self, files: int) -> None:

@@ -263,7 +263,7 @@ def plan_deactivation(survey: Survey) -> WayBack:
         move = (
             ""
             if me.is_witness
-            else f", or first move it here with `{HADELECT} handover --to {me.name}`"
+            else f", or first move the scheduler here with `{HADELECT} handover --to {me.name}`"
         )
         raise SetupError(f"{leaders[0]} is the leader: run this command there{move}")
     if me.is_witness or survey.stored not in LEADING:

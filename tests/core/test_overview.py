@@ -3,12 +3,12 @@
 import re
 
 from hadelect.core import election, member, messages
-from hadelect.core.election import candidate, leader, lease, lock, resign, roles, voter
+from hadelect.core.election import candidate, leader, lease, lock, resign, voter
 from hadelect.core.queries import ranking
 from hadelect.core.vocabulary import Rules
 from tests.processes import ROOT
 
-OWNERS = (candidate, leader, lease, lock, member, ranking, resign, roles, voter, Rules)
+OWNERS = (candidate, leader, lease, lock, member, ranking, resign, voter, Rules)
 
 
 def test_its_functions_and_messages_exist():

@@ -2,8 +2,8 @@
 
 The Bully rule: if there is no leader, the living member of the highest priority wins. Priority is
 the order of HAD_LIST (`Rules.priority`), but a member that is not ready comes last
-(`ranking.turn_of`). Each message below is a class in core/messages.py, and travels by gRPC.
-`member.dispatch_message` passes it to its function, and `roles.change_role` changes the role.
+(`ranking.turn_of` in core/queries). Each message below is a class in core/messages.py, and travels
+by gRPC. `member.dispatch_message` in core/member.py passes it to its function.
 
 1. "I am alive" is the heartbeat `Alive` (`leader.say_alive`). A member that answers it promises to
    support no other leader for one lease (`voter.on_alive`).

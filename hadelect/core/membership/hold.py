@@ -127,7 +127,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
 def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
     """Return why this leader cannot begin the pause or disable `hold`, or "" if it can."""
     if rules.hold:
-        return f"the pool is in this state already ({held(rules.hold)})"
+        return f"the pool is already paused or disabled ({held(rules.hold)})"
     if hold.holder != rules.me and not (asked.dry_run and hold.holder in rules.others):
         return f"{rules.me} leads, not {hold.holder}"
     there = [rules.me, *reached(rules, state, state.now)]
@@ -214,7 +214,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
     config = config if state.leaderless else without_beginning(rules, config)
     if config.before or config.hold:
         return (
-            f"the pool is in this state already ({held(config.hold)})"
+            f"the pool is already paused or disabled ({held(config.hold)})"
             if config.hold
             else "a change of the pool's settings is under way"
         )

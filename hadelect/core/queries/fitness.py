@@ -91,7 +91,7 @@ def lock_trouble(rules: Rules, state: State) -> str:
     if state.lock_is_copy:
         return (
             "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared file"
-            f" system; only if that is lost permanently, run `systemctl restart {HAD_UNIT}`"
+            f" system; only if the shared lock is lost for ever, run `systemctl restart {HAD_UNIT}`"
         )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
     if lock.peer_state and hears_leader and lock.peer_state.term < state.term:

@@ -302,9 +302,7 @@ def start_unrepaired(state: Draft) -> str:
     term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"
-        because = (
-            f"the scheduler starts with an empty state ({state.live.missing}), accepted: {why}"
-        )
+        because = f"the scheduler starts with missing files ({state.live.missing}), accepted: {why}"
         if state.writes:
             state.provenance = Provenance(term, Phase.RUNNING, BreakCause.EMPTY_START)
         state.do(Waive())

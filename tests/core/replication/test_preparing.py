@@ -585,7 +585,7 @@ def test_missing_state_that_nobody_has_needs_consent() -> None:
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
     ok, because = answered(pool, B, 2)
     assert ok
-    assert because == "the scheduler starts with an empty state (gone), accepted: begin anew (ann)"
+    assert because == "the scheduler starts with missing files (gone), accepted: begin anew (ann)"
     assert because in warned(pool.daemons[B])
     assert pool.daemons[B].waived
     pool.daemons[B].fails.clear()
