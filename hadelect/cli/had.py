@@ -50,8 +50,8 @@ def daemon_options(command: Command) -> Command:
     is_flag=True,
     help="Make this member use the list of members in its hadelect.conf, instead of the list"
     " that the pool has agreed on, and exit. Stop this member first. Use this option only"
-    " while no other member of that list runs, or if all of them run with that list. To change"
-    " the members of a pool, use `hadelect member`.",
+    " if the other members in this file are all stopped, or all use this file's list already."
+    " To change the members of a pool, use `hadelect member`.",
 )
 @daemon_options
 def had(

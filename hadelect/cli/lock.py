@@ -32,7 +32,7 @@ async def create(source: ConfigSource, exported: bool, reason: str) -> CommandRe
     """Create the lock, or use the one that exists.
 
     The lock is at HAD_LOCK_FILE. You need this command if the pool starts for the first time while
-    another head node is off, or if the lock is gone for good. First make sure that the shared file
+    another head node is off, or if the lock is gone for ever. First make sure that the shared file
     system is mounted here, and that no other head node runs a scheduler.
 
     The exit code is 0 if the command is done, and 1 if it was refused or has failed.

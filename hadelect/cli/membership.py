@@ -661,15 +661,15 @@ def _survives_in_words(result: Result) -> str:
     return str(most)
 
 
-# --- A majority is gone for good ---
+# --- A majority is gone for ever ---
 
 
-@member.command(short_help="Go on without members that are gone for good.")
+@member.command(short_help="Go on without members that are gone for ever.")
 @click.option(
     "--lost",
     multiple=True,
     metavar="MEMBER",
-    help="Name a member that is gone for good. You can repeat this option.",
+    help="Name a member that is gone for ever. You can repeat this option.",
 )
 @dry_run_option
 @reason_option(required=True)
@@ -679,7 +679,7 @@ def _survives_in_words(result: Result) -> str:
 def force(
     source: ConfigSource, lost: tuple[str, ...], dry_run: bool, reason: str, form: str
 ) -> NoReturn:
-    """Go on without members that are gone for good. Use this only as the last resort, when no
+    """Go on without members that are gone for ever. Use this only as the last resort, when no
     majority is left.
 
     Switch these members off first. If one of them still runs, there will be two pools, each with a
@@ -702,13 +702,13 @@ def force(
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
-    """Ask which members are gone for good. Raises Failure without a terminal, or after Ctrl-C."""
+    """Ask which members are gone for ever. Raises Failure without a terminal, or after Ctrl-C."""
     silent = " ".join(row.member for row in status.members if not row.reachable)
     print_line(f"members that do not answer: {silent or 'none'}", err=True)
     if sys.stdin is None or not sys.stdin.isatty():
         text = "nothing was done; without a terminal, name each lost member with --lost MEMBER"
         raise Failure(text, Exit.REFUSED)
-    words = "type the names of the members that are gone for good, and switched off"
+    words = "type the names of the members that are gone for ever, and switched off"
     try:
         typed: str = click.prompt(words, err=True)
     except click.Abort:

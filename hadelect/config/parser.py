@@ -167,7 +167,7 @@ class _Expansion:
         if self.length > 16 * LONGEST_VALUE:
             raise InvalidValue(
                 "becomes too long when its variables are expanded",
-                "look for $(NAME) used many times",
+                "use $(NAME) less often in this value",
             )
         return result
 
@@ -175,7 +175,7 @@ class _Expansion:
         self.steps += 1
         if self.steps > 5_000:
             raise InvalidValue(
-                "needs too many expansions of variables", "look for $(NAME) used many times"
+                "needs too many expansions of variables", "use $(NAME) less often in this value"
             )
         name, colon, default = body.partition(":")
         name = name.strip()
@@ -570,7 +570,7 @@ class Language:
         if found and "|" in text:
             message, remedy = (
                 "hadelect runs no commands to read its configuration",
-                "include a file with the command's output",
+                "run the command yourself, save its output in a file, and include that file",
             )
             self._warn_once(Finding(found.place, f"{name} = {text}: {message}", remedy, message))
             return []
@@ -857,7 +857,8 @@ def _read(language: Language, file: Path) -> None:
     try:
         language.read(file)
     except (OSError, ValueError) as error:
-        text = f"{file}: cannot be read ({_reason(error)}); correct --config or the file"
+        remedy = "correct the file, or its name in --config or HADELECT_CONFIG"
+        text = f"{file}: cannot be read ({_reason(error)}); {remedy}"
         raise ConfigError([printable(text)], unreadable=True) from error
 
 
@@ -877,7 +878,7 @@ def _files(
     if nothing_else and not any(file.suffix == ".conf" for file in beside):
         text = (
             f"{main}: does not exist; `{pool_name.HADELECT} init --help` says how to set this"
-            " machine up. Or name a file: --config FILE"
+            " machine up. Or name a file, with --config FILE or with the variable HADELECT_CONFIG"
         )
         if others := [name for name in places.pool_names() if name != pool_name.chosen()]:
             text += f", or a pool of this machine: {pool_name.OPTION} {' or '.join(others)}"

@@ -284,7 +284,7 @@ class ChangePool:
 class ForcePool:
     """An operator's order to go on without the `lost` members (`member force`).
 
-    The operator vouches that these members are gone for good. The order is for a pool that cannot
+    The operator vouches that these members are gone for ever. The order is for a pool that cannot
     elect a leader without them.
     """
 

@@ -32,7 +32,7 @@ _VERBS = {"SIGKILL": "kills", "SIGSTOP": "freezes", "SIGTERM": "stops"}
 # The sentence for each cause in a history.
 _REASONS = {
     "notice": "The supervisor of {old} reported that the scheduler had ended.",
-    "resign": "{old} gave up the lead, and reported that its scheduler had ended.",
+    "resign": "The daemon of {old} reported that its scheduler had ended, and resigned.",
     **dict.fromkeys(("handover", "shutdown"), "{old} stopped its scheduler, and handed over."),
     "primary": "{old} handed over, because HAD_USE_PRIMARY makes cm1 the preferred leader.",
     "silence": "{old} was silent until its lease had ended.",
@@ -78,8 +78,8 @@ class Story:
         first, *_, last = self.pool.members
         self.say(
             f"The demo starts the members {first.label} to {last.label} on this machine. They elect"
-            " a leader, and only the leader runs the scheduler, here a toy. Each member runs HAD:"
-            " a daemon, which votes, and a supervisor, which starts and kills the scheduler."
+            " a leader, and only the leader runs the scheduler, here a toy. Each member's HAD has"
+            " two processes: the daemon votes, and the supervisor starts and kills the scheduler."
         )
         self.say(
             "A leader must keep renewing its right to lead, the lease. It lasts"
@@ -131,7 +131,7 @@ class Story:
             return
         if blow is Blow.FREEZE_DAEMON:
             ran = duration(max(0, gap.start - hit_at))
-            self.say(f"  The supervisor watches the lease. The scheduler ended after {ran}.")
+            self.say(f"  The scheduler must end before the lease does. It ended after {ran}.")
         self._tell_move(gap, failover.cause)
 
     def _recover(self) -> None:

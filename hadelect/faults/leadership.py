@@ -12,7 +12,7 @@ from hadelect.pb.control_pb2 import StatusReply
 def leadership_fault(view: StatusReply) -> Fault | None:
     found = leaders(view)
     if not view.answered_by:
-        text = f"NOBODY ANSWERED: none of {len(view.members)} members"
+        text = f"NOBODY ANSWERED: all {len(view.members)} members were asked"
         return Fault(FaultName.NOBODY_ANSWERS, FaultSeverity.CRITICAL, text)
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
@@ -47,7 +47,7 @@ def _way_out(view: StatusReply) -> str:
         return start
     # `living` is empty here if a removed member has answered, and reaches no listed member.
     if not living or _needed_for_majority(view):
-        return f"{start}; if they are gone for good: {force_without(silent)}"
+        return f"{start}; if they are gone for ever: {force_without(silent)}"
     if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
         on = view.paused.holder or living[0].member
         disable = f"{HADELECT} disable --on {on} --reason …"

@@ -66,7 +66,7 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         words += f"; without {holder} it ends by itself, not before {stamp_of(free_at)}"
     return (
         f"{words}; {holder} does not answer: start hadelect there, or repair its network; if that"
-        f" machine is gone for good, switch it off, then type `{end_of(known)} --lost {holder}`"
+        f" machine is gone for ever, switch it off, then type `{end_of(known)} --lost {holder}`"
     )
 
 

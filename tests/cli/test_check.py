@@ -158,7 +158,7 @@ def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(good: Path)
     code, output = run(*majority)
     assert code == 0
     assert "advice: HAD_ALLOW_UNFENCED is set" in output
-    assert "promise: two schedulers are possible" in output
+    assert "promise: never two schedulers, unless" in output
     assert "advice: HAD_ALLOW_UNFENCED" not in run(*majority, "--set", "HAD_ALLOW_UNFENCED=no")[1]
 
 

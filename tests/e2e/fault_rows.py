@@ -43,7 +43,7 @@ PROCESSES = (
     Fault("majority_lost", "Two of three members fail, in mode `majority`.",
           "The last member runs no scheduler, because it cannot know whether one of the others runs one.",
           HowLong.REPAIR, "Start one of the failed members.", "case02_last_entry_alone_majority"),
-    Fault("majority_gone", "Two of three members are gone for good, in mode `majority`.",
+    Fault("majority_gone", "Two of three members are gone for ever, in mode `majority`.",
           "The last member runs no scheduler. It refuses `hadelect member force` while one of the others might still lead. After that time, the command makes the last member lead alone.",
           HowLong.SILENCE, "Make sure that the two machines are switched off, and run `hadelect member force`. Then add new members.", "fault_majority_gone"),
     Fault("killed_in_a_change", "A member's machine fails while members are added or removed.",

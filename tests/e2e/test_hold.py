@@ -70,7 +70,7 @@ def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> Non
     before = lab.ran()
     lab.net.cut(leader.number)
     time.sleep(2 * lab.lease)
-    assert "is gone for good" in typed(other, "resume", code=1)
+    assert "is gone for ever" in typed(other, "resume", code=1)
     assert [run.pid for run in lab.journal.running()] == [before.pid]
     lab.net.mend(leader.number)
     kept_by(lab, leader)

@@ -32,7 +32,7 @@ def test_a_head_alone_makes_no_lock(build: Build) -> None:
     lab.never_two()
 
 
-def test_a_lock_that_is_gone_for_good(build: Build) -> None:
+def test_a_lock_that_is_gone_for_ever(build: Build) -> None:
     """One command on one head; the other one learns of the new lock from the leader."""
     lab, share, _, standby = two_heads(build)
     shutil.rmtree(share.lock.rename(share.path / "gone"))

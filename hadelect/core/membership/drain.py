@@ -32,7 +32,7 @@ FORCE = "--force leaves the pool without a leader"
 def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
     """Drain or undrain this member as an operator has ordered, or answer why that is refused."""
     if state.draining is not None:
-        busy = f"another drain of {rules.me} is under way: type this again"
+        busy = f"another drain of {rules.me} is under way; wait, then repeat this command"
         state.answer(asked.id, busy, ok=False)
     elif not asked.drained or asked.force or state.record.drained or rules.never_leads:
         carry_out(rules, state, asked)

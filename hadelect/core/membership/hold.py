@@ -21,7 +21,7 @@ members that the operator has called lost, with --lost.
 #    needs acks again. Every election needs the usual votes.
 # 4. The holder never resigns because its scheduler fails. In a pause, it does not restart the
 #    scheduler either.
-# 5. Only the holder ends its hold early. If the holder's machine is gone for good, an operator must
+# 5. Only the holder ends its hold early. If the holder's machine is gone for ever, an operator must
 #    vouch for that.
 # 6. A holder cannot overrule the end of its hold. The configuration that ends the hold has a higher
 #    number than the hold, and the holder takes every newer configuration. The holder writes no

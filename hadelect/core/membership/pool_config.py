@@ -603,7 +603,7 @@ def upgrade_refusal(peers: Iterable[PeerView]) -> str:
     return f"{', '.join(old)}: upgrade it first" if old else ""
 
 
-# --- Most members are gone for good ---
+# --- Most members are gone for ever ---
 
 
 def on_force(rules: Rules, state: Draft, asked: ForcePool) -> None:
@@ -649,7 +649,8 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
     rest = [name for name in rules.voters if name not in asked.lost]
     if not rules.is_voter and rest:
         return (
-            f"{rules.me} is not a member: type this on {rest[0]}, or name that member as lost, too"
+            f"{rules.me} is not a member: type this on {rest[0]}; if that member is gone for ever,"
+            f" too, add --lost {rest[0]}"
         )
     if set(rules.identity.members) <= set(asked.lost) and (rest or state.fitness.program):
         return "only witnesses would be left, and they never lead: begin a new pool"

@@ -68,8 +68,8 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
     for peer in state.peers:
         if peer.name in rules.guests and leads(rules, peer, state.now):
             return (
-                f"{peer.name} leads; it is in the configuration file here, but not in the stored"
-                " list of members"
+                f"{peer.name} leads; this member's configuration file names it, but the agreed"
+                " list of members that is stored here does not"
             )
     return ""
 

@@ -397,7 +397,7 @@ def promise_in_words(rules: Rules, left: int | None = None, *, allow_unfenced: b
     """
     voters = len(rules.voters)
     safety = (
-        "two schedulers are possible, because HAD_ALLOW_UNFENCED is set"
+        "never two schedulers, unless HAD runs unfenced, which HAD_ALLOW_UNFENCED allows"
         if allow_unfenced
         else "never two schedulers"
     )

@@ -231,7 +231,7 @@ SLURMCTLD_START_GRACE  = 120
             text = (
                 f"slurm.conf names {name} as a controller, and that is not known as a head node."
                 " Skip this step if it is one, or if hadelect runs slurmctld already. Otherwise"
-                " stop its slurmctld for good, just before the cut-over"
+                " stop its slurmctld for ever, just before the cut-over"
             )
             commands = [shlex.join(["ssh", one.address, "systemctl disable --now slurmctld"])]
             if pool.replicates and [one] == primary:
