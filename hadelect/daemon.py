@@ -108,7 +108,9 @@ def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
         return prepare(config), fd
     except ConfigError as error:
         with contextlib.suppress(ConfigError):
-            refused_start.note(load_in_spite_of_errors(path, sets).state_dir, error.problems)
+            pool = load_in_spite_of_errors(path, sets)
+            if not refused_start.is_second(pool.control_socket):
+                refused_start.note(pool.state_dir, error.problems)
         refuse(error.lines, PASSING if error.passing else CONFIGURATION)
 
 
