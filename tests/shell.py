@@ -41,7 +41,7 @@ class Shell:
         """A command with an output is a question, and is repeated until it prints that output."""
         if command.shown:
             until(lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__)
-        else:
+        elif not command.text.startswith("sleep "):  # The next question waits instead.
             assert self.type(command.text) == (0, []), command.text
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.processes import ROOT, command_line, command_of, script, until
+from tests.processes import ROOT, children, command_line, command_of, script, until
 from tests.shell import bash_in, descendants, local_blocks
 
 pytestmark = needs.program("bash").mark
@@ -59,11 +59,10 @@ def on_free_ports(page, config):
 
 
 def members_with_a_scheduler(shell):
-    _, (pids,) = shell.type("echo $cm1 $cm2 $cm3")
     return [
-        number
-        for number, had in enumerate(pids.split(), 1)
-        for pid in descendants(int(had))
+        int(command_of(had)[-1].removeprefix("N="))
+        for had in children(shell.pid)
+        for pid in descendants(had)
         if command_of(pid)[:1] == ["/bin/sleep"]
     ]
 
@@ -80,7 +79,12 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
             until(lambda: members_with_a_scheduler(shell) == scheduler_on)
 
         follow(start, ask, scheduler_on=[1])
+        assert shell.type("hadelect had --set N=1")[0] == 78
         follow(kill, scheduler_on=[2])
+        _, status = shell.type("hadelect status --set N=1")
+        assert "[unreachable]" in str(status)
+        assert "had_refused_start" not in str(status), "the second start explains nothing"
+        shell.type("jobs")  # An interactive shell forgets a dead job at its next prompt.
         follow(restart, scheduler_on=[1])
         until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
         follow(stop, scheduler_on=[])

@@ -8,10 +8,11 @@ by gRPC. `member.dispatch_message` in core/member.py passes it to its function.
 1. "I am alive" is the heartbeat `Alive` (`leader.say_alive`). A member that answers it promises to
    support no other leader for one lease (`voter.on_alive`).
 2. A member that gets no heartbeat for a lease becomes a candidate (`candidate.on_leader_timeout`).
-   It sends `PreVote`, to ask whether the others would vote for it.
+   After proof that the old scheduler is dead, it does not wait (`resign.on_proven_end`). Members
+   take turns by priority (`candidate.schedule`), and ask with `PreVote` who would vote for them.
 3. A member of higher priority objects, and becomes the candidate instead (`voter.on_prevote`).
-   This is the bullying. If nobody objects, the candidate sends `VoteRequest`
-   (`candidate.start_vote`), and counts each `Vote` (`candidate.has_quorum`).
+   This is the bullying. A member objects only once, and not if it is the leader that fell silent.
+   If enough members agree (`candidate.has_quorum`), the candidate asks for each one's `Vote`.
 4. "I am leader" is `Leader`, which the winner sends to all members (`leader.become_leader`). The
    winner also tells its replication daemon, and starts the scheduler.
 5. Unlike in the classic algorithm, a returning member does not replace a working leader. Only the
