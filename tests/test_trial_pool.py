@@ -103,7 +103,7 @@ def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
         for command in commands:
             shell.follow(command)
         until(lambda: shell.type("hadelect status | grep '^note.*split'")[0] == 0)
-        until(lambda: shell.type("grep 'split brain' /run/none/1/log")[0] == 0)
+        until(lambda: shell.type("grep 'split brain' /run/none/2/log")[0] == 0)
 
         shell.type("(while true; do pgrep --count sleep; done >/run/counts &)")
         for block in local_blocks(majority):
