@@ -12,7 +12,8 @@ from tests.e2e.releases import unpacked
 from tests.real.machines import run
 
 CHECKOUT = Path(__file__).parents[2]
-SHIPPED = ("hadelect", "deploy", "scripts", "docs", "*.md", "LICENSE", "Makefile", "pyproject.toml")
+DIRECTORIES = ("hadelect", "proto", "deploy", "scripts", "docs")
+SHIPPED = (*DIRECTORIES, "*.md", "LICENSE", "Makefile", "pyproject.toml")
 
 # The root file system is never written. This has the host's network, and starts no service.
 IN_A_COPY = """
