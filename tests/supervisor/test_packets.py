@@ -99,7 +99,7 @@ def test_too_long(pair: Pair) -> None:
     with pytest.raises(ValueError, match="shorten the environment"):
         packets.send(pair[0], {"do": "x", "pad": "y" * packets.MAX_BYTES})
     pair[0].send(b"y" * (packets.MAX_BYTES + 1))
-    with pytest.raises(JunkError, match="longer"):
+    with pytest.raises(JunkError, match="too long"):
         packets.receive(pair[1])
 
 
