@@ -85,7 +85,7 @@ def test_purging_keeps_and_names_whatever_may_be_a_copy(tmp_path: Path, state: s
 
 def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> None:
     """A new record needs its name in postrm, or a later installation would find it."""
-    page = (ROOT / "docs/developer/formats.md").read_text()
+    page = (ROOT / "docs/reference/compatibility.md").read_text()
     names = set(re.findall(r"^\| `([a-z][^`]*)`", page, re.MULTILINE)) - NO_RECORDS
     assert "election.record" in names
     for name in names:

@@ -55,7 +55,7 @@ DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly thi
 NOTHING = 0  # The number of an imaginary version that has no entries.
 # The format of the catalog, its packs and the digests in it (manifest.py). A change of any of them
 # needs the next number, a migration from the last format in `_open`, a sample in tests/formats and
-# a line in docs/developer/formats.md. The column `state.format` must never move, because
+# a line in docs/reference/compatibility.md. The column `state.format` must never move, because
 # every release reads the number from that column.
 FORMAT = 3
 

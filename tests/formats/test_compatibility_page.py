@@ -1,4 +1,4 @@
-"""A number that rises has its line in docs/developer/formats.md, and its sample here."""
+"""A number that rises has its line in docs/reference/compatibility.md, and its sample here."""
 
 import re
 from pathlib import Path
@@ -20,7 +20,7 @@ from hadelect.state_dir import record_codec as member_memory
 from hadelect.supervisor import death_notice, previous_run, state_lock
 
 HERE = Path(__file__).parent
-PAGE = (HERE.parents[1] / "docs/developer/formats.md").read_text()
+PAGE = (HERE.parents[1] / "docs/reference/compatibility.md").read_text()
 # What the first column begins with, the number in the code, the name of the sample; "" = another
 # test looks for it.
 FORMATS = [
