@@ -79,6 +79,7 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
             until(lambda: members_with_a_scheduler(shell) == scheduler_on)
 
         follow(start, ask, scheduler_on=[1])
+        until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
         assert shell.type("hadelect had --set N=1")[0] == 78
         follow(kill, scheduler_on=[2])
         _, status = shell.type("hadelect status --set N=1")
@@ -86,10 +87,15 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
         assert "had_refused_start" not in str(status), "the second start explains nothing"
         shell.type("jobs")  # An interactive shell forgets a dead job at its next prompt.
         follow(restart, scheduler_on=[1])
-        until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
         follow(stop, scheduler_on=[])
         assert not list(descendants(shell.pid))
     assert not (clone / "hadelect-trial").exists()
+
+
+def follow_recipe(shell, command):
+    if command.text.endswith("cable down"):  # A reader waits some seconds, so all members are up.
+        until(lambda: shell.type("hadelect status")[0] == 0)
+    shell.follow(command)
 
 
 @pytest.mark.ci
@@ -101,12 +107,12 @@ def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
         shell.follow(enter)
         assert shell.type("echo $$") == (0, ["1"]), "the shell is not in its own namespaces"
         for command in commands:
-            shell.follow(command)
+            follow_recipe(shell, command)
         until(lambda: shell.type("hadelect status | grep '^note.*split'")[0] == 0)
         until(lambda: shell.type("grep 'split brain' /run/none/2/log")[0] == 0)
 
         shell.type("(while true; do pgrep --count sleep; done >/run/counts &)")
         for block in local_blocks(majority):
             for command in block.commands:
-                shell.follow(command)
+                follow_recipe(shell, command)
         assert shell.type("sort -u /run/counts") == (0, ["0", "1"])
