@@ -28,7 +28,9 @@ async def channel(refused, monkeypatch, capfd, caplog):
     async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as opened:
         yield opened
     await server.stop(0)
-    assert (capfd.readouterr().err, caplog.get_records("call")) == ("", [])
+    # gRPC may still deliver the last events of an earlier test, whose event loop is closed.
+    ours = [one for one in caplog.get_records("call") if "loop is closed" not in str(one.exc_info)]
+    assert (capfd.readouterr().err, ours) == ("", [])
 
 
 def open_stream(channel, version="v1"):
