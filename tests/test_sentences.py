@@ -35,6 +35,7 @@ FOREIGN = {
     "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
     "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
+        "stream removed (socket closed)",
     },
 }
 READS = {

@@ -298,7 +298,7 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
         await h.leads(7)
         await until(lambda: leader.state.failures)
         assert leader.state.failures[0].failure is Failure.UNSTABLE
-        assert "ended with 3: no socket" in leader.state.failures[0].because
+        assert "exited with 3: no socket" in leader.state.failures[0].because
         assert backup.content() == {}
 
 
