@@ -3,6 +3,7 @@
 import contextlib
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -98,10 +99,17 @@ def test_the_drill(cluster: Cluster) -> None:
     ids=["missing program", "broken configuration", "unreadable state", "missing plugin"],
 )
 def test_the_drill_finds_a_broken_standby(cluster: Cluster, fault: str, repair: str) -> None:
+    """The fault comes during the question, because no drill begins once HAD has noticed it."""
     (standby,) = cluster.controllers.standbys()
-    with story(cluster, fault, may_lose_seconds=0) as (leader, _):
+    answer = "timeout 120 sh -c 'until rm /root/go 2>/dev/null; do sleep 0.1; done; echo y'"
+    drill = f"{answer} | script -qec 'hadelect drill >/root/drill 2>&1' /dev/null"
+    with story(cluster, fault, may_lose_seconds=0) as (leader, _), ThreadPoolExecutor() as beside:
+        ended = beside.submit(leader.tried, drill)
+        leader.wait_for("grep -F 'Begin?' /root/drill")
         standby.sh(fault)
-        printed = leader.sh("hadelect drill --yes", code=2)
+        leader.sh("touch /root/go")
+        code, printed = ended.result().returncode, leader.sh("cat /root/drill; rm /root/drill")
+        assert code == 2, printed
         print(printed)
         assert f"{standby}:51450 has failed" in printed
         assert cluster.controllers.leader() is leader
