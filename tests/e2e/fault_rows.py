@@ -194,7 +194,7 @@ STATE = (
           "The next scheduler starts on the edited files. Each member makes one saved copy of the earlier state, and `status` is not OK.",
           HowLong.REPAIR, "Run `hadelect state forget NAME --pool`. To undo the edit, run `hadelect state restore NAME --reason …` instead.", BY_SEEDS),
     Fault("odd_files", "The state contains a pipe, a loop of links, an unreadable file, or a file with a time in 1901 or 2378.",
-          "Replication goes on, but [does not copy all of these](../reference/limits.md#what-replication-does-not-copy).",
+          "Replication goes on, but [does not copy all of these](../reference/files.md#what-replication-does-not-copy).",
           HowLong.NOTHING, "Nothing.", NOT_SIMULATED + "the simulator has no real files"),
     Fault("standby_damaged", "Files of a standby's copy are damaged.",
           "The damaged files never become the state, even if this standby leads next. They become a saved copy, and the newest version replaces them.",
