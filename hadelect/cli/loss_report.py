@@ -15,6 +15,7 @@ from typing import Any
 from hadelect.cli.history import Entry
 from hadelect.core.texts.log_events import Kind
 from hadelect.history.milestones import event_of
+from hadelect.schedulers.service import Fate
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
 from hadelect.system.clock import stamp_at
 
@@ -24,7 +25,7 @@ Fields = Mapping[str, Any]
 LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
 KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED, Kind.SERVES)
 # For each fate of a job, the key under which a Loss lists such jobs.
-LISTS = {"lost": "jobs", "finished": "finished", "ran_twice": "ran_twice", "stuck": "stuck"}
+LISTS = {fate.value: "jobs" if fate is Fate.LOST else fate.value for fate in Fate}
 DETAILS = ("user", "directory", "script", "state", "dag")
 NOT_ACCOUNTED = "the accounting lacks some of these jobs, so it has missed the last records"
 NOT_SURVEYED = "hadelect knows only the jobs that it has found in the state or in a saved copy"
@@ -65,7 +66,9 @@ def _new_loss(entry: Entry, fields: Fields) -> Loss:
         "first_void_id": fields.get("first") or None,
         "last_void_id": fields.get("last") or None,
         **{key: [] for key in LISTS.values()},
+        "repeat_since": fields.get("since") or None,
         "commands": [],
+        "advice": fields.get("advice") or None,
         "incomplete": NOT_SURVEYED,
     }
 
@@ -139,6 +142,9 @@ def _complete(known: Job, found: Job) -> None:
 def _as_of_now(loss: Loss) -> Loss:
     if loss["time"] < stamp_at(time.time() - MENTIONED_SECONDS):
         _end_survey(loss)
+        loss["advice"] = None
+    certain = {job["name"] for job in loss["ran_twice"]}
+    loss["may_run_twice"] = [job for job in loss["may_run_twice"] if job["name"] not in certain]
     still_stuck = loss.pop("still_stuck", ())
     loss.pop("was_complete", None)
     if not all(job["state"] for job in loss["jobs"]):

@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import click
 
@@ -17,8 +17,10 @@ from hadelect.history.milestones import event_of
 
 HEADINGS = {
     "jobs": "lost, and must be submitted again",
+    "undone": "cancelled or held, but the loss has undone that",
     "finished": "finished anyway",
-    "ran_twice": "started a second time, or queued again",
+    "ran_twice": "ran twice",
+    "may_run_twice": "queued or started again, and may have run before",
     "stuck": "stuck, until the commands below are typed",
 }
 DAG_NODES = (
@@ -40,8 +42,10 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
     """Show which jobs were lost in a failover, in a crash of the scheduler, or in a restore.
 
     The command shows ranges of void job ids. A job whose id is in such a range has left the queue,
-    even if the command does not list that job. With Slurm's accounting, the command also shows
-    which jobs finished anyway, ran twice or are stuck, and prints the commands that repair this.
+    even if the command does not list that job. The command says from which time users must repeat
+    their cancellations, holds and edits. With Slurm's accounting, it also shows which jobs were
+    cancelled in vain, finished anyway, ran twice or are stuck. If something needs a repair, it
+    prints the commands for that. Type them from top to bottom.
     hadelect records losses only if HAD_SCHEDULER is set.
 
     Only operators see the user, the directory, the DAG and the script of a lost job, here and in
@@ -65,8 +69,11 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
     for loss in losses:
         for line in lines_of(loss):
             print_wrapped(line)
-        for line in commands_of(loss):
-            print_line(line)  # A command must stay on one line.
+        print_wrapped(f"  {what_to_repeat(loss)}")
+    for line in commands_of(losses):
+        print_line(line)  # A command must stay on one line.
+    if losses and losses[-1]["advice"]:
+        print_wrapped(losses[-1]["advice"])
     if not losses:
         print_wrapped("no loss is recorded")
     if unread:
@@ -91,10 +98,17 @@ def lines_of(loss: Loss) -> Iterator[str]:
         yield f"  The list may be incomplete: {loss['incomplete']}."
 
 
-def commands_of(loss: Loss) -> Iterator[str]:
-    if loss["commands"]:
-        yield "  Type these commands as root, on a head node:"
-        yield from (f"    {command}" for command in loss["commands"])
+def what_to_repeat(loss: Loss) -> str:
+    step = "Tell all users to repeat the cancellations, holds and edits that they made"
+    if loss["repeat_since"]:
+        return f"{step} from {loss['repeat_since']} to {loss['time']}."
+    return f"{step} at any time before {loss['time']}, if the queue does not show them."
+
+
+def commands_of(losses: Sequence[Loss]) -> Iterator[str]:
+    if commands := dict.fromkeys(line for loss in losses for line in loss["commands"]):
+        yield "Type these lines in this order, as root on the leader. Then run this command again."
+        yield from (f"    {command}" for command in commands)
 
 
 def _heading(key: str, job: Job) -> str:

@@ -90,8 +90,10 @@ class Fate(StrEnum):
     """What a `Loss` has done to a job. The history stores these values."""
 
     STUCK = auto()  # It is in the queue, and goes on only after a command.
+    UNDONE = auto()  # It was cancelled or held, but the queue does not know that.
     LOST = auto()
-    RAN_TWICE = auto()  # It had started, and is started again. It may still wait for that start.
+    RAN_TWICE = auto()  # Two runs are known to have ended.
+    MAY_RUN_TWICE = auto()  # It was started, and is queued or started again.
     FINISHED = auto()  # It had ended, but the queue does not know that.
 
 
@@ -130,7 +132,9 @@ class Survey:
     """What the running scheduler and its accounting say about a loss."""
 
     jobs: tuple[LostJob, ...]
-    commands: tuple[str, ...]  # Lines for a shell, which repair what is still wrong.
+    # Lines for a shell, which repair what is still wrong. They must do no harm in this order, also
+    # if they are typed twice or hours later. A line that needs a decision is a comment.
+    commands: tuple[str, ...]
     incomplete: str = ""  # Why some harmed jobs may be missing from `jobs`.
     is_provisional: bool = False  # A later survey may find more.
 
@@ -153,6 +157,9 @@ class StartPlan:
     is_lossy: bool = False
     # Variables for this start, in addition to those of `Service.environment`.
     environment: tuple[tuple[str, str], ...] = ()
+    # When the queue in the state was saved, in seconds since 1970, or 0 if that is unknown. After a
+    # loss, users must repeat their later commands. So in doubt, give an earlier time.
+    saved_at: float = 0.0
 
 
 class Service(ABC):
@@ -163,7 +170,7 @@ class Service(ABC):
     and its stop.
     """
 
-    advice_after_loss = ""  # `status` adds this to its note about a loss.
+    advice_after_loss = ""  # Whole sentences, which `hadelect lost` prints for the last loss.
     # `hadelect state restore` shows this text when it asks for confirmation, and in its result.
     harm_of_restore = "jobs that have ended since that copy may run again"
 
@@ -396,11 +403,12 @@ class Service(ABC):
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterable[LostJob]:
         """Return the jobs in a saved copy whose ids a start has skipped (`StartPlan.void`).
 
-        The directory `copy` has one entry for each path of STATE_FILE.
+        The directory `copy` has one entry for each path of STATE_FILE. The result may also have
+        jobs with any id whose fate is UNDONE.
 
         For a day after such a start, each head node calls this once for each of its saved copies,
         without a time limit. HAD writes the first 500 jobs into the history, for `hadelect lost`.
-        An error is ignored.
+        After an error, it tries again.
         """
         return ()
 
@@ -422,8 +430,8 @@ class Service(ABC):
     def clean_up(self, lost_at: float) -> str:
         """Repair what the loss at `lost_at` has left wrong in the running scheduler.
 
-        Touch only what that loss has affected. Return what is left for the administrator, which
-        `status` shows as a warning, or "".
+        Touch only what that loss has affected. Return why the repair has failed, which `status`
+        shows as a warning, or "". Commands for the administrator belong into the `survey`.
 
         The leader calls this without a time limit, every 20 s while users are served. It does so
         for ten minutes after the loss, and for up to a day while something is left.

@@ -37,9 +37,7 @@ LAST_RANGE = MAX_TERM // SERIALS_PER_TERM // 2
 class Ledger:
     """The newest entry on the used job ids, which is stored in FILE."""
 
-    def __init__(self, state_dir: Path, warn: Callable[[str], None], advice: str = "") -> None:
-        """`advice` is appended to the note that `status` shows after a loss of jobs."""
-        self._advice = advice
+    def __init__(self, state_dir: Path, warn: Callable[[str], None]) -> None:
         self._path = state_dir / FILE
         self._warn = warn
         self._changed = asyncio.Event()
@@ -118,7 +116,7 @@ class Ledger:
             f" `{HADELECT} lost` names the jobs"
             f" that are known{f' (at least {entry.lost_jobs})' if entry.lost_jobs else ''}"
         )
-        return [f"{note}; {self._advice}" if self._advice else note]
+        return [note]
 
 
 def read(path: Path) -> JobIds:

@@ -3,10 +3,16 @@
 import time
 
 from hadelect.cli.loss_report import losses_in
-from hadelect.cli.lost import commands_of, lines_of
+from hadelect.cli.lost import commands_of, lines_of, what_to_repeat
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.had.service.loss_events import MOST_SURVEYED, events_of, job_lost
-from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
+from hadelect.had.service.loss_events import (
+    MOST_SURVEYED,
+    events_of,
+    job_harmed,
+    job_lost,
+    repeat_since,
+)
+from hadelect.schedulers.service import Fate, Loss, LostJob, StartPlan, Survey
 from hadelect.system.clock import stamp_at
 
 
@@ -87,7 +93,7 @@ def test_each_user_gets_the_fate_of_each_job_and_a_finished_job_is_not_lost():
     found = [entry("cm1", Kind.JOB_LOST, job=n, user="", directory="", script="/s") for n in (6, 7)]
     jobs = (job(6, Fate.FINISHED, state="COMPLETED"), job(7, Fate.LOST, "bob"), job(3, Fate.STUCK))
     (loss,) = losses_in([VOID, *found, *surveyed("cm1", *jobs, commands=("scancel 3",)), *found])
-    assert [*lines_of(loss), *commands_of(loss)] == [
+    assert [*lines_of(loss), *commands_of([loss])] == [
         "T  cm1  job ids 5 to 99 are void; 1 lost job known",
         "  user alice: finished anyway",
         "    job 6  state COMPLETED  script /s on cm1",
@@ -95,7 +101,7 @@ def test_each_user_gets_the_fate_of_each_job_and_a_finished_job_is_not_lost():
         "    job 3  state RUNNING",
         "  user bob: lost, and must be submitted again",
         "    job 7  state RUNNING  script /s on cm1",
-        "  Type these commands as root, on a head node:",
+        "Type these lines in this order, as root on the leader. Then run this command again.",
         "    scancel 3",
     ]
 
@@ -154,3 +160,24 @@ def test_the_node_of_a_dag_is_not_to_be_submitted_again():
     _, heading, line, _ = lines_of(loss)
     assert "condor_submit_dag" in heading
     assert line == "    job 7  DAG /a/d.dag"
+
+
+def test_users_repeat_their_commands_from_a_minute_before_the_last_save():
+    known, unknown = losses_in(
+        entry("cm1", Kind.LOSS_UNKNOWN, since=repeat_since(StartPlan(1, saved_at=at)))
+        for at in (NOW - 5, 0)
+    )
+    assert f"from {stamp_at(NOW - 65)} to T" in what_to_repeat(known)
+    assert "at any time before T" in what_to_repeat(unknown)
+
+
+def test_a_saved_copy_may_name_a_lost_cancellation_outside_the_void_ids():
+    event = job_harmed(Loss(NOW, 5, 99), job(3, Fate.UNDONE, state="removed")).as_dict()
+    (loss,) = losses_in([VOID, *[{"time": "U", "member": "cm2", "event": event}] * 2])
+    assert ([one["id"] for one in loss["undone"]], loss["jobs"]) == ([3], [])
+
+
+def test_evidence_of_a_second_run_replaces_the_doubt():
+    jobs = (job(2, Fate.MAY_RUN_TWICE), job(3, Fate.MAY_RUN_TWICE), job(3, Fate.RAN_TWICE))
+    (loss,) = losses_in([VOID, *surveyed("cm1", *jobs)])
+    assert [one["id"] for one in (*loss["may_run_twice"], *loss["ran_twice"])] == [2, 3]

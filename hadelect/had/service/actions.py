@@ -20,12 +20,21 @@ from typing import Any, Protocol, TypeVar
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.messages import JobIds
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.driver import ActionPort
-from hadelect.had.service.loss_events import job_lost
-from hadelect.schedulers.service import Counter, Loss, LostJob, QueryResult, Service, StartPlan
+from hadelect.had.service.loss_events import job_harmed, job_lost, repeat_since
+from hadelect.schedulers.service import (
+    Counter,
+    Fate,
+    Loss,
+    LostJob,
+    QueryResult,
+    Service,
+    StartPlan,
+)
 from hadelect.state_dir.ledger import Ledger, term_of
 from hadelect.system.files import sync_file
 from hadelect.system.paths import exists
@@ -329,12 +338,16 @@ class ServiceActions:
     def _log_plan(self, plan: StartPlan) -> None:
         if plan.warning:
             self._log(Kind.SERVICE_WARNING, because=plan.warning)
+        steps = {"since": repeat_since(plan), "advice": self._deps.service.advice_after_loss}
         if plan.void is not None:
-            self._log(Kind.IDS_VOID, first=plan.void[0], last=plan.void[1], jobs=len(plan.lost))
+            first, last = plan.void
+            self._log(Kind.IDS_VOID, first=first, last=last, jobs=len(plan.lost), **steps)
         elif plan.is_lossy:
-            self._log(Kind.LOSS_UNKNOWN)
-        self.log_lost_jobs(plan.lost)
+            self._log(Kind.LOSS_UNKNOWN, **steps)
+        self.log_lost_jobs(plan.lost, self._deps.ledger.newest)
 
-    def log_lost_jobs(self, lost: Sequence[LostJob]) -> None:
+    def log_lost_jobs(self, lost: Sequence[LostJob], ids: JobIds) -> None:
+        loss = Loss(ids.lost_at, ids.first_void, ids.last_void)
         for job in lost:
-            self._deps.hear(ServiceLogged(job_lost(job), warning=True))
+            event = job_lost(job) if job.fate is Fate.LOST else job_harmed(loss, job)
+            self._deps.hear(ServiceLogged(event, warning=True))

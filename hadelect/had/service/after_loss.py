@@ -27,7 +27,7 @@ REST = 10  # A pause lasts this many times as long as the work before it, to spa
 # commands that the operator has typed already.
 LONGEST_REST = 90.0
 NEEDS_COMMANDS = (
-    "a loss has left stuck jobs or wrong records; `{} lost` prints the commands to type"
+    "a loss has left jobs, nodes or records that need a repair; `{} lost` has the steps"
 )
 
 

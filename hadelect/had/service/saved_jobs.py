@@ -4,6 +4,7 @@ When a leader returns after a power cut, its files are put aside as a saved copy
 replaced. That saved copy has the jobs that had not reached the next leader.
 """
 
+import contextlib
 import itertools
 from pathlib import Path
 
@@ -28,11 +29,13 @@ class SavedJobs:
         `loss` has the range of job ids that a start has skipped, because lost jobs may have had
         them. This method blocks while it reads the disk.
         """
-        found: dict[int, LostJob] = {}
+        found: dict[tuple[int, str], LostJob] = {}
         for why in self._copies.glob("*/why.json"):
             copy = why.parent
             if copy.suffix != ".partial" and (copy.name, loss.first_void) not in self._searched:
-                self._searched.add((copy.name, loss.first_void))
-                jobs = self._service.lost_in(copy, (loss.first_void, loss.last_void))
-                found.update((job.id, job) for job in itertools.islice(jobs, MOST_NAMED))
+                with contextlib.suppress(OSError):  # The next call tries this copy again.
+                    jobs = self._service.lost_in(copy, (loss.first_void, loss.last_void))
+                    named = itertools.islice(jobs, MOST_NAMED)
+                    found.update(((job.id, job.name), job) for job in named)
+                    self._searched.add((copy.name, loss.first_void))
         return list(found.values())

@@ -91,7 +91,7 @@ class ServiceWatch(Observer):
         service.is_in_daemon = True
         self._deps = deps
         self._driver, self._timing = deps.driver, deps.timing
-        self.ledger = Ledger(deps.config().state_dir, deps.warn, service.advice_after_loss)
+        self.ledger = Ledger(deps.config().state_dir, deps.warn)
         self.actions: ServiceActions | None = None
         self._runs_on: Name | None = None  # Where the scheduler runs, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
@@ -393,7 +393,7 @@ class ServiceWatch(Observer):
             is_recent = time.time() - loss.lost_at < MENTIONED_SECONDS
             if self.actions is not None and is_recent and loss.last_void:
                 jobs = await call(partial(saved.new_in, loss), seconds=None)
-                self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs)
+                self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs, loss)
 
     async def _before_conversion(self) -> str:
         """Save a copy of the state if our start would make it unreadable for the last scheduler."""

@@ -4,6 +4,7 @@ docs/admin/slurm.md describes the same behaviour for administrators.
 """
 
 import contextlib
+import dataclasses
 import hashlib
 import itertools
 import os
@@ -89,9 +90,9 @@ class SlurmService(Service):
     # hadelect could make slurmctld ask every node for its jobs at once. It does not, because
     # slurmctld would then end the jobs that are still in their Prolog.
     advice_after_loss = (
-        "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if it has"
-        " written output, `sstat -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`;"
-        " a job that waits for it with afterok then never starts"
+        "A batch job that ended just before a loss may stay RUNNING for half an hour, even if it is"
+        ' not listed here. See "Removing a finished job that is still shown as RUNNING" in the'
+        " manual's page on Slurm."
     )
 
     def __init__(self, config: Callable[[], Config]) -> None:
@@ -467,8 +468,9 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
-        self._saved_at = counter.saved_at if (counter := self.counter()) else 0.0
-        return self._planner(conf, self._state(conf)).plan(given, is_unplanned=is_unplanned)
+        self._saved_at = _saved_at(self._state(conf))
+        plan = self._planner(conf, self._state(conf)).plan(given, is_unplanned=is_unplanned)
+        return dataclasses.replace(plan, saved_at=self._saved_at)
 
     def _planner(self, conf: SlurmConf, state: Path) -> SlurmIdPlanner:
         copies, owner = self._config().state_dir / LOST_JOBS, locked_out_user(conf, state)
@@ -496,6 +498,14 @@ class SlurmService(Service):
 
     def clean_up(self, lost_at: float) -> str:
         return FalseDrains(self._run, lost_at).undo()
+
+
+def _saved_at(state: Path) -> float:
+    """Return when the queue was saved, or 0. A save that was cut short leaves the previous file."""
+    for name in (JOB_STATE, f"{JOB_STATE}.old"):
+        with contextlib.suppress(OSError):
+            return (state / name).stat().st_mtime
+    return 0.0
 
 
 def _munge_socket(conf: SlurmConf | None) -> str:
