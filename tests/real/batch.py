@@ -3,9 +3,18 @@
 import itertools
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 
 from tests.real.machines import Site
 from tests.real.watch import Schedulers
+
+
+@dataclass(frozen=True)
+class Queued:
+    id: int
+    name: str
+    is_held: bool
+    starts: int  # Its starts so far, plus one if it will start without a further command.
 
 
 class Batch(ABC):
@@ -14,6 +23,7 @@ class Batch(ABC):
     hadelect = "hadelect"  # The command, with the option that selects this pool.
     pause = 0.2  # Seconds between two submissions.
     proof = 10  # So many jobs after a fault show that users are served.
+    takes_orders = False  # Whether users cancel and hold jobs, with the last three methods.
     question: str  # This command succeeds if the scheduler answers a user within a few seconds.
 
     def __init__(self, site: Site, program: str, others: int = 0) -> None:
@@ -39,3 +49,15 @@ class Batch(ABC):
     @abstractmethod
     def node_works(self) -> None:
         """Wait until no job of the judge runs much too long, and the node takes jobs."""
+
+    def long_job(self, name: str, *, runs: bool) -> str:
+        """Like `submission`. The job runs for ten minutes, or else waits without being held."""
+        raise NotImplementedError
+
+    def order(self, verb: str, job_id: int) -> bool:
+        """Return whether the scheduler has acknowledged the owner's "cancel" or "hold"."""
+        raise NotImplementedError
+
+    def unfinished(self) -> dict[str, Queued]:
+        """Return the jobs that are held, wait or run, by their full ids."""
+        raise NotImplementedError

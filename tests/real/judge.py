@@ -6,7 +6,11 @@ It keeps a ledger of the jobs that the scheduler has acknowledged, and fails the
 2. an acknowledged job is gone, and `hadelect lost` does not say so, or only planned moves followed;
 3. users were not served for 90 s, and `status` said OK;
 4. `status` is not OK two minutes after the fault was removed, although its advice was typed;
-5. a time in `history --moves` is clearly shorter than the time without a scheduler that we saw.
+5. a time in `history --moves` is clearly shorter than the time without a scheduler that we saw;
+6. the advice of `status` and `lost`, typed from top to bottom, gives another start to a job that
+   had finished or was cancelled;
+7. an acknowledged cancellation or hold is undone, and `lost` does not tell users to repeat the
+   commands of that time, or only planned moves and short outages followed.
 """
 
 import contextlib
@@ -22,6 +26,7 @@ from datetime import datetime
 
 from tests.real.batch import Batch
 from tests.real.machines import Machine
+from tests.real.orders import PAUSE_SECONDS, Orders
 from tests.real.slurm import Cluster
 from tests.real.watch import LOOK_SECONDS, Exits, repeated
 
@@ -29,9 +34,10 @@ SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 ANSWER_SECONDS = 10  # A user who is served waits no longer, even for a match.
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
 PATIENCE_SECONDS = 15  # An administrator waits this long before typing the same advice again.
+EFFECT_SECONDS = 3  # The queue shows the effect of a command after this time.
 MOST_HELD = 2000
 HADELECT = r"hadelect(?: --pool-name \S+)?"
-# An administrator types these at once. All other advice needs a decision.
+# An administrator types these at once. hadelect's other commands need a decision.
 SIMPLE_ADVICE = re.compile(
     rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_status [^`]*condor_reconfig)`"
 )
@@ -40,6 +46,11 @@ ADVICE_ON_A_HEAD = re.compile(
     rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*"
     rf"`((?:{HADELECT} state forget|xargs|[^`]* condor_vacate(?:_job)?) [^`]*)`",
     re.MULTILINE,
+)
+# Any other command that changes jobs or nodes is typed on the leader.
+ADVICE_ON_JOBS = re.compile(
+    r"`((?:[^`]*[|;] *(?:xargs [^`]*)?)?"
+    r"(?:scontrol|scancel|condor_(?:rm|hold|release|vacate\w*)|q(?:del|rerun|rls|run)) [^`]*)`"
 )
 
 
@@ -80,6 +91,9 @@ class Judge:
         self.cluster, self._login, self._runs_jobs = cluster, cluster.login, runs_jobs
         self.jobs: list[Job] = []
         self.errors: list[str] = []  # What the submissions said that failed.
+        self.orders = Orders(cluster)
+        self._gives_orders = runs_jobs and cluster.takes_orders
+        self._typed_at: dict[str, float] = {}
         self._served_at = time.time()
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
         self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
@@ -94,7 +108,13 @@ class Judge:
         """If it `submits` nothing, the judge only reads the queue."""
         use = self.submit if submits else self._ask
         user = repeated(use, self.cluster.pause if submits else 1)
-        with user, repeated(self._look, LOOK_SECONDS), repeated(lambda: self._read_status(use), 10):
+        orders = repeated(self.orders.take_turn, PAUSE_SECONDS)
+        with (
+            user,
+            orders if submits and self._gives_orders else contextlib.nullcontext(),
+            repeated(self._look, LOOK_SECONDS),
+            repeated(lambda: self._read_status(use), 10),
+        ):
             yield
 
     # --- All the time ---
@@ -164,6 +184,7 @@ class Judge:
         yield
         self.recovers(may_lose=may_lose)
         self.serves(self.cluster.proof)
+        self.type_advice()
         lost = self.verdict()
         times = [job.at for job in self.jobs[first:]]
         unserved = max(after - before for before, after in itertools.pairwise(times))
@@ -175,6 +196,7 @@ class Judge:
         times, self._false_calm = self._false_calm, []  # The next story shall not fail for these.
         assert not times, f"`status` was OK while nobody was served: {times}"
         self._check_moves()
+        self._check_orders()
         return self._check_jobs()
 
     def is_served_again(self) -> None:
@@ -184,19 +206,82 @@ class Judge:
         """The fault is removed now. Type what `status` advises until it is OK."""
         if may_lose:
             self._crashes.append(time.time())
-        deadline, typed_at = time.time() + RECOVERY_SECONDS, dict[str, float]()
+        deadline, self._typed_at = time.time() + RECOVERY_SECONDS, {}
         while (status := self._status()).returncode:
             assert time.time() < deadline, f"`status` stays:\n{status.stdout}"
-            for command in set(SIMPLE_ADVICE.findall(status.stdout)):
-                if time.time() - typed_at.get(command, 0) < PATIENCE_SECONDS:
-                    continue
-                typed_at[command] = time.time()
-                print(f"advised: {command}")
-                self.cluster.desk.tried(command)
-            for host, command in ADVICE_ON_A_HEAD.findall(status.stdout):
-                print(f"advised on {host}: {command}")
-                next(head for head in self.cluster.heads if head.name == host).tried(command)
+            needs_lost = re.search(r"^degraded: .* lost`", status.stdout, re.MULTILINE)
+            self._type([*self._advice_in(status.stdout), *(self._steps() if needs_lost else ())])
             time.sleep(pause)
+
+    def type_advice(self) -> None:
+        """Type what `status` advises, and then the lines of `lost`. Then type those lines again."""
+        steps = self._steps()
+        self._type([*self._advice_in(self._status().stdout), *steps, *steps])
+
+    def _advice_in(self, status: str) -> Iterator[tuple[Machine, str]]:
+        cluster = self.cluster
+        for line in status.splitlines():
+            for command in SIMPLE_ADVICE.findall(line):
+                if time.time() - self._typed_at.get(command, 0) >= PATIENCE_SECONDS:
+                    self._typed_at[command] = time.time()
+                    yield cluster.desk, command
+            if found := ADVICE_ON_A_HEAD.search(line):
+                yield next(head for head in cluster.heads if head.name == found[1]), found[2]
+            else:
+                yield from self._on_the_leader(ADVICE_ON_JOBS.findall(line))
+
+    def _steps(self) -> list[tuple[Machine, str]]:
+        lines = dict.fromkeys(line for loss in self._losses() for line in loss["commands"])
+        return self._on_the_leader(list(lines))
+
+    def _on_the_leader(self, commands: Sequence[str]) -> list[tuple[Machine, str]]:
+        return [(head, one) for one in commands for head in self.cluster.controllers.running()[:1]]
+
+    def _losses(self) -> list[dict]:
+        told = f"{self.cluster.hadelect} lost --format json 2>/dev/null"
+        return json.loads(self.cluster.desk.sh(told))["losses"]
+
+    def _type(self, advice: Sequence[tuple[Machine, str]]) -> None:
+        """A question is answered with no. A line that begins with # does nothing, as in a shell."""
+        cluster = self.cluster
+        is_judged = self._gives_orders and any(not line.startswith("#") for _, line in advice)
+        is_judged = is_judged and cluster.login.tried(cluster.question).returncode == 0
+        for machine, command in dict.fromkeys(advice):
+            print(f"advised on {machine}: {command}")
+        with self._starting_no_ended_job() if is_judged else contextlib.nullcontext():
+            for machine, command in advice:
+                machine.tried(command, "n\n")
+
+    @contextlib.contextmanager
+    def _starting_no_ended_job(self) -> Iterator[None]:
+        self.orders.look()  # The advice may repeat an order that was undone.
+        finished, cancelled = self._finished(), self.orders.cancelled.copy()
+        ended = {
+            key: job.starts
+            for key, job in self.cluster.unfinished().items()
+            if job.name in finished or job.id in cancelled
+        }
+        yield
+        if ended:
+            time.sleep(EFFECT_SECONDS)
+            now = self.cluster.unfinished()
+            again = [now[key] for key in ended if key in now and now[key].starts > ended[key]]
+            assert not again, f"the advice starts finished or cancelled jobs again: {again}"
+
+    def _finished(self) -> set[str]:
+        return {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
+
+    def _check_orders(self) -> None:
+        undone = self.orders.settle() if self._gives_orders else ()
+        periods = [
+            [datetime.fromisoformat(loss[key]).timestamp() for key in ("repeat_since", "time")]
+            for loss in (self._losses() if undone else ())
+            if loss["repeat_since"]
+        ]
+        for order in undone:
+            assert any(order.asked_at < at for at in self._crashes), f"no crash has undone {order}"
+            is_told = any(since <= order.at and order.asked_at <= end for since, end in periods)
+            assert is_told, f"{order} is undone, and `lost` names only these times: {periods}"
 
     def _check_jobs(self) -> list[Job]:
         jobs = list(self.jobs)
@@ -205,10 +290,9 @@ class Judge:
         ]
         assert not twice, f"these ids were given twice: {twice}"
         known = self.cluster.known_jobs({job.name for job in jobs if job.is_held})
-        known |= {path.name.removeprefix("ran-") for path in self._login.site.shared.glob("ran-*")}
+        known |= self._finished()
         gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
-        told = f"{self.cluster.hadelect} lost --format json 2>/dev/null"
-        losses = json.loads(self.cluster.desk.sh(told))["losses"] if gone else []
+        losses = self._losses() if gone else []
         self._excused.update(job.name for job in gone)  # The next story shall not fail for these.
         for job in gone:
             assert any(job.asked_at < at for at in self._crashes), f"a planned move has lost {job}"

@@ -41,7 +41,7 @@ class SlurmJudge(Judge):
         self.report.mend(self._stuck_before, lost)
         # Not even slurmdbd has learned of the end of these jobs.
         if may_lose and self.cancel_ghosts():
-            assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
+            assert "Removing a finished job" in self.report.losses()[-1]["advice"]
             self.report.mend(self._stuck_before, lost)
         harmed = self.report.ran_twice()
         self._excused.update(name for job, name in self._failed().items() if job in harmed)

@@ -6,6 +6,7 @@ firewall on each machine. Its users are not root.
 
 import contextlib
 import itertools
+import re
 import shlex
 import shutil
 import subprocess
@@ -13,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.real import firewall, manual, packages
+from tests.real.batch import Queued
 from tests.real.machines import Site, journals_shown, on_all
 from tests.real.slurm import ONE_CONTROLLER, STATE, Cluster
 
@@ -69,6 +71,8 @@ SRUN = "srun true || { touch /shared/failed-srun.$SLURM_JOB_ID; false; }"
 class AccountedCluster(Cluster):
     """Of alice's jobs that run, a third are arrays, and a third depend on another job."""
 
+    takes_orders = True
+
     def __init__(self, site: Site) -> None:
         super().__init__(site, others=len(site.machines) - 3)
         self.node, self.db = site.machines[3:5]
@@ -94,6 +98,25 @@ class AccountedCluster(Cluster):
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         command = self.plain(name, script, "--hold") if is_held else next(self._kinds)(name, script)
         return as_user("alice", command)
+
+    def long_job(self, name: str, *, runs: bool) -> str:
+        return as_user("bob", self.plain(name, "sleep 600", "" if runs else "--begin=now+1day"))
+
+    def order(self, verb: str, job_id: int) -> bool:
+        """`scancel` exits with 0 after some errors."""
+        command = {"cancel": "scancel", "hold": "scontrol hold"}[verb]
+        done = self.login.tried(as_user("bob", f"{command} {job_id}"))
+        return not (done.returncode or done.stdout)
+
+    def unfinished(self) -> dict[str, Queued]:
+        columns = "JobArrayID:|,ArrayJobID:|,Name:|,RestartCnt:|,PriorityLong:|,State:|,Reason:"
+        listed, found = self.login.sh(f"squeue -hr -t pending,running -O '{columns}'"), {}
+        for row in re.findall(r"^\d.*", listed, re.MULTILINE):
+            key, number, name, restarts, priority, state, reason = row.split("|")
+            is_held = priority == "0"
+            stays = state != "RUNNING" and (is_held or "NeverSatisfied" in reason)
+            found[key] = Queued(int(number), name, is_held, int(restarts) + (not stays))
+        return found
 
     def work_interactively(self) -> subprocess.CompletedProcess[str]:
         """The time limit frees the allocation of an `srun` that a fault has ended."""

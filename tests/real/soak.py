@@ -8,12 +8,29 @@ from random import Random
 
 import pytest
 
+from hadelect.config.schema import LONG_LEASE, SHORT_OUTAGE
 from tests.real.faults import takes_over
 from tests.real.machines import journals_shown
+from tests.real.outages import life, outage
 
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
 SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
 TESTED = 1 / 3  # After this share of the faults, the verdict of `status` is put to the test.
+OUTAGE_EVERY = 3  # A short network outage comes before one of so many faults.
+
+
+def short_outage(judge, dice):
+    """All links fail, or only the leader's. That must restart nothing, and lose nothing."""
+    controllers, cost = judge.cluster.controllers, []
+    machines = dice.choice((judge.cluster.machines, [controllers.leader()]))
+    seconds, before = dice.randint(2, SHORT_OUTAGE), life(controllers)
+    print(time.strftime("%X"), f"an outage of {seconds} s for", *machines, flush=True)
+    with judge.fault(cost, may_lose=False):
+        outage(machines, seconds, dice.randrange(2))
+        time.sleep(LONG_LEASE + 1 - seconds)
+    print(f"         {cost[0]}", flush=True)
+    assert life(controllers) == before, "the scheduler was restarted or moved"
+    assert not cost[0].lost
 
 
 def cut_power_once_ok(judge, *, may_lose):
@@ -30,7 +47,7 @@ def cut_power_once_ok(judge, *, may_lose):
 def test_soak(root, package, tmp_path):
     """The seed chooses the faults and the pauses between them."""
     seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
-    dice, outages = Random(seed), []
+    dice, outages, short_outages = Random(seed), [], 0
     stories = importlib.import_module(f"tests.real.{SCHEDULER}_faults")
     print(f"repeat this with `make soak-real WITH={SCHEDULER} SEED={seed}`")
     with (
@@ -39,6 +56,9 @@ def test_soak(root, package, tmp_path):
     ):
         controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
         while time.monotonic() < end:
+            if len(outages) % OUTAGE_EVERY == 0:
+                short_outage(judge, dice)
+                short_outages += 1
             fault = dice.choice(stories.FAULTS)
             is_tested = dice.random() < TESTED
             print(time.strftime("%X"), fault.name, "and a power cut" * is_tested, flush=True)
@@ -51,4 +71,9 @@ def test_soak(root, package, tmp_path):
             judge.thin_out()
             time.sleep(dice.choice((0, 0, 3, 20)))
     lost = sum(len(outage.lost) for outage in outages)
-    print(f"{len(outages)} faults, {len(judge.jobs)} jobs, {lost} lost")
+    orders = judge.orders.counts
+    print(
+        f"{len(outages)} faults, {short_outages} short outages, {len(judge.jobs)} jobs,"
+        f" {lost} lost; {orders['cancel']} cancellations, {orders['hold']} holds,"
+        f" {orders['undone']} undone"
+    )
