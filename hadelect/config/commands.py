@@ -48,16 +48,19 @@ def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpe
 
 def check_of(settings: Settings) -> CheckSpec:
     probe = f"{settings.controllee}_CHECK"
-    interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
+    interval, timeout, failures = (probe + suffix for suffix in PROBE_SUFFIXES)
     if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
         return CheckSpec(settings.seconds(interval), settings.count(failures))
 
     def seconds(name: str) -> float:
         return settings.seconds(name) if settings.is_set(name) else MODULE_PROBE_SECONDS
 
-    is_tuned = any(map(settings.is_set, names))
     return CheckSpec(
-        seconds(interval), settings.count(failures), seconds(timeout), is_built_in=not is_tuned
+        seconds(interval),
+        settings.count(failures),
+        seconds(timeout),
+        is_built_in=not settings.is_set(failures),
+        is_timeout_chosen=settings.is_set(timeout),
     )
 
 

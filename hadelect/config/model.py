@@ -86,10 +86,10 @@ class CheckSpec:
     interval: float = 10.0
     failures: int = 3  # After this many failures in a row, the scheduler is restarted.
     timeout: float = MODULE_PROBE_SECONDS  # For each request of HAD_SCHEDULER's probe.
-    # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
-    # probes then cause no restart by themselves. Instead, had/service/hangs.py decides whether to
-    # restart the scheduler.
+    # HAD_SCHEDULER is set, but neither <X>_CHECK nor <X>_CHECK_FAILURES. Failed probes then cause
+    # no restart by themselves. Instead, had/service/hangs.py decides.
     is_built_in: bool = False
+    is_timeout_chosen: bool = False  # If False, the scheduler's module may wait longer.
 
 
 @frozen_struct

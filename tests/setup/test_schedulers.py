@@ -117,7 +117,10 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("slurm", ())
     assert config.check == CheckSpec(interval=40, failures=3, timeout=40, is_built_in=True)
-    assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5)
+    slower = ["SLURMCTLD_CHECK_TIMEOUT=90", "SLURMCTLD_CHECK_INTERVAL=100"]
+    wanted = CheckSpec(100, 3, 90, is_built_in=True, is_timeout_chosen=True)
+    assert load(machine.conf, slower).check == wanted
+    assert not load(machine.conf, ["SLURMCTLD_CHECK_FAILURES=3"]).check.is_built_in
 
 
 @pytest.mark.ci

@@ -2,7 +2,7 @@
 
 1. A query can also time out because the scheduler waits for something else. So a remedy needs a
    sign of a hang in the process's threads (stuck.py). Also, no member may have had an answer for
-   `CheckTiming.hung` seconds, or for `Service.patience` if that is longer.
+   `CheckTiming.hung` seconds, or for `Service.patience` or <X>_CHECK_TIMEOUT if that is longer.
 2. The first remedy is a restart. If the scheduler hangs again soon, it moves to one other head
    node. After that, hadelect only reports.
 3. A scheduler that has not answered since its start may be loading its queue, so it is left alone.
@@ -104,8 +104,8 @@ class HangWatch:
         """Watch until cancelled, except during a pause or if the administrator has set a probe."""
         while True:
             await asyncio.sleep(self._timing.local_check)
-            rules, is_ours = self._driver.rules, self._config().check.is_built_in
-            if is_served() or rules.paused or not is_ours:
+            rules, check = self._driver.rules, self._config().check
+            if is_served() or rules.paused or not check.is_built_in:
                 self._end_silence()
                 continue
             sign, patience = (
@@ -115,8 +115,9 @@ class HangWatch:
             # Read the peers' reports after the two calls above, because the calls may take long.
             if served_peers(rules, self._driver.state):
                 self._end_silence()
+            chosen = check.timeout if check.is_timeout_chosen else 0
             is_overdue = not isinstance(patience, Exception) and (
-                time.monotonic() - self._silent_since > max(patience, self._timing.hung)
+                time.monotonic() - self._silent_since > max(patience, chosen, self._timing.hung)
             )
             self._apply(None if isinstance(sign, Exception) else sign, is_overdue=is_overdue)
 

@@ -182,7 +182,7 @@ class SlurmService(Service):
         """
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
-        seconds = max(check.timeout, patience) if check.is_built_in else check.timeout
+        seconds = check.timeout if check.is_timeout_chosen else max(check.timeout, patience)
         ran = self._run(*QUERY, seconds=seconds, leads=leads)
         self._has_failed = ran.code != 0
         if ran.code == 0:

@@ -46,7 +46,7 @@ class Silent(Module):
 
 
 @asynccontextmanager
-async def pool_with(process, module, home, monkeypatch, count):
+async def pool_with(process, module, home, monkeypatch, count, **probe):
     starts = []
 
     def start(supervisor, effect):
@@ -60,7 +60,7 @@ async def pool_with(process, module, home, monkeypatch, count):
     (home / "slurmctld").symlink_to("/bin/true")
 
     def with_module(config):
-        check = CheckSpec(interval=0.01, failures=1, is_built_in=True)
+        check = CheckSpec(interval=0.01, failures=1, is_built_in=True, **probe)
         spec = replace(config.controllee, argv=(str(home / "slurmctld"),))
         return replace(config, scheduler="slurm", controllee=spec, check=check)
 
@@ -109,6 +109,17 @@ async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order
             module.silent_for, module.wait, module.looks = silent_for, wait, 0
             tell(process, order)
             await until(lambda: module.looks > 3 * SAMPLES)
+            assert not starts
+
+
+@pytest.mark.full
+async def test_nothing_is_restarted_within_a_raised_timeout(tmp_path, monkeypatch):
+    module, probe = Silent(), {"timeout": 3600, "is_timeout_chosen": True}
+    with running() as process:
+        async with pool_with(process, module, tmp_path, monkeypatch, 1, **probe) as (_, _, starts):
+            module.silent_for, module.looks = {True}, 0
+            tell(process, "deadlock")
+            await until(lambda: starts or module.looks > 3 * SAMPLES)
             assert not starts
 
 
