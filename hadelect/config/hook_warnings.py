@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 from hadelect.config.model import Config
-from hadelect.config.shared_place import guard_command, mount_point_of, mounts_to_guard
+from hadelect.config.shared_place import mount_point_of, mounts_to_guard
 from hadelect.system.paths import is_file, real_path
 
 # The PATH that a systemd service gets.
@@ -31,9 +31,9 @@ def missing_arping(config: Config) -> tuple[str, ...]:
 
 
 def missing_guard(config: Config) -> tuple[str, ...]:
-    """Return a warning for each shared file system of STATE_FILE that HAD_PRE_START does not check.
+    """Return a warning for each shared file system of STATE_FILE that nothing checks.
 
-    If that file system is not mounted, the scheduler would start on an empty directory.
+    If that file system is not mounted, the scheduler may start on the directory below it.
     """
     if config.replication is not None or config.witness:
         return ()
@@ -42,10 +42,11 @@ def missing_guard(config: Config) -> tuple[str, ...]:
     points = [one for one in mounts_to_guard(config.state_files, lock_file) if one != own_disk]
     hook = dict(config.actions).get("HAD_PRE_START")
     return tuple(
-        f"STATE_FILE: while {point} is not mounted, {config.controllee.name} would start without"
-        f" its state; let HAD_PRE_START run `{guard_command(points)}`"
+        f"STATE_FILE: while {point} is not mounted, {config.controllee.name} may start without"
+        f" its state; write HAD_STATE_MOUNTS = {', '.join(map(str, points))}"
         for point in points
-        if hook is None or not _looks_after_mount(hook.argv, point)
+        if point not in map(real_path, config.state_mounts)
+        and not (hook and _looks_after_mount(hook.argv, point))
     )
 
 

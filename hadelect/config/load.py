@@ -359,6 +359,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         max_flight=_max_flight(settings),
         lock_file=settings.path("HAD_LOCK_FILE"),
         state_files=settings.paths("STATE_FILE") if settings.is_set("STATE_FILE") else (),
+        state_mounts=settings.paths("HAD_STATE_MOUNTS"),
         service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),

@@ -168,6 +168,7 @@ class Config:
     max_flight: int = 16_000_000  # In bytes. 0 means that the flight recorder is off.
     lock_file: Path | None = None
     state_files: tuple[Path, ...] = ()  # STATE_FILE if it is set, and never its default.
+    state_mounts: tuple[Path, ...] = ()  # Set by HAD_STATE_MOUNTS.
     service_address: ServiceAddress | None = None
     replication: ReplicationSpec | None = None  # None on a witness, and without replication.
     # A witness has no `replication`, but needs REPLICATION_MAX_LAG to judge the head nodes' copies.
@@ -195,6 +196,10 @@ class Config:
     def shared_state(self) -> tuple[Path, ...]:
         """Return the paths of a head node's state if they are not replicated."""
         return () if self.replication or self.witness else self.state_files
+
+    @property
+    def checks_state_before_start(self) -> bool:
+        return bool(self.shared_state or self.state_mounts) and not self.witness
 
     @property
     def saved_copies(self) -> Path:

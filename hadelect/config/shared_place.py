@@ -1,7 +1,6 @@
 """Warns if the file system of the lock or of a shared state is unsuitable or not mounted."""
 
-import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from hadelect.config.model import Address, Config
@@ -11,7 +10,6 @@ from hadelect.system.paths import is_dir, is_mount, real_path
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
-MOUNTPOINT = "/usr/bin/mountpoint"
 # No other machine sees these file systems, unless this machine exports them.
 LOCAL_FILE_SYSTEMS = (
     "bcachefs",
@@ -113,14 +111,6 @@ def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]
     """
     certain = {ROOT, mount_point_of(lock_file)} if lock_file else {ROOT}
     return [point for point in dict.fromkeys(map(mount_point_of, state)) if point not in certain]
-
-
-def guard_command(points: Sequence[Path]) -> str:
-    """Return a command for HAD_PRE_START that fails unless all these points are mounted."""
-    if len(points) < 2:
-        return f"{MOUNTPOINT} -q {shlex.quote(str(points[0]))}" if points else ""
-    each = f'for point; do {MOUNTPOINT} -q "$point" || exit; done'
-    return shlex.join(("/bin/sh", "-c", each, "sh", *map(str, points)))
 
 
 def _nearest(path: Path, places: Iterable[Path]) -> Path:

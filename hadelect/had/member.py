@@ -7,6 +7,7 @@ process, as they do in tests.
 import asyncio
 import secrets
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any, Protocol
 
 from hadelect import __version__
@@ -43,7 +44,7 @@ from hadelect.had.replication_client import client_of
 from hadelect.had.service.actions import call
 from hadelect.had.service.watch import ServiceWatch, WatchDeps
 from hadelect.had.service_address import AddressKeeper, AddressKeeperDeps
-from hadelect.had.shared_state import refresh
+from hadelect.had.shared_state import missing_mount, refresh
 from hadelect.had.stand_in import StandIn
 from hadelect.had.telemetry.advertising import Advertising
 from hadelect.had.telemetry.event_log import EventLog, EventReaders
@@ -417,7 +418,7 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The end of a hook is held back if built-in work must follow that hook: the refresh of a
+        The end of a hook is held back if built-in work must follow that hook: the check of a
         shared state, and then a step of the scheduler's module (`ServiceActions.takes`).
         """
         if isinstance(event, ActionFinished) and self._needs_refresh_after(event):
@@ -426,14 +427,21 @@ class Member:
             self._pass_on(event)
 
     def _needs_refresh_after(self, ran: ActionFinished) -> bool:
-        if not self.config.shared_state or ran.outcome is not Outcome.DONE:
+        if not self.config.checks_state_before_start or ran.outcome is not Outcome.DONE:
             return False
         hook = self.driver.state.hooks.running
         return hook is not None and (hook.id, hook.action) == (ran.id, ActionKind.PRE_START)
 
     async def _refresh_after(self, ran: ActionFinished) -> None:
-        state = self.config.shared_state
-        if error := await call(lambda: refresh(state)):
+        state, points = self.config.shared_state, self.config.state_mounts
+        missing = await call(lambda: missing_mount(state, points))
+        if isinstance(missing, Path):
+            because = f"hadelect's own check has found that {missing} is not mounted"
+            ran = ActionFinished(ran.id, Outcome.FAILED, because)
+        elif missing and points:
+            because = f"hadelect's own check of HAD_STATE_MOUNTS has failed: {missing}"
+            ran = ActionFinished(ran.id, Outcome.FAILED, because)
+        elif error := missing or await call(lambda: refresh(state)):
             because = f"the refresh of STATE_FILE has failed ({error})"
             self.note(f"{because}; the scheduler may read older files", warning=True)
         self._pass_on(ran)

@@ -1,4 +1,4 @@
-"""Makes this machine forget the old names in a shared state, before the scheduler starts.
+"""Checks that a shared state is mounted, and forgets its old names, before the scheduler starts.
 
 An NFS client trusts the names that it knows for up to a minute. If another head node has saved a
 file by renaming since then, the name still leads to the previous file. When a directory is opened,
@@ -11,11 +11,32 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
-from hadelect.system.paths import real_path
+from hadelect.config.shared_place import mount_point_of
+from hadelect.system.mounts import is_mounted
+from hadelect.system.paths import is_file, real_path
 
 # Each directory costs a request to the file server, and a state may have one for each job.
 MOST_DIRECTORIES = 200
 MOST_NAMES = 5000
+
+
+def missing_mount(state: Sequence[Path], points: Sequence[Path]) -> Path | None:
+    """Return a mount point of the state at which nothing is mounted. Call this in a thread.
+
+    Without `points`, /etc/fstab names them. Such a line may be out of date, so it counts only for
+    a path without any file.
+    """
+    if points:
+        return next((point for point in points if not is_mounted(point)), None)
+    for path in state:
+        point = mount_point_of(path)
+        if point.name and not is_mounted(point) and not _has_files(path):
+            return point
+    return None
+
+
+def _has_files(path: Path) -> bool:
+    return is_file(path) or None in _level_by_level(path)
 
 
 def refresh(state: Sequence[Path]) -> None:

@@ -150,22 +150,19 @@ class Recipe:
         """Return the unit whose settings the scheduler loses under hadelect, or ""."""
         return self.unit or self.staying_unit
 
-    def lines(self, guard: str) -> str:
+    def lines(self) -> str:
         """Return the lines of hadelect.conf that start the scheduler.
 
         `init` calls this once, on the first machine, and all members get the same text. The lines
         must set HAD_CONTROLLEE and the program's path. They should set HAD_SCHEDULER if the module
         has a `Service`. `init` itself adds the members, TLS, the service address and STATE_FILE.
-
-        `guard` is a command that must succeed before each start, or "". It checks that a shared
-        state is mounted. End the text with `guard_lines(guard)`.
         """
         return f"""\
 # It must stay in the foreground. A probe: SCHEDULER_CHECK = COMMAND.
 HAD_CONTROLLEE = SCHEDULER
 SCHEDULER      = {self.program}
 SCHEDULER_ARGS = {self._arguments}
-{guard_lines(guard)}"""
+"""
 
     # --- What the administrator does ---
 
@@ -290,11 +287,6 @@ def environ_of(spec: ControlleeSpec | None) -> dict[str, str]:
     home = Path(spec.argv[0]).parent
     path = f"{home}:{home.parent / 'bin'}:{os.environ.get('PATH', '')}:{SYSTEM_PATH}"
     return {**os.environ, "PATH": path, **dict(spec.environment)}
-
-
-def guard_lines(guard: str) -> str:
-    """Return the lines of hadelect.conf that run `guard` before each start, or "" without one."""
-    return guard and f"HAD_PRE_START = {guard}\nHAD_POST_STOP = /bin/true\n"
 
 
 def quoted_list(words: Iterable[str], separator: str) -> str:

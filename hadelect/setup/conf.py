@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +14,6 @@ from hadelect.config.schema import LONG_LEASE
 from hadelect.config.shared_place import (
     CLUSTER,
     LOCAL_FILE_SYSTEMS,
-    guard_command,
     mounts_to_guard,
     unmounted,
 )
@@ -35,6 +35,13 @@ CHOSEN = re.compile(
     re.IGNORECASE,
 )
 LEASE = "HAD_LEASE_DURATION"
+WHY_THE_MOUNTS = "# The scheduler starts only while these file systems are mounted."
+# What `init` wrote instead of HAD_STATE_MOUNTS, up to release 0.5.0.
+MOUNT_HOOK = re.compile(
+    r"^HAD_PRE_START = (/usr/bin/mountpoint -q|/bin/sh -c 'for point;.*done' sh) (?P<points>.*)\n"
+    r"HAD_POST_STOP = /bin/true\n",
+    re.MULTILINE,
+)
 WHY_THE_LEASE = (
     "# A long lease lets the scheduler survive a short network outage. A failover takes this long."
 )
@@ -132,8 +139,9 @@ def _lock_beside(state: Path) -> Path:
 
 def text_of(request: InitRequest, choice: Choice, path: Path) -> str:
     """Return the text of the new pool's hadelect.conf, which `path` names. Raises SetupError."""
-    lease = _lease_for(_text_with(request, choice, lease=""), path)
-    return _text_with(request, choice, lease)
+    guard = _guard_for(request, choice, path)
+    lease = _lease_for(_text_with(request, choice, guard, lease=""), path)
+    return _text_with(request, choice, guard, lease)
 
 
 def _lease_for(text: str, path: Path) -> str:
@@ -155,7 +163,7 @@ def _needs_long_lease(settings: Settings) -> bool:
     return needs_long_lease(pool.controllee, pool.state)
 
 
-def _text_with(request: InitRequest, choice: Choice, lease: str) -> str:
+def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> str:
     witnesses = ", ".join(entry.name for entry in request.witnesses)
     manual = "See `man hadelect.conf`."
     parts = [
@@ -172,7 +180,7 @@ def _text_with(request: InitRequest, choice: Choice, lease: str) -> str:
         "HAD_TLS_CERT = $(CONFIG_ROOT)/tls/cert.pem",
         "HAD_TLS_KEY  = $(CONFIG_ROOT)/tls/key.pem",
         "HAD_TLS_CA   = $(CONFIG_ROOT)/tls/ca.pem\n",
-        request.scheduler.lines(_guard(request, choice)),
+        request.scheduler.lines() + guard,
         _address_lines(request.address),
         _state_lines(request, choice),
         *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in request.settings),
@@ -208,11 +216,18 @@ def require_as_meant(text: str, path: Path) -> None:
                 )
 
 
-def _guard(request: InitRequest, choice: Choice) -> str:
-    """Return the command that checks before each start that the shared state is mounted, or ""."""
-    return (
-        guard_command(mounts_to_guard(request.state, choice.lock_file)) if choice.is_shared else ""
-    )
+def _guard_for(request: InitRequest, choice: Choice, path: Path) -> str:
+    """Return the lines that make HAD check the mounts of a shared state, or "".
+
+    An existing file keeps its hook, so that `init` changes nothing in a pool of an older release.
+    """
+    points = mounts_to_guard(request.state, choice.lock_file) if choice.is_shared else []
+    if not points:
+        return ""
+    hook = MOUNT_HOOK.search(decoded(content_of(path) or b""))
+    if hook and hook["points"] == shlex.join(map(str, points)):
+        return hook[0]
+    return f"\n{WHY_THE_MOUNTS}\nHAD_STATE_MOUNTS = {', '.join(map(str, points))}\n"
 
 
 def _address_lines(address: ServiceAddress | None) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from hadelect.config.commands import FENCE, uid_of, why_not_runnable
 from hadelect.config.model import Config
 from hadelect.schedulers.machine import may_not_run
+from hadelect.system.mounts import is_mounted
 from hadelect.system.text import printable
 
 LONGEST_FIRST_LINE = 256  # The kernel reads at most this many bytes of a script's #! line.
@@ -31,6 +32,9 @@ def unmet_start_needs(config: Config) -> Iterator[str]:
     for variable, argv in needed.items():
         if argv and (why := why_not_runnable(argv[0]) or _lacks_interpreter(argv[0])):
             yield f"{variable}: {argv[0]} {why}"
+    for point in () if "HAD_PRE_START" in needed else config.state_mounts:  # A hook may mount it.
+        if not is_mounted(point):
+            yield f"HAD_STATE_MOUNTS: nothing is mounted at {point}; mount it, or correct the path"
     if other := scheduler.external:
         for suffix, argv in (("_START", other.start), ("_STATUS", other.status)):
             if argv and shutil.which(argv[0]) is None:

@@ -216,7 +216,7 @@ def actions_of(config: Config) -> tuple[ActionKind, ...]:
     for that scheduler at these points. A shared state needs such work before each start.
     """
     kinds = [ActionKind(key) for key, _ in config.actions]
-    if config.shared_state:
+    if config.checks_state_before_start:
         kinds.append(ActionKind.PRE_START)
     if config.scheduler and not config.witness:
         kinds += [

@@ -4,6 +4,7 @@ This table also shows a bind mount within one file system, which a comparison of
 would miss.
 """
 
+import contextlib
 import os
 import re
 from functools import lru_cache
@@ -67,6 +68,19 @@ def _path(word: bytes) -> Path:
     return Path(
         os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda octal: bytes([int(octal[1], 8)]), word))
     )
+
+
+def is_mounted(point: Path) -> bool:
+    """Return whether a file system is mounted at `point`, if need be by an automounter."""
+
+    def is_listed(path: Path) -> bool:
+        return any(one.point == path and one.file_system != "autofs" for one in mounts())
+
+    if is_listed(point):  # This does not wait for a file server.
+        return True
+    with contextlib.suppress(OSError):
+        os.close(os.open(point, os.O_RDONLY | os.O_DIRECTORY))
+    return is_listed(Path(os.path.realpath(point)))
 
 
 def mount_holding(directory: Path) -> Mount | None:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.config.model import ActionSpec
 from hadelect.core.frozen import replace
 from hadelect.had import shared_state
 from hadelect.had.shared_state import MOST_DIRECTORIES, refresh
@@ -78,3 +79,12 @@ async def test_the_start_waits_for_the_file_server_but_had_does_not(tmp_path, mo
         assert not only.supervisor.running
         answers.set()
         await until(lambda: only.supervisor.running)
+
+
+@pytest.mark.ci
+async def test_a_hook_does_not_replace_the_check_of_the_mount(tmp_path) -> None:
+    hooks = (("HAD_PRE_START", ActionSpec("HAD_PRE_START", ("/bin/true",), 10)),)
+    configured = partial(replace, state_mounts=(tmp_path,), actions=hooks)
+    async with pool_of(tmp_path, 1, configured) as (only,):
+        await until(lambda: f"{tmp_path} is not mounted" in str(only.member.status()))
+        assert not only.supervisor.running

@@ -24,7 +24,7 @@ def test_the_shadows_get_a_range_unless_they_have_one(tmp_path, monkeypatch, own
     (tmp_path / "conf").write_text(f"SBIN = {tmp_path}\nSPOOL = {tmp_path}\n{own}\n")
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setenv("CONDOR_CONFIG", str(tmp_path / "conf"))
-    text = f"HAD_LIST = cm1:51450\nSTATE_FILE = /ha\n{ScheddRecipe().lines('')}"
+    text = f"HAD_LIST = cm1:51450\nSTATE_FILE = /ha\n{ScheddRecipe().lines()}"
     pool = Pool.of(settings_in(text, tmp_path / "hadelect.conf"))
     assert dict(pool.controllee.environment).get("_CONDOR_LOWPORT") == written
     (step,) = [one for one in ScheddRecipe(pool.controllee).preparations(pool) if not one.commands]

@@ -1,6 +1,6 @@
 """No scheduler starts on the empty directory below a share that is not mounted."""
 
-import subprocess
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,11 +8,12 @@ import pytest
 
 from hadelect.config import shared_place
 from hadelect.config.load import load
+from hadelect.had.shared_state import missing_mount
 from tests.mounting import bound
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
 
 SHARED = (*PROGRAM, *MEMBERS, "--state-is", "shared")
-WARNING = "would start without its state"
+WARNING = "may start without its state"
 
 
 @pytest.fixture
@@ -24,8 +25,8 @@ def share(tmp_path: Path) -> Iterator[Path]:
 
 
 def may_start(machine: Machine) -> bool:
-    hook = dict(load(machine.conf).actions)["HAD_PRE_START"]
-    return subprocess.run(hook.argv, check=False).returncode == 0
+    config = load(machine.conf, ["HAD_PRE_START=/bin/true"])
+    return missing_mount(config.shared_state, config.state_mounts) is None
 
 
 @pytest.mark.full
@@ -38,12 +39,13 @@ def test_every_share_of_the_state_is_guarded(machine: Machine, share: Path, has_
         printed = machine.init(*SHARED, *mode, "--state", f"{share}/a,{second}/b").stdout
         assert may_start(machine)
     assert not may_start(machine)
+    assert f"nothing is mounted at {second}" in machine.warned()
     assert WARNING not in printed
 
 
 def test_the_share_of_the_lock_needs_no_guard(machine: Machine, share: Path):
     assert WARNING not in machine.init(*SHARED, "--state", share).stdout
-    assert "HAD_PRE_START" not in machine.conf.read_text()
+    assert "HAD_STATE_MOUNTS" not in machine.conf.read_text()
 
 
 @pytest.mark.full
@@ -57,11 +59,14 @@ def test_the_share_of_the_lock_needs_no_guard(machine: Machine, share: Path):
         ("{share}/hook", False),
     ],
 )
-def test_a_hook_that_replaces_the_guard(machine: Machine, share: Path, hook: str, is_warned: bool):
+def test_a_file_without_the_mounts_needs_a_hook(
+    machine: Machine, share: Path, hook: str, is_warned: bool
+):
     (share / "hook").write_text('#!/bin/sh\nmount "$STATE"\n')
     (share / "hook").chmod(0o755)
     setting = f"HAD_PRE_START={hook.format(share=share)}"
-    printed = machine.init(*SHARED, *WITNESS, "--state", share, "--set", setting).stdout
+    settings = ("--set", setting, "--set", "HAD_STATE_MOUNTS=")
+    printed = machine.init(*SHARED, *WITNESS, "--state", share, *settings).stdout
     assert (WARNING in printed) == is_warned
 
 
@@ -71,4 +76,26 @@ def test_check_config_warns_while_the_share_is_away(machine: Machine, tmp_path: 
     (tmp_path / "fstab").write_text(f"files:/state {tmp_path}/share nfs defaults 0 0\n")
     monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
     printed = machine.warned()
-    assert f"let HAD_PRE_START run `/usr/bin/mountpoint -q {tmp_path}/share`" in printed
+    assert f"write HAD_STATE_MOUNTS = {tmp_path}/share" in printed
+
+
+def test_a_line_in_fstab_prevents_only_a_start_without_files(tmp_path: Path, monkeypatch):
+    state = tmp_path / "share/jobs"
+    (state / "hash.0").mkdir(parents=True)
+    assert missing_mount([state], []) is None
+    (tmp_path / "fstab").write_text(f"files:/state {tmp_path}/share nfs defaults 0 0\n")
+    monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
+    assert missing_mount([state], []) == state.parent
+    (state / "hash.0/job").touch()
+    assert missing_mount([state], []) is None
+    assert missing_mount([state], [state.parent]) == state.parent
+
+
+def test_init_changes_nothing_in_a_file_whose_hook_checks_the_mount(machine: Machine, share: Path):
+    """Release 0.5.0 wrote such a file."""
+    machine.init(*SHARED, *WITNESS, "--state", share)
+    hook = f"HAD_PRE_START = /usr/bin/mountpoint -q {share}\nHAD_POST_STOP = /bin/true\n"
+    older, count = re.subn(r"\n#.*\nHAD_STATE_MOUNTS.*\n", hook, machine.conf.read_text())
+    machine.conf.write_text(older)
+    assert WARNING not in machine.init(*SHARED, *WITNESS, "--state", share).stdout
+    assert (count, machine.conf.read_text()) == (1, older)

@@ -24,7 +24,6 @@ from hadelect.schedulers.recipe import (
     SetupError,
     deploy,
     environ_of,
-    guard_lines,
     host_in,
     installed,
     short_name,
@@ -143,7 +142,7 @@ class NegotiatorRecipe(CondorRecipe):
         usual = f"{self._settings['SPOOL']}/Accountantnew.log"
         self.state = (Path(self._settings["ACCOUNTANT_DATABASE_FILE"] or usual),)
 
-    def lines(self, guard: str) -> str:
+    def lines(self) -> str:
         has_primary = self._settings["HAD_USE_PRIMARY"].lower() in parser.TRUE
         environment = self._environment()
         return f"""\
@@ -154,7 +153,7 @@ NEGOTIATOR      = {self.program}
 NEGOTIATOR_ARGS = -f
 {environment and f"NEGOTIATOR_ENVIRONMENT = {environment}"}
 {"HAD_USE_PRIMARY = true" * has_primary}
-{guard_lines(guard)}"""
+"""
 
     def _collector_line(self, pool: Pool) -> list[tuple[CondorDefinition, str]]:
         """Return COLLECTOR_HOST's line and a new value with all head nodes, or [] if it has all."""
@@ -358,7 +357,7 @@ class ScheddRecipe(CondorRecipe):
     def may_be_new(self) -> bool:
         return True
 
-    def lines(self, guard: str) -> str:
+    def lines(self) -> str:
         own = (
             "_CONDOR_SPOOL=$(STATE_FILE)",
             f"_CONDOR_JOB_QUEUE_LOG=$(STATE_FILE)/{JOB_LOG}",
@@ -376,7 +375,7 @@ SCHEDD         = {self.program}
 SCHEDD_ARGS    = -f -p {self.PORT}
 SCHEDD_ENVIRONMENT  = {environment}
 SCHEDD_STOP_TIMEOUT = 120
-{guard_lines(guard)}"""
+"""
 
     def _shadow_ports(self, environment: Iterable[tuple[str, str]] = ()) -> str:
         """Return the range of ports at which the shadows listen, in words, or "" if none is set."""

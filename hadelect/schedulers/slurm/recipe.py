@@ -14,7 +14,6 @@ from hadelect.schedulers.recipe import (
     Pool,
     Recipe,
     SetupError,
-    guard_lines,
     installed,
     quoted_list,
 )
@@ -102,7 +101,7 @@ class SlurmRecipe(Recipe):
             variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
         return options, variables
 
-    def lines(self, guard: str) -> str:
+    def lines(self) -> str:
         words = [word for letter, value in self._options for word in (f"-{letter}", value) if word]
         variables = [f"{name}={value}" for name, value in self._variables.items()]
         more = f"SLURMCTLD_ARGS = {quoted_list(words, ' ')}\n" if words else ""
@@ -115,7 +114,7 @@ HAD_CONTROLLEE = SLURMCTLD
 SLURMCTLD      = {self.program.replace("$", "$(DOLLAR)")}
 {more}SLURMCTLD_STOP_TIMEOUT = 60
 SLURMCTLD_START_GRACE  = 120
-{guard_lines(guard)}"""
+"""
 
     def takeover(self, pool: Pool) -> list[str]:
         commands = super().takeover(pool)

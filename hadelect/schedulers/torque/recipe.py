@@ -13,7 +13,6 @@ from hadelect.schedulers.recipe import (
     Pool,
     Recipe,
     SetupError,
-    guard_lines,
     host_in,
     installed,
 )
@@ -57,7 +56,7 @@ class TorqueRecipe(Recipe):
         self.members = list(map(host_in, self._servers)) if len(self._servers) > 1 else []
         self.state = (self._home / STATE,)
 
-    def lines(self, guard: str) -> str:
+    def lines(self) -> str:
         return f"""\
 # hadelect checks that users are served, stops pbs_server with `qterm`, and repairs its state.
 HAD_SCHEDULER   = torque
@@ -68,7 +67,7 @@ PBS_SERVER_ARGS = -D -d {self._quoted("")}
 # If `qterm` has failed, pbs_server refuses jobs for this long, and is then killed.
 PBS_SERVER_STOP_TIMEOUT = 15
 PBS_SERVER_START_GRACE  = 120
-{guard_lines(guard)}"""
+"""
 
     def _quoted(self, name: str | Path) -> str:
         """Return the path of `name` below PBS_HOME, quoted for a shell."""
