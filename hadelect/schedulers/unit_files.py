@@ -9,7 +9,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
@@ -32,8 +32,11 @@ DIRECTORIES = (
     "lib/systemd/system",
     "run/systemd/generator.late",
 )
+PREFIXES = "@-:+!"  # These may stand before the program in ExecStart=.
 OF_PACKAGES = ("usr", "lib")
 UNIT_NAME = re.compile(r".+\.(service|socket|target|timer|path|mount|automount|swap|slice|scope)")
+# What these specifiers mean in every system unit.
+PLACES = {"C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t": "/run"}
 MAX_FILE_BYTES = 1 << 20
 ASSIGNMENT = re.compile(
     r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
@@ -97,6 +100,36 @@ class UnitFiles:
     def settings_of(self, unit: str) -> list[Setting]:
         return settings_in([*self.files_of(unit)[:1], *self.drop_ins(unit)])
 
+    def services_that_start(self, program: str) -> list[str]:
+        """Return the services with this program in ExecStart=."""
+        services = (unit for unit in self.units() if unit.endswith(".service"))
+        return [
+            unit
+            for unit in services
+            for command in values_of(self.settings_of(unit), "ExecStart")[-1:]
+            if command.lstrip(PREFIXES).split()[:1] == [program]
+        ]
+
+    def variables_of_files(self, settings: Iterable[Setting]) -> dict[str, str]:
+        """Return the variables of the lines `EnvironmentFile=`, which override `Environment=`."""
+        variables: dict[str, str] = {}
+        for value in values_of(settings, "EnvironmentFile"):
+            with contextlib.suppress(SetupError):
+                variables |= variables_in(self.root / value.lstrip("-/"))
+        return variables
+
+    def command_of(self, unit: str) -> list[str]:
+        """Return the words of ExecStart= with its variables replaced, or [] if there are none."""
+        settings = resolved(self.settings_of(unit), unit)
+        variables = environment_of(settings) | self.variables_of_files(settings)
+        words: list[str] = []
+        for word in words_in("".join(values_of(settings, "ExecStart")[-1:]).lstrip(PREFIXES)):
+            if re.fullmatch(r"\$\w+", word):
+                words += words_in(variables.get(word[1:], ""))
+            else:
+                words.append(re.sub(r"\$\{(\w+)\}", lambda one: variables.get(one[1], ""), word))
+        return words
+
     def links(self, unit: str, *kinds: str) -> list[Path]:
         """Return the links in UNIT.wants or UNIT.requires, for the kinds "wants" and "requires"."""
         found = (path for kind in kinds for path in self._inside(f"{unit}.{kind}"))
@@ -113,6 +146,17 @@ class UnitFiles:
 def full_name(unit: str) -> str:
     """Return slurmctld.service for slurmctld, as `systemctl` understands a name."""
     return unit if UNIT_NAME.fullmatch(unit) else f"{unit}.service"
+
+
+def resolved(settings: Iterable[Setting], unit: str) -> list[Setting]:
+    """Replace the specifiers, such as %p, that have the same value on every machine."""
+    stem = unit.rpartition(".")[0]
+    prefix, _, instance = stem.partition("@")
+    known = {**PLACES, "n": unit, "N": stem, "p": prefix, "i": instance}
+    return [
+        replace(one, value=re.sub("%(.)", lambda found: known.get(found[1], found[0]), one.value))
+        for one in settings
+    ]
 
 
 def _template_of(unit: str) -> str:
@@ -166,6 +210,13 @@ def values_of(settings: Iterable[Setting], name: str) -> list[str]:
     for setting in (one for one in settings if one.name == name):
         values = [*values, setting.value] if setting.value else []
     return values
+
+
+def words_in(text: str) -> list[str]:
+    try:
+        return shlex.split(text)
+    except ValueError:
+        return text.split()
 
 
 def environment_of(settings: Iterable[Setting]) -> dict[str, str]:

@@ -18,7 +18,7 @@ from hadelect.had.foreign import find_foreign, scheduler_of
 from hadelect.schedulers.machine import listening_ports, run_tool
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
-from hadelect.schedulers.unit_files import UnitFiles, values_of
+from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system.paths import is_dir
 
 POLL_SECONDS = 0.2
@@ -60,7 +60,7 @@ class OwnScheduler:
         The list is empty on a witness, and if --unit has named the scheduler's unit.
         """
         is_known = self._config.witness or self.recipe.unit or self.recipe.example
-        return [] if is_known else units_that_start(self.recipe.program, UnitFiles())
+        return [] if is_known else UnitFiles().services_that_start(self.recipe.program)
 
     def _recipe(self) -> Recipe:
         """Return the `Recipe` that has the commands to stop and start the scheduler's own service.
@@ -106,8 +106,9 @@ class OwnScheduler:
         """
         if (unit := self.recipe.unit) and _systemctl("is-active", unit):
             raise SetupError(
-                f"the unit {unit} is active, but does not run the program and the configuration"
-                " that hadelect.conf names. Correct hadelect.conf, or stop that unit yourself"
+                f"the unit {unit} is active, but its program, its user or its configuration is not"
+                " the one that hadelect.conf names. Correct hadelect.conf. Stop that unit yourself"
+                " only if you want this difference"
             )
 
     # --- The commands ---
@@ -218,20 +219,9 @@ def state_changed(pool: Pool) -> int:
     return int(max(_times_in(pool.state), default=0))
 
 
-def units_that_start(program: str, files: UnitFiles) -> list[str]:
-    """Return the services with this program in ExecStart=."""
-    services = (unit for unit in files.units() if unit.endswith(".service"))
-    return [
-        unit
-        for unit in services
-        for command in values_of(files.settings_of(unit), "ExecStart")[-1:]
-        if command.lstrip("@-:+!").split()[:1] == [program]
-    ]
-
-
 def unit_of(pid: int, program: str) -> str:
     """Return the service that has started `program` as its main process `pid`, or ""."""
-    for unit in units_that_start(program, UnitFiles()):
+    for unit in UnitFiles().services_that_start(program):
         asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
         if run_tool(asked, ANSWER_SECONDS).output.strip() == str(pid):
             return unit

@@ -1,4 +1,4 @@
-"""Finds what the site has added to the scheduler's own unit, and where it belongs under hadelect.
+"""Finds the settings of the scheduler's own unit, and where they belong under hadelect.
 
 hadelect's unit also runs the supervisor and HAD, so it gets only settings that cannot harm them:
 
@@ -7,6 +7,8 @@ hadelect's unit also runs the supervisor and HAD, so it gets only settings that 
   hadelect.conf, because they may contain secrets, and every user may read hadelect.conf.
 - Other variables and the user go into hadelect's configuration, and reach only the scheduler.
 - Any other setting is only reported. A comment in hadelect's unit records that it was left out.
+
+The recipe of a known scheduler replaces its packaged unit, apart from the variables.
 """
 
 import re
@@ -24,10 +26,12 @@ from hadelect.schedulers.unit_files import (
     environment_of,
     full_name,
     parse,
+    resolved,
     settings_in,
     text_of,
     values_of,
     variables_in,
+    words_in,
 )
 from hadelect.setup import dependents
 from hadelect.setup.dependents import RELOAD, REQUIRING, WANTING, Advice
@@ -57,6 +61,10 @@ COUNTERPARTS = {
     "Environment": "{}_ENVIRONMENT",
     "EnvironmentFile": "{}_ENVIRONMENT",
 }
+# Without one of these, a program that no module knows may work on other files than before.
+CHOOSING_FILES = re.compile(
+    r"ExecStart|Environment.*|(Dynamic)?User|(Working|Root|State)Directory|RootImage|BindPaths"
+)
 LEFT_OUT = "# Left out: "
 CONF = "hadelect.conf"
 
@@ -76,22 +84,40 @@ def advice_on_units(
 ) -> list[Advice]:
     """Return the steps that remove dependencies on the scheduler's unit and keep its settings."""
     advice = list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
-    if recipe.former_unit:
-        advice += SiteSettings(recipe, spec, files, planned).advice(conf)
+    if unit := recipe.former_unit or _unit_with_command(spec.argv, files):
+        advice += SiteSettings(full_name(unit), recipe, spec, files, planned).advice(conf)
     return advice
 
 
+def _unit_with_command(argv: Sequence[str], files: UnitFiles) -> str:
+    """Return the only service that keeps exactly this command running, or ""."""
+    units = [
+        unit
+        for unit in (files.services_that_start(argv[0]) if argv else ())
+        if files.command_of(unit) == list(argv)
+        and "@." not in unit
+        and "oneshot" not in values_of(files.settings_of(unit), "Type")
+    ]
+    return units[0] if len(units) == 1 else ""
+
+
 class SiteSettings:
-    """Compares the site's additions to the scheduler's unit with what hadelect has."""
+    """Compares the settings of the scheduler's unit with what hadelect has."""
 
     def __init__(
-        self, recipe: Recipe, spec: ControlleeSpec, files: UnitFiles, planned: Sequence[File] = ()
+        self,
+        unit: str,
+        recipe: Recipe,
+        spec: ControlleeSpec,
+        files: UnitFiles,
+        planned: Sequence[File],
     ) -> None:
         """`planned` has the files that `init` is about to write."""
         self._recipe, self._spec, self._files = recipe, spec, files
-        self._unit = full_name(recipe.former_unit)
-        self._all = files.settings_of(self._unit)
-        self._added = [one for one in _additions(self._unit, files) if one.value]
+        self._unit = unit
+        self._all = resolved(files.settings_of(unit), unit)
+        lost = resolved(_additions(unit, files), unit) if recipe.example else self._all
+        self._added = [one for one in lost if one.value]
         had = f"{HAD_UNIT}.service"
         texts = [text_of(file) for file in (*files.files_of(had)[:1], *files.drop_ins(had))]
         texts += [one.content.decode() for one in planned if HAD_UNIT.plain in str(one.path)]
@@ -104,21 +130,39 @@ class SiteSettings:
         lacks = [one for one in dict.fromkeys(found) if one.name not in self._left_out]
         if not lacks:
             return
-        sources = dict.fromkeys(map(str, (*(one.file for one in self._added), *self._links())))
+        named = [*(one.file for one in self._added), *self._links()]
+        sources = dict.fromkeys(map(str, named or self._files.files_of(self._unit)[:1]))
         text = f"Under hadelect, the scheduler does not get the settings of {', '.join(sources)}."
         if left_out := [self._with_counterpart(one.name) for one in lacks if not one.place]:
             text += f" These cannot be copied, so decide about each: {', '.join(left_out)}."
+        choosing = [one.name for one in lacks if self._may_choose_files(one)]
+        if choosing:
+            text += (
+                f" Without {', '.join(choosing)}, the program may work on other files than now."
+                " Rule that out first, for example with a script that starts the program."
+            )
         if any(one.line.startswith("Wants=") for one in lacks):
             text += " A unit in Wants= then also runs while this machine is a standby."
         text += " Type this here, and on each other head node that does not print this step:"
         commands = (*self._for_conf(lacks, conf), *self._for_unit(lacks))
-        yield Advice(Instruction(text, commands), any(one.is_required for one in lacks))
+        is_required = bool(choosing) or any(one.is_required for one in lacks)
+        yield Advice(Instruction(text, commands), is_required)
 
     # --- What hadelect lacks ---
 
+    def _may_choose_files(self, lack: Lack) -> bool:
+        is_left_out_blindly = not lack.place and not self._recipe.example
+        return is_left_out_blindly and bool(CHOOSING_FILES.fullmatch(lack.name))
+
+    def _arguments(self, words: Sequence[str]) -> Iterator[Lack]:
+        if not {*words} <= {*self._spec.argv}:
+            yield Lack("ExecStart")
+
     def _links(self) -> list[Path]:
         links = self._files.links(self._unit, "wants", "requires") if self._recipe.unit else []
-        return [link for link in links if not self._files.is_packaged(link)]
+        return [
+            link for link in links if not (self._recipe.example and self._files.is_packaged(link))
+        ]
 
     def _units(self) -> Iterator[Lack]:
         needed = [*_words(self._added, NEEDING), *(link.name for link in self._links())]
@@ -146,15 +190,15 @@ class SiteSettings:
         return [name for name in variables if name not in {*present, *self._recipe.read_by_init}]
 
     def _is_argument(self, variable: str) -> bool:
-        commands = " ".join(values_of(self._all, "ExecStart"))
+        commands = " ".join(one.value for one in self._all if one.name == "ExecStart")
         return variable in re.findall(r"\$\{?(\w+)", commands)
 
     def _variables(self) -> Iterator[Lack]:
-        variables, added = environment_of(self._all), environment_of(self._added)
-        for name in self._missing(one for one in variables if one in added):
+        variables, overridden = environment_of(self._all), self._files.variables_of_files(self._all)
+        for name in self._missing(one for one in variables if one not in overridden):
             value = variables[name]
             if self._is_argument(name):
-                yield from [Lack("ExecStart")] * bool(value)
+                yield from self._arguments(words_in(value))
             elif "%" in value or not value.isprintable():
                 yield Lack(f"Environment={name}")
             else:
@@ -164,8 +208,8 @@ class SiteSettings:
         name = "EnvironmentFile"
         present = {*(one.lstrip("-") for one in values_of(self._ours, name))}
         present.update(self._recipe.read_by_init)
-        added = values_of(self._added, name)
-        for value in (one for one in values_of(self._all, name) if one in added):
+        values = self._files.variables_of_files(self._all)
+        for value in values_of(self._all, name):
             path = value.lstrip("-")
             try:
                 variables = self._missing(variables_in(self._files.root / path.lstrip("/")))
@@ -173,10 +217,12 @@ class SiteSettings:
                 variables = None
             if path in present or (variables == [] and not set(path) & set("%*?[")):
                 continue
+            for one in filter(self._is_argument, variables or ()):
+                yield from self._arguments(words_in(values.get(one, "")))
+            if variables and all(map(self._is_argument, variables)):
+                continue
             if not variables or any(map(READ_BY_HADELECT.fullmatch, variables)):
                 yield Lack(f"{name}={path}")
-            elif all(map(self._is_argument, variables)):
-                yield Lack("ExecStart")
             else:
                 yield Lack(f"{name}={path}", "[Service]", f"{name}=-{path}", is_required=True)
 
@@ -186,9 +232,11 @@ class SiteSettings:
         for name, value in {one.name: one.value for one in self._added}.items():
             if name in known or REPLACED.fullmatch(name) or (name, value) in ours:
                 continue
-            if name in {"User", "Group"} and (value == "root" or self._recipe.changes_user):
+            if name in {"User", "Group"} and (value in {"root", "0"} or self._recipe.changes_user):
                 continue
-            if name in LIMITS:
+            if name == "ExecStart":
+                yield from self._arguments(self._files.command_of(self._unit))
+            elif name in LIMITS:
                 yield Lack(name, "[Service]", f"{name}={value}")
             elif name != "User" or "%" in value:
                 yield Lack(name)

@@ -16,7 +16,6 @@ from hadelect.setup import conf, installation, layout
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.files import Change
 from hadelect.setup.layout import drop_ins
-from hadelect.setup.own_scheduler import units_that_start
 from hadelect.supervisor import netlink
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
 
@@ -193,7 +192,7 @@ def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
     units.mkdir(parents=True)
     for name, command in (("queue", "-/bin/queued -f"), ("other", "/bin/echo /bin/queued")):
         (units / f"{name}.service").write_text(f"[Service]\nExecStart={command}\n")
-    assert units_that_start("/bin/queued", UnitFiles(tmp_path)) == ["queue.service"]
+    assert UnitFiles(tmp_path).services_that_start("/bin/queued") == ["queue.service"]
 
 
 def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, tmp_path: Path):

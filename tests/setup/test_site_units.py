@@ -18,14 +18,14 @@ from hadelect.setup.site_settings import advice_on_units
 
 LOCAL, PACKAGED = "etc/systemd/system", "usr/lib/systemd/system"
 OWN = "[Service]\nUser=root\nEnvironment=ARGS=\nExecStart=/bin/queued $ARGS\nNice=1\n"
-CONF = "HAD_CONTROLLEE = Q\nQ = /bin/true\nQ_ENVIRONMENT = OLD=1\n"
+CONF = "HAD_CONTROLLEE = Q\nQ = /bin/queued\nQ_ENVIRONMENT = OLD=1\n"
 
 
 class Host:
     def __init__(self, root: Path) -> None:
         self.root, self.conf = root, root / "etc/hadelect/hadelect.conf"
         self.recipe = Recipe("/bin/queued")
-        self.recipe.unit = "queued"
+        self.recipe.unit = self.recipe.example = "queued"
         self.write(f"{PACKAGED}/queued.service", OWN)
         (root / LOCAL).mkdir(parents=True)
 
@@ -157,3 +157,60 @@ def test_of_a_unit_that_stays_only_the_settings_are_lost(host: Host):
     host.drop_in("[Unit]\nRequires=db.service\n[Service]\nLimitNOFILE=99999\n")
     host.obey()
     assert host.settings() == ["LimitNOFILE=99999"]
+
+
+def test_a_known_scheduler_keeps_the_variables_of_its_packaged_unit(host: Host):
+    host.write(f"{PACKAGED}/queued.service", f"{OWN}EnvironmentFile=-/etc/sysconfig/queued\n")
+    assert not host.advice()
+    host.write("etc/sysconfig/queued", "TZ=UTC\n")
+    assert host.obey().is_required
+    assert host.settings() == ["EnvironmentFile=-/etc/sysconfig/queued"]
+
+
+def unknown_program(host: Host, lines: str) -> None:
+    host.recipe.example = ""
+    host.write(f"{PACKAGED}/queued.service", f"[Service]\nExecStart=/bin/queued $ARGS\n{lines}\n")
+
+
+@pytest.mark.parametrize("unit", ["queued", ""], ids=["named", "found by its command"])
+def test_an_unknown_program_keeps_the_settings_of_its_packaged_unit(host: Host, unit):
+    unknown_program(host, "User=nobody\nEnvironment=DATA=%S/%p")
+    host.recipe.unit = unit
+    assert host.obey().is_required
+    assert (dict(host.spec.environment)["DATA"], host.spec.user) == ("/var/lib/queued", "nobody")
+
+
+def test_a_file_of_variables_still_overrides_the_units_default(host: Host):
+    unknown_program(host, "Environment=DATA=/usual\nEnvironmentFile=-/etc/default/%p")
+    host.write("etc/default/queued", "DATA=/site\n")
+    assert host.obey().is_required
+    assert "DATA" not in dict(host.spec.environment)
+    assert host.settings() == ["EnvironmentFile=-/etc/default/queued"]
+
+
+@pytest.mark.parametrize(
+    ("line", "is_required"),
+    [
+        ("WorkingDirectory=/var/lib/queued", True),
+        ("StateDirectory=queued", True),
+        ("Environment=DATA=/srv/%H", True),
+        ('Environment="ARGS=--data /srv"', True),
+        ("ExecStart=\nExecStart=/bin/queued --data /srv", True),
+        ("ProtectSystem=full", False),
+    ],
+)
+def test_a_setting_that_may_choose_the_files_needs_a_decision(host: Host, line, is_required):
+    unknown_program(host, line)
+    assert host.obey().is_required == is_required
+
+
+def test_a_unit_with_only_the_same_command_needs_no_step(host: Host):
+    unknown_program(host, "Restart=always")
+    assert not host.advice()
+
+
+@pytest.mark.parametrize("line", ["Environment=ARGS=--other", "Type=oneshot"])
+def test_another_use_of_the_program_is_not_taken_for_its_unit(host: Host, line):
+    unknown_program(host, f"User=nobody\n{line}")
+    host.recipe.unit = ""
+    assert not host.advice()
