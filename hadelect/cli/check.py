@@ -258,7 +258,7 @@ def advice(config: Config) -> tuple[str, ...]:
         found.append(
             f"while the network is split, two {config.controllee.name}s may run; a witness, or a"
             " lock on a file system that both head nodes share, rules that out; see"
-            f" {manual('admin/install.md', 'Which mode')}"
+            f" {manual('admin/two-machines.md')}"
         )
     if config.arbitration == "none" and voters >= 3:
         found.append(

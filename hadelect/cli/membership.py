@@ -7,6 +7,7 @@
 """
 
 import asyncio
+import contextlib
 import functools
 import json
 import sys
@@ -50,9 +51,11 @@ from hadelect.config import values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import stranger
+from hadelect.faults.finder import needs_both
 from hadelect.pb.control_pb2 import (
     Agreement,
     ChangeMembersRequest,
@@ -223,13 +226,14 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
     @format_option
     @config_options
     @functools.wraps(wanted)
-    def run(
+    def run(  # noqa: PLR0913 - These are the options.
         *,
         source: ConfigSource,
         form: str,
         reason: str,
         dry_run: bool,
         force: bool = False,
+        yes: bool = True,  # Only a command that has the option --yes asks.
         **given: object,
     ) -> NoReturn:
         pool = pool_to_change(source)
@@ -244,6 +248,7 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
                 Result(dry_run=dry_run),
                 form,
             )
+        _warn_of_two_voters(status, new, asks=not (yes or dry_run or form == "json"))
         request = ChangeMembersRequest(
             members=new.members,
             witnesses=new.witnesses,
@@ -255,9 +260,32 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
             reason=reason,
         )
         reply, result = asyncio.run(_change(pool, status, new, request))
+        if result.write_on:
+            _warn_of_one_voter(status, new, "hadelect.conf")
         _end(reply, result, form)
 
     return with_exit_codes(run)
+
+
+def _warn_of_one_voter(status: StatusReply, new: PoolProposal, outdated: str) -> None:
+    if status.arbitration == "majority" and len(_voters(new)) == 1:
+        warning = f"correct {outdated} now, or HAD refuses to start after the next reboot"
+        print_line(f"hadelect: warning: {warning}", err=True)
+
+
+def _warn_of_two_voters(status: StatusReply, new: PoolProposal, *, asks: bool) -> None:
+    """Warn if the pool shrinks to two voters. Raises Failure if a user at a terminal declines."""
+    voters = _voters(new)
+    if status.arbitration != "majority" or not len(_voters(status.agreed.now)) > len(voters) == 2:
+        return
+    harm = needs_both(voters, has_witness=bool(new.witnesses))
+    see = f"see `{HADELECT} help {FaultName.NEEDS_BOTH_MEMBERS}`"
+    print_line(f"hadelect: warning: after this change, {harm}; {see}", err=True)
+    if asks and sys.stdin is not None and sys.stdin.isatty():
+        with contextlib.suppress(click.Abort):
+            if click.confirm("Go on?", err=True):
+                return
+        raise Failure("nothing was done", Exit.REFUSED)
 
 
 def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
@@ -316,11 +344,15 @@ def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
 
 @member.command(short_help="Remove a member, whether it runs or not.")
 @click.argument("old", metavar="MEMBER")
+@click.option("--yes", is_flag=True, help="Do not ask, even if only two members remain.")
 @change
 def remove(agreed: Agreement, old: str) -> PoolProposal:
     """Remove MEMBER from the pool, whether it runs or not.
 
     If MEMBER is the leader, it hands over first.
+
+    In mode majority, two members survive no failure. If only two would remain, the command warns
+    first. At a terminal, it also asks whether to go on.
     """
     return _with_instead(agreed.now, _known(old, agreed.now))
 
@@ -694,9 +726,8 @@ def force(
     new = functools.reduce(_with_instead, names, now)
     if not new.members:  # The command runs on a machine that had been removed.
         new.members.append(status.answered_by)
-    if reply.ok and not dry_run and len(_voters(new)) == 1 and status.arbitration == "majority":
-        warning = "correct HAD_LIST now, or HAD refuses to start after the next reboot"
-        print_line(f"hadelect: warning: {warning}", err=True)
+    if reply.ok and not dry_run:
+        _warn_of_one_voter(status, new, "HAD_LIST")
     alive = [status.answered_by, *_reachable(status)]
     _end(reply, asyncio.run(_result(pool, status, new, request, reply, alive)), form)
 

@@ -11,12 +11,13 @@ from pathlib import Path
 
 from hadelect.config import commands, replication, service_address, values
 from hadelect.config.errors import Finding, InvalidValue
-from hadelect.config.model import Address, Config, survives
+from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
-from hadelect.core.texts.pool_name import SUFFIX
+from hadelect.core.texts.pool_name import HADELECT, SUFFIX
+from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, is_file
 
 LONGEST_POOL = 255  # In characters.
@@ -66,14 +67,14 @@ def _check_voters(settings: Settings, config: Config) -> None:
         settings.error(
             "HAD_LIST", f"must be at most {MOST_VOTERS} head nodes and witnesses", "list fewer"
         )
-    if config.arbitration == "majority" and len(config.members) > 1 and survives(config) == 0:
+    if config.arbitration == "majority" and len(config.voters) == 2:
         text = "with two members, mode majority survives no failure"
-        settings.warn("HAD_ARBITRATION", text, "add a third head node, or a HAD_WITNESS_LIST")
+        settings.warn("HAD_ARBITRATION", text, f"see `{HADELECT} help needs_both_members`")
     if config.arbitration == "none" and config.witnesses:
         settings.warn(
             "HAD_WITNESS_LIST",
             "in mode none, a witness does not prevent a split brain",
-            "set HAD_ARBITRATION = majority",
+            f"change to mode majority; see {manual('admin/configure.md', 'Changing the mode')}",
         )
 
 
@@ -398,4 +399,6 @@ def _check_lock_file(settings: Settings, config: Config) -> None:
         settings.error("HAD_LOCK_FILE", "required in mode lock", remedy)
     if config.witnesses:
         text = "a witness is not needed in mode lock, where the lock decides who leads"
-        settings.warn("HAD_WITNESS_LIST", text, "remove it")
+        steps = manual("admin/configure.md", "Changing the mode")
+        remedy = f"remove it, or change to mode majority; see {steps}"
+        settings.warn("HAD_WITNESS_LIST", text, remedy)

@@ -13,6 +13,7 @@ class FaultName(StrEnum):
     # The whole pool
     NOBODY_ANSWERS = auto()
     TOO_FEW_MEMBERS = auto()
+    NEEDS_BOTH_MEMBERS = auto()
     NOBODY_MAY_LEAD = auto()
     NO_LEADER = auto()
     TWO_LEADERS = auto()

@@ -4,7 +4,7 @@ Whether a head node could take over is not decided here. The core's rules for th
 the start decide that, and the head node's row in the status has the results.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
@@ -31,6 +31,7 @@ def faults_of(view: StatusReply) -> list[Fault]:
         found += _reported(view)
         found += _scheduler(view, leader) if leader else ()
         found += _hold(view)
+        found += _two_voters(view) if leader else ()
         for row in view.members:
             found += _of_member(view, row, leader) if row.reachable else _unreachable(view, row)
         found += copy_faults(view)
@@ -104,6 +105,23 @@ def _hold(view: StatusReply) -> Iterator[Fault]:
     if view.HasField("paused"):
         text = "; ".join(["nobody takes over", *hold_warning(view)])
         yield Fault(hold_name(view), FaultSeverity.DEGRADED, text)
+
+
+def _two_voters(view: StatusReply) -> Iterator[Fault]:
+    needs_votes = view.arbitration == Arbitration.MAJORITY.value and not view.HasField("paused")
+    if needs_votes and len(view.members) == 2:
+        names = [row.member for row in view.members]
+        text = needs_both(names, has_witness=any(row.witness for row in view.members))
+        yield Fault(FaultName.NEEDS_BOTH_MEMBERS, FaultSeverity.DEGRADED, text)
+
+
+def needs_both(voters: Sequence[str], *, has_witness: bool) -> str:
+    """Return what only two voters mean in mode majority, and the remedy."""
+    remedy = "add a head node, or remove the witness" if has_witness else "add a witness"
+    return (
+        f"the scheduler stops if either {' or '.join(voters)} fails, because mode majority needs"
+        f" the votes of both; {remedy}"
+    )
 
 
 def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:

@@ -85,7 +85,7 @@ class Health:
             if fault.effect is Effect.NO_TAKEOVER:
                 return TakesOver.NO, fault.name
         for fault in self.others:
-            if fault.name in HOLDS:
+            if fault.name in (*HOLDS, FaultName.NEEDS_BOTH_MEMBERS):
                 return TakesOver.NO, fault.name
         if standby.too_few_voters:
             return TakesOver.NO, FaultName.TOO_FEW_MEMBERS

@@ -267,6 +267,26 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("option", "typed", "is_done"),
+    [("", "", True), ("", "y\n", True), ("", "\n", False), ("--yes", "n\n", True)],
+    ids=["a script", "the user agrees", "the user does not agree", "--yes"],
+)
+def test_a_removal_that_leaves_two_voters_warns_first(
+    agreed: Agreed, hadelect: Terminal, option: str, typed: str, is_done: bool
+) -> None:
+    one, two, three, _ = agreed.names
+    answer = hadelect(f"member remove {option}", three, typed=typed)
+    assert f"the scheduler stops if either {one} or {two} fails" in answer.err
+    assert (answer.code == 0, bool(agreed.local.asked)) == (is_done, is_done)
+
+
+def test_the_last_member_must_correct_its_file_at_once(agreed: Agreed, hadelect: Terminal) -> None:
+    one, two, *_ = agreed.names
+    agreed.begin([one], [two])
+    assert "correct hadelect.conf now" in hadelect("member remove", two, typed="n\n").err
+
+
 def test_the_json_of_a_change(agreed: Agreed, hadelect: Terminal) -> None:
     """All that the text says. A member that is down is a failure that has happened already."""
     one, two, three, four = agreed.names
@@ -296,7 +316,7 @@ def test_the_json_of_a_change(agreed: Agreed, hadelect: Terminal) -> None:
 def test_a_result_that_is_not_known(agreed: Agreed, hadelect: Terminal) -> None:
     """It is no refusal, and a script does not read that nothing has changed."""
     agreed.local.on_change = lambda _: CommandReply(text="not known", late=True)
-    assert hadelect("member remove 127.0.0.2").err == "hadelect: not known\n"
+    assert hadelect("member remove 127.0.0.2").err.endswith("\nhadelect: not known\n")
     assert hadelect("member remove 127.0.0.2 --format json").json["changed"] is None
 
 
@@ -356,8 +376,8 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
     answer = hadelect("member remove", one)
     assert answer.code == 1
-    assert (
-        answer.err == f"hadelect: refused: its copy is too old; this command did not remove {one}\n"
+    assert answer.err.endswith(
+        f"hadelect: refused: its copy is too old; this command did not remove {one}\n"
     )
     agreed.begin([one])
     agreed.up()
@@ -371,7 +391,7 @@ def test_a_change_that_is_refused_moves_nobody(agreed: Agreed, hadelect: Termina
     """It is asked for as a dry run before the leader hands over."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0")
     answer = hadelect("member remove", agreed.names[0])
-    assert (answer.code, answer.err) == (1, "hadelect: refused: cm2 runs 0.1.0\n")
+    assert (answer.code, answer.err.splitlines()[-1]) == (1, "hadelect: refused: cm2 runs 0.1.0")
     assert agreed.asked.dry_run
 
 
@@ -530,7 +550,7 @@ def test_a_refusal(agreed: Agreed, hadelect: Terminal, words: str) -> None:
     agreed.up()
     answer = hadelect(f"member {words}")
     assert (answer.code, answer.out) == (1, "")
-    assert answer.err == "hadelect: refused: cm2 runs 0.1.0\\x1b[2J\n"
+    assert answer.err.endswith("hadelect: refused: cm2 runs 0.1.0\\x1b[2J\n")
     told = hadelect(f"member {words}", "--format", "json")
     assert (told.code, told.json["ok"], told.json["text"]) == (1, False, "cm2 runs 0.1.0\x1b[2J")
 

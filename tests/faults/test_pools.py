@@ -172,3 +172,15 @@ def test_a_primary_that_is_far_behind_causes_only_a_warning():
     assert [(it.name, it.severity) for it in judge_pool(view).all] == [
         ("move_would_lose", FaultSeverity.WARNING)
     ]
+
+
+@pytest.mark.parametrize(("gone", "remedy"), [(2, "add a witness"), (1, "remove the witness")])
+def test_two_voters_are_a_fault_only_while_the_leader_needs_a_majority(gone, remedy):
+    def faults(**how):
+        view = view_of(me=A, **how)
+        del view.members[gone]
+        return {one.name: one.text for one in judge_pool(view).degrading}
+
+    assert faults()["needs_both_members"].endswith(remedy)
+    assert not faults(mode="none")
+    assert list(faults(**POOLS["disabled"])) == ["disabled"]
