@@ -349,8 +349,8 @@ def _leader(answers: Answers) -> MemberStatus | None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Drain even if no other head node could lead or take the service address, or the last"
-    " changes of the state would be lost.",
+    help="Drain even if no other head node could lead or take the service address, the last"
+    " changes of the state would be lost, or a newer release of the scheduler would take over.",
 )
 @order
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:

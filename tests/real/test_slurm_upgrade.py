@@ -58,6 +58,7 @@ def upgrade_slurmdbd(cluster):
 def moves_forward_only(judge, old, new):
     is_degraded(judge, f"{new}.*cannot be undone.*hadelect handover")
     assert judge.cluster.controllers.leader() is old
+    assert "cannot be undone" in old.sh(f"hadelect drain {old}", code=1)
     old.sh(manual.typed("slurm.md", "hadelect handover"))
     judge.is_served_again()
     assert judge.cluster.controllers.leader() is new

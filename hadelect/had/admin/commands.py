@@ -402,6 +402,16 @@ class Commands:
         harm = await service.harm_at(to, examine)
         return harm and cannot_take_over(to, harm, override)
 
+    async def _objection_to_drain(self) -> str:
+        state, service = self._driver.state, self._deps.service
+        to = successor(self._rules, state) if state.leading else None
+        if service is not None and to is not None and await service.converts_at(to):
+            return (
+                f"{to} has a newer release of the scheduler, so a move there cannot be undone;"
+                f" to upgrade, run `{HADELECT} handover` first"
+            )
+        return await self._objection_to_successor(None, "drain --force")
+
     def _taken_over(self, state: State, before: int) -> bool:
         return state.term > before and leads_or_follows(state, state.now)
 
@@ -418,7 +428,7 @@ class Commands:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._wait_for_replication_daemons(None, patience)
-                    if harm := await self._objection_to_successor(None, "drain --force"):
+                    if harm := await self._objection_to_drain():
                         return self._reply(False, harm)
                 if_late = self._late
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])

@@ -363,7 +363,7 @@ class ServiceWatch(Observer):
                 return False
         # The leader checks for a conversion itself, because a standby with hadelect 0.4.0 does not
         # report that its scheduler is newer.
-        if (self._is_served() or served_peers(rules, state)) and await self._converts_at(to):
+        if (self._is_served() or served_peers(rules, state)) and await self.converts_at(to):
             return False
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
         unsaved_ms = await self._unsaved_ms() if cannot_save else Millis(0)
@@ -378,7 +378,7 @@ class ServiceWatch(Observer):
         seconds = time.time() - saved_at if isinstance(saved_at, float) else 0
         return Millis(max(0, round(seconds * 1000)))
 
-    async def _converts_at(self, to: Name) -> bool:
+    async def converts_at(self, to: Name) -> bool:
         """Return whether a start on `to` would make the state unreadable for our scheduler."""
         theirs = report_of(self._driver.rules, self._driver.state, to)
         facts = theirs.facts if theirs else ()
@@ -462,7 +462,7 @@ class ServiceWatch(Observer):
             return harm
         if lacks or not unserved or len(unserved_peers(rules, state)) >= AGREEING:
             return lacks
-        if await self._converts_at(to):  # Its newer commands may not work with our scheduler.
+        if await self.converts_at(to):  # Its newer commands may not work with our scheduler.
             return ""
         serves_here = (await self._ask(CHECK_SECONDS)).outcome is Outcome.DONE
         return cannot_reach(rules.me, unserved) if serves_here else ""

@@ -13,7 +13,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.had import member
 from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.watch import WatchDeps
-from hadelect.pb.control_pb2 import RestartRequest
+from hadelect.pb.control_pb2 import DrainRequest, RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.schedulers.service import (
     Counter,
@@ -132,7 +132,7 @@ async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, lead
 async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
     module.commands = ("scancel 7",)
     first = lose(leader, 3600)
-    await until(lambda: "lost` prints the commands" in str(report(leader).warnings))
+    await until(lambda: "lost` has the steps" in str(report(leader).warnings))
     second = lose(leader, 1800)
     await until(lambda: module.surveys[-4:] == [first, second] * 2)
     module.commands = ()
@@ -285,6 +285,10 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
         assert driver.state.leading is not None
         assert driver.state.leaving is None
         assert await watch.harm_at(second.name, examine) == ""
+        async with unix(first) as channel:
+            refusal = await ControlStub(channel).Drain(DrainRequest())
+            assert (refusal.ok, "cannot be undone" in refusal.text) == (False, True)
+            assert (await ControlStub(channel).Drain(DrainRequest(force=True))).ok
 
 
 async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monkeypatch, tmp_path):
