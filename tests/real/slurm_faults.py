@@ -38,13 +38,23 @@ class SlurmJudge(Judge):
         with super().fault(outages, may_lose=may_lose):
             yield
         lost = self.report.agrees_with_sacct() if may_lose else {}
-        self.report.mend(self._stuck_before, lost)
-        # Not even slurmdbd has learned of the end of these jobs.
-        if may_lose and self.cancel_ghosts():
-            assert "Removing a finished job" in self.report.losses()[-1]["advice"]
-            self.report.mend(self._stuck_before, lost)
-        harmed = self.report.ran_twice()
+        self.report.mend(self._stuck_before, lost, self._obey)
+        if may_lose and self._cancel_unlisted_ghosts():
+            self.report.mend(self._stuck_before, lost, self._obey)
+        harmed = self.report.started_again()
         self._excused.update(name for job, name in self._failed().items() if job in harmed)
+
+    def _obey(self) -> None:
+        self.type_advice()
+        lines = [line for loss in self.report.losses() for line in loss["commands"]]
+        if lines and all(line.startswith("# Do not undrain") for line in lines):
+            self._cancel_unlisted_ghosts()
+
+    def _cancel_unlisted_ghosts(self) -> bool:
+        """Not even slurmdbd has learned of the end of these jobs."""
+        ghosts = self.cancel_ghosts()
+        assert not ghosts or "Removing a finished job" in self.report.losses()[-1]["advice"]
+        return bool(ghosts)
 
     def _failed(self) -> dict[str, str]:
         """Return the names of the jobs that Slurm has failed during this fault, by their ids."""

@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from collections.abc import Callable
 
 from tests.e2e.lab import until
 from tests.real.slurm_site import AccountedCluster
@@ -35,8 +36,9 @@ class Report:
         rows = self._login.sh(STUCK).splitlines()
         return {row.split()[0] for row in rows if "launch" in row}
 
-    def ran_twice(self) -> set[str]:
-        return {job["name"] for loss in self.losses() for job in loss["ran_twice"]}
+    def started_again(self) -> set[str]:
+        lists = (loss[key] for loss in self.losses() for key in ("ran_twice", "may_run_twice"))
+        return {job["name"] for jobs in lists for job in jobs}
 
     def agrees_with_sacct(self) -> dict[int, list[str]]:
         """Call this before the records are mended. Return the lost jobs of each new loss."""
@@ -62,9 +64,7 @@ class Report:
         now = self._named(last)
         gone = (*now["jobs"], *(job for job in now["finished"] if job["id"] >= first))
         assert now["incomplete"] or {job["name"] for job in gone} <= void.keys(), now
-        print(
-            "        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "ran_twice")), end=""
-        )
+        print("        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "undone")), end="")
         print(f" {len(now['stuck'])} stuck; sacct has {len(void)}; incomplete: {now['incomplete']}")
         return [name for name in void if void[name] in ACTIVE]
 
@@ -75,9 +75,21 @@ class Report:
         ends = "sacct -a -X -D -nP -s F,NF,CA,RQ -S now-300 -E now -o JobID,State,Start,End"
         return f"{left} stays: {self.losses()[-2:]}\n{self._login.sh(f'{STUCK}; {ends}')}"
 
-    def mend(self, stuck_before: set[str], lost: dict[int, list[str]]) -> None:
-        """Type the commands until nothing is stuck. The lost jobs must still be listed then."""
-        deadline, typed = time.monotonic() + MEND_SECONDS, set[str]()
+    def decide(self) -> None:
+        """Our users know that their jobs succeed, and agree to a second run if they are asked."""
+        for line in dict.fromkeys(line for loss in self.losses() for line in loss["commands"]):
+            if found := re.match(r"# Only if [^:]*: (.*)", line):
+                print(f"agreed: {line}")
+                self._cluster.controllers.leader().tried(found[1])
+
+    def mend(
+        self, stuck_before: set[str], lost: dict[int, list[str]], obey: Callable[[], None]
+    ) -> None:
+        """Type the commands until nothing is stuck. The lost jobs must still be listed then.
+
+        `obey` types the lines that need no decision.
+        """
+        deadline = time.monotonic() + MEND_SECONDS
         while True:
             commands = [line for loss in self.losses() for line in loss["commands"]]
             runaways = self._login.sh(RUNAWAYS).split() if lost else []
@@ -85,12 +97,10 @@ class Report:
             if not left:
                 break
             assert time.monotonic() < deadline, self._explained(left)
-            for line in [one for one in commands if one not in typed or "runaway" in one]:
-                typed.add(line)
-                # Our users know that their jobs succeed.
-                command = re.sub(r"^# Only if [^:]*: ", "", line)
-                print(f"advised: {command}")
-                self._cluster.controllers.leader().tried(f"echo y | {command}")
+            self.decide()
+            obey()
+            for line in {one for one in commands if "runaway" in one}:
+                self._cluster.controllers.leader().tried(line, "y\n")
             time.sleep(10)
         for last, names in lost.items():
             assert set(names) <= {job["name"] for job in self._named(last)["jobs"]}

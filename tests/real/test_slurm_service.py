@@ -63,6 +63,7 @@ sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
 ghost=$(sbatch --no-requeue --wrap 'until [ -e /shared/lagging ]; do sleep 0.2; done')
 echo $ghost $(sbatch -d afterok:$ghost -b now+30 --wrap 'touch /shared/dependent')
 sbatch -H --wrap 'echo >> /shared/twice'
+sbatch -b now+1day --wrap true; sbatch -H --array=1-3 --wrap true; sbatch -H --wrap true
 """
 MEANWHILE = """
 sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
@@ -73,26 +74,31 @@ sbatch --wrap true; sbatch -H --array=1-3 --wrap true
 def test_lost_tells_the_fate_of_each_job(judge, cluster):
     """The leader's replication daemon is frozen, so that the loss is certain."""
     login, leader = cluster.login, cluster.controllers.leader()
-    ghost, dependent, twice = login.sh(as_user("bob", BEFORE)).split()
+    ghost, dependent, twice, unwanted, tasks, requeued = login.sh(as_user("bob", BEFORE)).split()
     login.wait_for(f"squeue -h -j {ghost} -t running -o %M | grep -v '^0:0[0-7]'")
     login.sh(f"scontrol update JobId={twice} StartTime=now+8; scontrol release {twice}; sleep 7")
     with judge.fault([], may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication; touch /shared/lagging")
+        login.sh(as_user("bob", f"scancel {unwanted} {tasks} {requeued}"))
+        login.sh(as_user("bob", f"scontrol requeue {requeued}"))
         finished, held = login.sh(as_user("bob", MEANWHILE)).split()
         ended = f"sacct -a -X -n -j {ghost},{twice},{finished} -o State | grep -c COMPLETED"
         login.wait_for(f"[ $({ended}) = 3 ]")
         leader.power_off()
-        login.wait_for(f"hadelect lost | grep 'scancel.*{ghost}'")
+        login.wait_for(f"hadelect lost | grep '[ ,]{ghost}[ ,].*scancel'")
         print(login.sh("hadelect lost --since 1m"))
         loss = judge.report.losses()[-1]
         leader.boot()
     fates = {
         key: {job["name"] for job in loss[key] if job["user"] == "bob"}
-        for key in ("jobs", "finished", "ran_twice", "stuck")
+        for key in ("jobs", "finished", "undone", "ran_twice", "may_run_twice", "stuck")
     }
     assert f"{held}_[1-3]" in fates["jobs"]
     assert {ghost, finished} <= fates["finished"]
-    assert twice in fates["ran_twice"]
+    assert twice in fates["ran_twice"] | fates["may_run_twice"]
+    assert {unwanted, f"{tasks}_[1-3]"} <= fates["undone"]
+    assert not login.sh(f"squeue -h -j {unwanted},{tasks}")
+    assert login.sh(f"squeue -h -j {requeued}")
     assert {ghost, dependent} <= fates["stuck"]
     login.wait_for("test -e /shared/dependent")
 
@@ -133,7 +139,7 @@ def test_the_advice_frees_jobs_that_wait_for_a_chain_an_array_or_a_failure(judge
         states = f"sacct -a -X -n -j {middle},{array},{failing} -o State"
         login.wait_for(f"[ $({states} | grep -cE 'COMPLETED|FAILED') = 4 ]")
         leader.power_off()
-        login.wait_for(f"hadelect lost | grep 'requeue.*{array}'")
+        login.wait_for(f"hadelect lost | grep '[ ,]{array}[ ,_].*requeue'")
         print(login.sh("hadelect lost --since 1m"))
         leader.boot()
     login.wait_for("cd /shared; ls after-chain after-array after-failure", 240)

@@ -1,6 +1,7 @@
 """What a loss has done to each job of Slurm. The lines are those of a real power cut."""
 
 import re
+import subprocess
 import time
 
 import pytest
@@ -24,6 +25,18 @@ def rows(text):
     return found
 
 
+def brief(line):
+    """Return a line of `lost` as a plain command, without its test of the queue."""
+    line = line.partition("  #")[0]
+    found = re.fullmatch(
+        r"(.*)SLURM_TIME.* -j (\S+) .*xargs -r (?:-\S+ )?(?:sh -c ')?(.*?)'?", line
+    )
+    if not found:
+        return line
+    condition, ids, action = found.groups()
+    return condition + (action.replace("@", ids) if "@" in action else f"{action} {ids}")
+
+
 class Slurm:
     """Stands in for `sacct` and `squeue`. A line has: id, name, state, submit, start, end."""
 
@@ -31,6 +44,7 @@ class Slurm:
         self.records, self.queue, self.directory = records, queue, directory
         ids = IdRange(1, 1_000_000, 10_000)
         self.aftermath = Aftermath(JobLists(self), Loss(AT, 20, 10_019), ids, AT - 9)
+        self.aftermath.follows_crash = True
 
     def __call__(self, tool, *words, seconds):
         if tool == "squeue":
@@ -40,13 +54,17 @@ class Slurm:
             return ToolResult(1, complaint="Connection refused")
         options = dict(re.findall(r"--(\w+)=(\S+)", " ".join(words)))
         ids = options.get("jobs", "").split(",")
-        is_wanted = (lambda row: row[0] in ids) if ids[0] else (lambda row: row[5] != "None")
+
+        def is_wanted(row):
+            is_asked_for = row[3] == "CANCELLED" and row[3] in options.get("state", "")
+            return row[0] in ids if ids[0] else row[5] != "None" or is_asked_for
+
         lines = [[*row, self.directory] for row in filter(is_wanted, rows(self.records))]
         return ToolResult(0, "\n".join(map(options["delimiter"].join, lines)))
 
     def survey(self):
         survey = self.aftermath.survey(has_accounting=True)
-        self.commands = [line.partition("  #")[0] for line in survey.commands]
+        self.lines, self.commands = survey.commands, list(map(brief, survey.commands))
         self.incomplete = survey.incomplete
         return sorted(f"{job.name} {job.fate}" for job in survey.jobs)
 
@@ -124,7 +142,7 @@ def test_a_job_is_not_cancelled_if_that_would_decide_a_dependency(condition):
     waits = f"12 12 PENDING -60 None None Dependency|{condition}(unfulfilled)"
     slurm, _ = surveyed("9 19_6 COMPLETED -60 -50 -3", f"9 19_6 RUNNING -60 -50 999\n{waits}")
     (command,) = slurm.commands
-    assert re.fullmatch("# Only if .*JobId=19_6 Requeue=1; scontrol requeue 19_6", command)
+    assert re.fullmatch("# Only if .*JobId=19 Requeue=1; scontrol requeue 19", command)
 
 
 def test_a_job_that_has_failed_need_not_run_again_for_its_dependents():
@@ -162,7 +180,7 @@ def test_records_that_were_mended_before_the_first_survey_change_no_fate():
     assert slurm.survey() == FATES
 
 
-def test_a_job_that_started_in_the_lost_seconds_runs_twice():
+def test_a_job_that_started_in_the_lost_seconds_may_run_twice():
     records = """
         7 7 RUNNING -60 -50 None
         8 8 COMPLETED -60 -50 -15
@@ -179,8 +197,11 @@ def test_a_job_that_started_in_the_lost_seconds_runs_twice():
         14 14 FAILED -60 4 5
         15 15 RUNNING -60 4 999"""
     slurm, fates = surveyed(records, queue)
-    assert fates == [f"{name} ran_twice" for name in ("13_5", "13_8", "14", "15")]
-    assert slurm.commands == []
+    fates.remove("13_5 stuck")
+    assert fates == [f"{name} may_run_twice" for name in ("13_5", "13_8", "14", "15")]
+    assert slurm.commands == ["scancel 13_5"]
+    slurm.queue = "14 14 COMPLETED -60 4 5\n15 15 COMPLETED -60 4 5"
+    assert slurm.survey()[-2:] == ["14 may_run_twice", "15 ran_twice"]
 
 
 def test_the_dependents_of_a_job_that_only_seems_to_run_are_freed_before_it_is_cancelled():
@@ -191,7 +212,7 @@ def test_the_dependents_of_a_job_that_only_seems_to_run_are_freed_before_it_is_c
         13 13 PENDING -60 None None Dependency|afterok:11(unfulfilled)
         14 14 PENDING -60 None None Dependency|afterany:11(unfulfilled)"""
     slurm, fates = surveyed(records, queue)
-    assert fates == ["11 finished", "11 stuck", "12 stuck", "13 ran_twice", "13 stuck"]
+    assert fates == ["11 finished", "11 stuck", "12 stuck", "13 may_run_twice", "13 stuck"]
     assert slurm.commands == [
         "scontrol update JobId=12 Dependency=afterany:5",
         "scancel 13",
@@ -219,7 +240,7 @@ def test_the_dependents_of_a_heterogeneous_job_are_found():
     waits = "14 14 PENDING -60 None None Dependency|{}:11(unfulfilled)"
     queue = f"{records.replace('COMPLETED', 'RUNNING')}\n{waits}"
     slurm, _ = surveyed(records, queue.format("afterok"))
-    assert slurm.commands == ["scontrol update JobId=14 Dependency=", "scancel 11+0,11+1"]
+    assert slurm.commands == ["scontrol update JobId=14 Dependency=", "scancel 11"]
     (command,) = surveyed(records, queue.format("afternotok"))[0].commands
     assert re.fullmatch("# Only if .*; scontrol requeue 11", command)
 
@@ -244,11 +265,11 @@ def test_a_cancellation_does_not_start_a_completed_job_again(kind):
 
 
 def test_a_second_start_is_watched_however_late_it_comes():
-    slurm, _ = surveyed("9 9 COMPLETED -60 -4 -3", "9 9 PENDING -60 None None")
+    slurm, _ = surveyed("9 9 RUNNING -60 -4 None", "9 9 PENDING -60 None None")
     assert slurm.aftermath.survey(has_accounting=True).is_provisional
     slurm.queue = "9 9 PENDING 2000 None None launch failed requeued held|(null)"
     slurm.survey()
-    assert slurm.commands == ["scontrol release 9"]
+    assert re.fullmatch("# Only if they may run again.*: scontrol release 9", *slurm.commands)
     slurm.queue = ""
     assert not slurm.aftermath.survey(has_accounting=True).is_provisional
 
@@ -257,7 +278,7 @@ def test_a_job_that_has_completed_needs_no_result():
     records = "9 19_6 COMPLETED -60 -50 -3\n12 12 COMPLETED -60 -2 -1"
     waits = "12 12 PENDING -60 None None Dependency|afterok:19_*(unfulfilled)"
     slurm, _ = surveyed(records, f"9 19_6 RUNNING -60 -50 999\n{waits}")
-    assert slurm.commands == ["scancel 12", "scancel 19_6"]
+    assert slurm.commands == ["scancel 12", "scancel 19"]
 
 
 def test_only_a_recent_runaway_record_is_blamed_on_the_loss():
@@ -284,7 +305,7 @@ def test_only_the_holds_and_the_failed_dependencies_of_the_loss_are_named():
     survey = Slurm(None, queue).aftermath.survey(has_accounting=False)
     assert [job.name for job in survey.jobs] == ["8", "19_24"]
     assert survey.commands[0].startswith("# Only if")
-    assert survey.commands[1].startswith("scontrol release 19_24 ")
+    assert brief(survey.commands[1]).endswith("scontrol release 19")
     assert "no slurmdbd" in survey.incomplete
 
 
@@ -292,3 +313,74 @@ def test_a_user_cannot_forge_a_record_with_the_name_of_a_directory():
     forged = f"/x\n7|7|bob|COMPLETED|{AT - 60}|{AT - 50}|{AT - 3}|/"
     _, fates = surveyed("21 21 PENDING -6 None None", "7 7 RUNNING -60 -50 9", directory=forged)
     assert fates == ["21 lost"]
+
+
+def test_a_job_whose_node_has_powered_up_has_run_once():
+    assert surveyed("7 7 RUNNING -200 -120 None", "7 7 RUNNING -200 60 3660")[1] == []
+
+
+CANCELLED = "7 7 CANCELLED -60 None -3"
+WAITS = "7 7 PENDING -60 None None"
+
+
+@pytest.mark.parametrize(
+    ("queue", "fates", "commands"),
+    [
+        (WAITS, ["7 undone"], ["scancel 7"]),
+        ("7 7 RUNNING -60 4 999", ["7 undone"], ["scancel 7"]),
+        ("7 7 COMPLETED -60 4 5", ["7 undone"], []),
+        ("7 7 CANCELLED -60 -3 -3", [], []),
+        ("7 7 PENDING 50 None None", [], []),  # It was requeued, or its id was used again.
+    ],
+)
+def test_a_lost_cancellation_is_named_and_repeated(queue, fates, commands):
+    slurm, found = surveyed(CANCELLED, queue)
+    assert (found, slurm.commands) == (fates, commands)
+
+
+def test_a_job_that_was_cancelled_and_requeued_in_the_lost_seconds_stays():
+    slurm, fates = surveyed(f"{CANCELLED}\n7 7 PENDING -2 None None", WAITS)
+    assert (fates, slurm.commands) == ([], [])
+
+
+def test_a_cancellation_that_a_restore_has_undone_is_only_named():
+    slurm, _ = surveyed(CANCELLED, WAITS)
+    slurm.aftermath.follows_crash = False
+    assert (slurm.survey(), slurm.commands) == (["7 undone"], [])
+
+
+@pytest.mark.parametrize("record", ["FAILED -60 -5 -3", "COMPLETED -60 -5 -5"])
+def test_a_restore_may_bring_back_a_job_that_had_failed_or_was_lost(record):
+    slurm, _ = surveyed(f"7 7 {record}", WAITS)
+    slurm.aftermath.follows_crash = False
+    assert (slurm.survey(), slurm.commands) == (["7 may_run_twice"], [])
+
+
+def test_a_cancellation_that_has_waited_for_the_database_is_found():
+    slurm = Slurm("", WAITS)
+    slurm.aftermath.read_early(lambda: False)
+    slurm.records = CANCELLED
+    assert slurm.survey() == ["7 undone"]
+
+
+@pytest.mark.parametrize(("tasks", "ids"), [("1-5%2", "7"), ("1,3-5:2", "7_1,7_3,7_5")])
+def test_only_the_cancelled_tasks_of_an_array_are_cancelled_again(tasks, ids):
+    queue = "10020 7_1 RUNNING -60 4 999\n7 7_[2-5%2] PENDING -60 None None"
+    slurm, fates = surveyed(f"7 7_[{tasks}] CANCELLED -60 None -3", queue)
+    assert (fates, slurm.commands) == ([f"7_[{tasks}] undone"], [f"scancel {ids}"])
+
+
+@pytest.mark.parametrize(("end", "commands"), [("NODE_FAIL", ["scancel 7"]), ("REQUEUED", [])])
+def test_a_finished_job_is_cancelled_if_slurm_has_requeued_it_and_not_its_owner(end, commands):
+    slurm, _ = surveyed("7 7 COMPLETED -60 -50 -3", "7 7 RUNNING -60 -50 999")
+    slurm.queue = "7 7 PENDING 30 None None"
+    slurm.records = f"7 7 {end} -60 -50 30\n{slurm.queue}"
+    slurm.survey()
+    assert slurm.commands == commands
+
+
+@pytest.mark.parametrize(("submit", "typed"), [(-60, "-r scancel 7"), (500, "-r scancel")])
+def test_a_line_that_is_typed_later_spares_a_job_that_was_requeued(submit, typed):
+    (line,) = surveyed(CANCELLED, WAITS)[0].lines
+    tools = f'squeue() {{ echo 7 {AT + submit}; }}; xargs() {{ echo "$@" $(cat); }}'
+    assert subprocess.check_output(["sh", "-c", f"{tools}; {line}"], text=True).strip() == typed

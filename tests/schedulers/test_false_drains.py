@@ -2,6 +2,7 @@
 
 import pytest
 
+from hadelect.schedulers.service import Loss
 from tests.schedulers.test_slurm_service import Head
 
 LOST_AT = 1_800_000_000
@@ -36,6 +37,10 @@ def cleaned(head, *nodes):
     return (head.home / "typed").read_text(), left
 
 
+def steps(head):
+    return head.service.survey(Loss(LOST_AT, 5, 9)).commands
+
+
 def test_only_the_drains_of_the_loss_are_undone(head):
     others = (
         node("busy", "MIXED", ""),
@@ -53,13 +58,18 @@ def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
     head.tool("sstat", "echo $4 | grep -o '[78].batch'")
     typed, left = cleaned(head, *(node(name, "MIXED+DRAIN") for name in ("runs", "starts", "srun")))
     assert typed == "NodeName=runs,srun State=UNDRAIN\n"
-    assert "`scontrol update NodeName=starts State=UNDRAIN`" in left
+    (line,) = steps(head)
+    assert not left
+    assert line.startswith("# Do not undrain starts yet")
 
 
 def test_a_drain_long_after_the_loss_is_only_reported(head):
     typed, left = cleaned(head, node("n1", reason=f"Duplicate jobid [slurm@{LOST_AT + 2000}]"))
     assert not typed
-    assert "`scontrol update NodeName=n1 State=UNDRAIN`" in left
+    (line,) = steps(head)
+    assert not left
+    assert "-n n1 " in line
+    assert "State=UNDRAIN" in line
 
 
 def test_a_reason_that_changes_meanwhile_is_respected(head):

@@ -340,6 +340,17 @@ def test_each_program_must_be_there_and_executable(head):
     assert f"needs {head.home}/b/run; copy" in head.service.difference(own, leaders, "cm2")
 
 
+def test_a_missing_mail_program_is_only_a_warning(head):
+    def severities():
+        found = head.service.obstacles(leads=False, in_doubt=False)
+        return [one.severity for one in found if "MailProg" in one.text]
+
+    head.write("slurm.conf", f"{CONF}MailProg={head.home}/mail\n")
+    assert severities() == [Severity.WARNING]
+    head.tool("mail", "")
+    assert not severities()
+
+
 def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
     for one in (head, leader):
         one.write("slurm.conf", f"{CONF}JobSubmitPlugins=lua\nGresTypes=gpu\n")

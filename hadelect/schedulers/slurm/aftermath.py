@@ -12,20 +12,23 @@ the queue.
 
 import threading
 import time
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import replace
 
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 from hadelect.schedulers.slurm.job_ids import CLOCKS_APART, DAY
 from hadelect.schedulers.slurm.job_lists import ACTIVE, REQUEUED, JobLists, ListedJob, array_of
-from hadelect.schedulers.slurm.stuck_jobs import commands_for, cut_off, stuck_jobs
+from hadelect.schedulers.slurm.lost_ends import Pair, contradicts, last_ends, split, unwanted
+from hadelect.schedulers.slurm.steps import commands_for
+from hadelect.schedulers.slurm.stuck_jobs import CANCEL_AGAIN, Past, cut_off, stuck_jobs
 
 IDS_AT_ONCE = 10_000  # One argument of a command may have 128 kB.
 MOST_IDS = 100 * IDS_AT_ONCE
 MOST_RECORDS = 5_000
 HOUR = 3_600
 SAVE_SECONDS = 10  # The content of job_state may be this much older than the file's time.
+SAVE_PERIOD = 330  # Even an idle slurmctld saves within this time, so an older state is a backup.
 LAUNCH_SECONDS = 300  # If the start of a job fails, it does so within this time.
 LOCAL_IDS = 2**26  # In a federation, the higher bits of an id name the cluster.
 UNKNOWN = "UNKNOWN"
@@ -59,6 +62,7 @@ class Aftermath:
         self._is_late = True
         self._was_read_after_start = False
         self._gap = ""
+        self.follows_crash = False  # Known only to the leader that has planned the start.
 
     def read_early(self, has_answered: Callable[[], bool], mended_until: int = 0) -> None:
         """Read the records before the next slurmctld has changed them. Raises OSError.
@@ -83,20 +87,38 @@ class Aftermath:
         # A restore of a saved copy may have put void jobs back into the queue. They are not lost.
         back = {array_of(job.name) for job in queue if self._is_void(array_of(job.name))}
         records = [job for job in records if array_of(job.name) not in back]
-        harmed = [
-            _named(record, fate)
-            for record in records
-            if (fate := self._fate(record, by_id.get(record.id)))
-        ]
+        ended = last_ends(records)
+        queue = list(split(queue, list(ended)))
+        pairs, is_sure = self._lost_ends(ended, queue)
+        fates = {record: self._fate(record, by_id.get(record.id)) for record in records}
+        fates |= {record: _fate_of_ended(record, job) for record, job in pairs}
+        harmed = [_named(record, fate) for record, fate in fates.items() if fate]
         names = (*(job.name for job in harmed), *cut_off((*queue, *records), self._loss.at))
         self._causes.update(map(array_of, names))
-        stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
-        jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
+        ends = {job.name: record for record, job in pairs if is_sure}
+        is_recent = all(one.end < self._since + SAVE_PERIOD for one in ends.values())
+        past = Past(ends, records, is_accident=self.follows_crash and is_recent)
+        stuck = list(stuck_jobs(queue, past, self._causes, self._loss.at))
+        jobs = [_named(job, Fate.STUCK) for job, step in stuck if step is not CANCEL_AGAIN] + harmed
         was_read = self._records is not None
         lacks_records = has_accounting and not self._was_read_after_start
-        is_provisional = lacks_records or _second_start_may_fail(harmed, queue)
+        is_provisional = lacks_records or not is_sure or _second_start_may_fail(harmed, queue)
         runaway = [RUNAWAY] if was_read and self._has_runaways(records, by_id) else []
-        return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
+        return Survey(tuple(jobs), (*commands_for(stuck, queue), *runaway), gap, is_provisional)
+
+    def _lost_ends(
+        self, ended: Mapping[str, ListedJob], queue: Sequence[ListedJob]
+    ) -> tuple[list[Pair], bool]:
+        """Return the ends that the queue lacks, and whether slurmdbd has ruled out a requeue."""
+        pairs = [(ended[job.name], job) for job in queue if job.name in ended]
+        pairs = [pair for pair in pairs if contradicts(*pair)]
+        ids, history = sorted({job.id for pair in pairs for job in pair}), list[ListedJob]()
+        try:
+            for begin in range(0, len(ids), IDS_AT_ONCE):
+                history += self._lists.records_of(ids[begin : begin + IDS_AT_ONCE])
+        except OSError:
+            return list(unwanted(pairs, (), self._loss.at)), False
+        return list(unwanted(pairs, history, self._loss.at)), True
 
     # --- The records of the lost seconds ---
 
@@ -114,13 +136,15 @@ class Aftermath:
             return self._records, self._gap or READ_LATE * self._is_late
 
     def _with_delayed(self, early: Sequence[ListedJob]) -> list[ListedJob]:
-        """Return the `early` records, updated with those of void jobs that were stored since.
+        """Return the `early` records, updated with the void and cancelled jobs stored since.
 
         If the database was locked or slow, the old slurmctld's last records were still waiting.
         """
         known = {job.id for job in early}
         void = self._with_void((), self._loss.at)
         new = {job.id: job for job in void if job.id not in known or job.state != UNKNOWN}
+        cancelled = (job for job in self._ran() if job.state == "CANCELLED")
+        new |= {job.id: job for job in cancelled if job.end < self._loss.at and job not in early}
         return [*(job for job in early if job.id not in new), *new.values()]
 
     @property
@@ -171,19 +195,20 @@ class Aftermath:
         """Return what the loss did to a job, or None if nothing. `queued` is the job as of now."""
         if self._is_void(array_of(record.name)):
             return Fate.FINISHED if record.has_ended and record.state != UNKNOWN else Fate.LOST
+        if record.state == "CANCELLED":
+            return None
         if self._is_void(record.id):  # The array has survived, but this task's own id is void.
-            return Fate.RAN_TWICE if record.start else None
+            return Fate.MAY_RUN_TWICE if record.start else None
         if queued is None or record.state in REQUEUED:
             return None
         if queued.state != "PENDING" and queued.start == record.start:
-            is_denied = record.has_ended and queued.state not in {record.state, "COMPLETING"}
-            return Fate.FINISHED if is_denied else None
-        if queued.state == "CANCELLED":
+            return None
+        # Slurm also changes the start of a job whose node has powered up.
+        if queued.state == "CANCELLED" or not (record.has_ended or record.start >= self._since):
             return None
         # A requeued job gets a new time of submission.
-        was_in_loss = not self._is_late and (record.has_ended or record.start >= self._since)
-        is_requeued_for_it = was_in_loss and queued.submit >= self._loss.at
-        return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
+        is_requeued_for_it = not self._is_late and queued.submit >= self._loss.at
+        return Fate.MAY_RUN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
     def _has_runaways(self, records: Sequence[ListedJob], queued: Container[int]) -> bool:
         """Return whether slurmdbd has a runaway record of a job from before the loss."""
@@ -201,12 +226,21 @@ class Aftermath:
         )
 
 
+def _fate_of_ended(record: ListedJob, queued: ListedJob) -> Fate:
+    if record.state == "CANCELLED":
+        return Fate.UNDONE
+    if queued.state != "PENDING" and queued.start == record.start:
+        return Fate.FINISHED
+    # A job is also RUNNING or FAILED if its script has never begun.
+    return Fate.RAN_TWICE if record.state == queued.state == "COMPLETED" else Fate.MAY_RUN_TWICE
+
+
 def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[ListedJob]) -> bool:
     """Return whether a job that runs twice still waits for its second start, or has just had it.
 
     That start may fail and drain the node, however late it comes.
     """
-    again = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}
+    again = {job.id for job in harmed if job.fate in {Fate.MAY_RUN_TWICE, Fate.UNDONE}}
     recent = time.time() - LAUNCH_SECONDS
     return any(
         job.state == "PENDING" or job.start > recent for job in queue if array_of(job.name) in again

@@ -39,6 +39,12 @@ def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
         yield from ((name, Path(name)) for name in sorted(found) if os.access(name, right))
 
 
+def missing_mail_program(conf: SlurmConf) -> Iterator[str]:
+    program = conf.values.get("mailprog", "")
+    if program.startswith("/") and not os.path.exists(program):  # noqa: PTH110 - It never raises.
+        yield f"slurmctld cannot send mails here, because MailProg {program} is missing; install it"
+
+
 def not_primary_here(conf: SlurmConf) -> Iterator[str]:
     controllers, short = controllers_in(conf), own_name()
     if controllers and not is_primary_here(controllers):

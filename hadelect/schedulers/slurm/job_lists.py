@@ -41,6 +41,18 @@ def array_of(name: str) -> int:
     return int(found[0]) if found else 0
 
 
+def tasks_of(name: str) -> list[str]:
+    """Return the names in a range of tasks, such as 19_[1,4-8:2%3]. Any other name stays whole."""
+    found = re.fullmatch(r"(\d+)_\[([\d,:-]+)(%\d+)?\]", name)
+    if found is None:
+        return [name]
+    return [
+        f"{found[1]}_{task}"
+        for first, last, step in re.findall(r"(\d+)(?:-(\d+))?(?::(\d+))?", found[2])
+        for task in range(int(first), int(last or first) + 1, int(step or 1))
+    ]
+
+
 class JobLists:
     """Each method raises OSError if its tool fails."""
 
@@ -52,9 +64,9 @@ class JobLists:
         return list(_jobs(lines, "|", 10))
 
     def ran_between(self, earliest_ago: int, latest_ago: int) -> list[ListedJob]:
-        """Return the records of the jobs that ran in this period, which is given in seconds ago."""
+        """Return the records of the jobs that ran or were cancelled between so many seconds ago."""
         times = (f"--starttime=now-{earliest_ago}", f"--endtime=now-{latest_ago}")
-        return self._records("--state=RUNNING", *times)
+        return self._records("--state=RUNNING,CANCELLED", *times)
 
     def active_records(self) -> list[ListedJob]:
         """Return the records of the jobs that wait or run now, but not of held ones."""

@@ -46,6 +46,7 @@ from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf,
 from hadelect.schedulers.slurm.false_drains import FalseDrains
 from hadelect.schedulers.slurm.fitness import (
     locked_out_user,
+    missing_mail_program,
     not_primary_here,
     unwritable_state,
     usable_files,
@@ -109,6 +110,7 @@ class SlurmService(Service):
         self._accounting = Accounting(self._run)
         self._aftermaths: dict[Loss, Aftermath] = {}
         self._saved_at = 0.0  # When job_state was saved, as the last `plan_start` has found it.
+        self._was_unplanned = False
         self._nft_lock = threading.Lock()
         # An earlier HAD may have left the nftables table of `before_stop` behind.
         self._table_may_exist = True
@@ -163,6 +165,7 @@ class SlurmService(Service):
             if not name.startswith(DEFAULT_OPTIONS)
         }
         environ["SLURM_TIME_FORMAT"] = "%s"
+        environ["SLURM_BITSTR_LEN"] = "0"  # Otherwise a long range of tasks is cut short.
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
         return run_tool((self._tool(tool), *words), seconds, environ, given, program.spec.user)
@@ -249,6 +252,10 @@ class SlurmService(Service):
             found += [
                 Obstacle(role, text, FaultName.SCHEDULER_MISCONFIGURED)
                 for text in not_primary_here(conf)
+            ]
+            found += [
+                Obstacle(Severity.WARNING, text, FaultName.SCHEDULER_MISCONFIGURED)
+                for text in missing_mail_program(conf)
             ]
             if (counter := self.counter()) and not counter.next_id:
                 found.append(
@@ -468,7 +475,7 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
-        self._saved_at = _saved_at(self._state(conf))
+        self._saved_at, self._was_unplanned = _saved_at(self._state(conf)), is_unplanned
         plan = self._planner(conf, self._state(conf)).plan(given, is_unplanned=is_unplanned)
         return dataclasses.replace(plan, saved_at=self._saved_at)
 
@@ -483,12 +490,16 @@ class SlurmService(Service):
     def note_loss(self, loss: Loss, earlier_at: int) -> None:
         if has_accounting(self._last_conf()):
             aftermath = self._aftermath(loss, self._saved_at)
+            aftermath.follows_crash = self._was_unplanned
             aftermath.read_early(lambda: self._has_served, earlier_at)
             if self._accounting.hangs():
                 aftermath.note_hang()
 
     def survey(self, loss: Loss) -> Survey:
-        return self._aftermath(loss).survey(has_accounting=has_accounting(self._last_conf()))
+        survey = self._aftermath(loss).survey(has_accounting=has_accounting(self._last_conf()))
+        is_last = all(one.at <= loss.at for one in self._aftermaths)
+        drains = FalseDrains(self._run, loss.at).steps() if is_last else ()
+        return dataclasses.replace(survey, commands=(*survey.commands, *drains))
 
     def _aftermath(self, loss: Loss, saved_at: float = 0) -> Aftermath:
         ids = id_range_of(self._conf.values if self._conf else {})

@@ -1,13 +1,14 @@
-"""Finds the jobs that a loss has left stuck in Slurm's queue, and the commands that free them.
+"""Finds the jobs that a loss has left stuck in Slurm's queue, and the steps that free them.
 
 A ghost is a job that ended just before the loss, so that the queue still shows it as running.
 """
 
 import re
-from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
-from hadelect.schedulers.slurm.job_lists import ListedJob, array_of
+from hadelect.schedulers.slurm.job_lists import ACTIVE, ListedJob, array_of
+from hadelect.schedulers.slurm.steps import Step, Stuck
 
 NEAR_LOSS_SECONDS = 600
 HELD = re.compile(r"launch.failed.requeued.held")
@@ -15,17 +16,33 @@ CUT_OFF = ("NODE_FAIL", "CANCELLED")
 # One condition of a dependency, such as afterok:19_24(failed). 19_* stands for the whole array.
 CONDITION = re.compile(r"(\w+)(?::([^(,?]+))?\((\w+)\)")
 ON_THE_RESULT = ("afterok", "afternotok", "aftercorr")
+MOST_CANCELLED = 3_000  # Further cancellations wait for the next survey, to keep the history small.
 
-CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
-CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
-IF_AGAIN = "# Only if they may run again, because other jobs need their result"
-OTHERWISE = "# Otherwise cancel them with scancel."
+SCANCEL = "xargs -r scancel"
+IN_SACCT = "sacct will show them as CANCELLED."
+CANCEL = Step(SCANCEL, "R", f"They have ended, but Slurm shows them as running. {IN_SACCT}")
+CANCEL_WAITING = Step(SCANCEL, "PD", f"They have ended, but are queued again. {IN_SACCT}")
+CANCEL_AGAIN = Step(SCANCEL, "PD,R,S,CF", "They were cancelled before the loss.")
 # Slurm requeues a heterogeneous job only by the id of the whole job.
-REQUEUE = f"{IF_AGAIN}: scontrol update JobId=WHOLE Requeue=1; scontrol requeue WHOLE  {OTHERWISE}"
-RELEASE = "scontrol release JOBS  # Their second start has failed."
+REQUEUE = Step(
+    "cut -d+ -f1 | sort -u"
+    " | xargs -r -I@ sh -c 'scontrol update JobId=@ Requeue=1; scontrol requeue @'",
+    "R",
+    only_if="they may run again, because other jobs need their result",
+)
+IF_AGAIN = "they may run again, although they may have finished or been cancelled"
+RELEASE = Step("xargs -r -n1 scontrol release", "PD", only_if=IF_AGAIN, pattern=HELD.pattern)
 
-# A job in the queue, and the command that frees it, with JOBS for its id.
-Stuck = tuple[ListedJob, str]
+
+@dataclass(frozen=True, slots=True)
+class Past:
+    """What the accounting knows about the jobs in the queue."""
+
+    # By a job's name, the record of an end that the queue lacks. Nobody has asked for a new run.
+    ends: Mapping[str, ListedJob]
+    records: Sequence[ListedJob]
+    # False if an administrator may have restored the state in order to get jobs back.
+    is_accident: bool
 
 
 def cut_off(jobs: Iterable[ListedJob], lost_at: int) -> Iterator[str]:
@@ -34,7 +51,7 @@ def cut_off(jobs: Iterable[ListedJob], lost_at: int) -> Iterator[str]:
 
 
 def stuck_jobs(
-    queue: Sequence[ListedJob], records: Sequence[ListedJob], causes: Container[int], lost_at: int
+    queue: Sequence[ListedJob], past: Past, causes: Container[int], lost_at: int
 ) -> Iterator[Stuck]:
     """Yield the stuck jobs, in the order in which their commands must run.
 
@@ -43,46 +60,53 @@ def stuck_jobs(
 
     A broken dependency counts only if it is on one of the job ids in `causes`.
     """
-    ended = {name: job for job in records if job.has_ended for name in _names(job)}
-    completed = {name for name, job in ended.items() if job.state == "COMPLETED"}
-    ghosts = [
-        job
-        for job in queue
-        if job.state == "RUNNING" and job.name in ended and ended[job.name].start == job.start
-    ]
+    completed = {name for job in past.records if job.state == "COMPLETED" for name in _names(job)}
+    # The result of a job that its owner has requeued is open again.
+    active = [job for job in queue if job.state in ACTIVE]
+    completed -= {name for job in active if job.name not in past.ends for name in _names(job)}
     pending = [job for job in queue if job.state == "PENDING"]
-    needed = set(_needed_results(job for job in pending if job.name not in completed))
-    needless = [job for job in pending if job.name in completed and not _is_needed(job, needed)]
-    ending = {name for job in ghosts for name in _names(job)}
-    while more := [
-        job
-        for job in needless
-        if job.name not in ending and (_waits_for(job, ending) or _broken(job, (), causes))
-    ]:
-        ending.update(name for job in more for name in _names(job))
+    needed = set(_needed_results(job for job in pending if job.name not in past.ends))
+    last = [(job, step) for job in active if (step := _ending_step(job, past, needed))]
+    ending = {name for job, _ in last for name in _names(job)}
     # To a dependency, a cancelled job is the same as a failed one. So `scancel` changes the result
     # only for the jobs that have completed.
     belied = ending & completed
-    for job in pending:
+    begun = {array_of(job.name) for job in past.records if job.start or job.has_ended}
+    for job in (one for one in pending if one.name not in ending):
         # A requeued job gets a new time of submission.
         is_near = 0 <= job.submit - lost_at < NEAR_LOSS_SECONDS
         if HELD.search(job.reason) and (is_near or array_of(job.name) in causes):
             yield job, RELEASE
-        elif job.name not in ending and (broken := _broken(job, belied, causes)):
-            yield job, _update(job, broken, completed)
-    yield from ((job, CANCEL_WAITING) for job in needless if job.name in ending)
-    for job in ghosts:
-        yield job, REQUEUE if job.name in belied and _is_needed(job, needed) else CANCEL
+        elif broken := _broken(job, belied, causes):
+            step = _update(job, broken, completed)
+            yield job, replace(step, only_if=IF_AGAIN) if array_of(job.name) in begun else step
+    for step in (CANCEL_WAITING, CANCEL_AGAIN, REQUEUE, CANCEL):
+        alike = [one for one in last if one[1] is step]
+        yield from alike[:MOST_CANCELLED] if step is CANCEL_AGAIN else alike
+
+
+def _ending_step(job: ListedJob, past: Past, needed: set[str]) -> Step | None:
+    """Return the step for a job that had ended, or None if the job shall stay as it is."""
+    record = past.ends.get(job.name)
+    if record is None:
+        return None
+    if record.state == "CANCELLED" and past.is_accident:
+        # A job with a dependency goes first, because another cancellation could start it.
+        waits = job.state == "PENDING" and CONDITION.search(job.dependency)
+        return CANCEL_WAITING if waits else CANCEL_AGAIN
+    is_needed = record.state == "COMPLETED" and _is_needed(job, needed)
+    if job.state == "RUNNING" and job.start == record.start:
+        return REQUEUE if is_needed else CANCEL
+    # A runaway record that was fixed says COMPLETED, too, but has no duration.
+    has_succeeded = record.state == "COMPLETED" and 0 < record.start < record.end
+    # A second run goes on, because it may have overwritten the results of the first.
+    is_needless = job.state == "PENDING" and (past.is_accident or has_succeeded) and not is_needed
+    return CANCEL_WAITING if is_needless else None
 
 
 def _names(job: ListedJob) -> set[str]:
     """Return the job's names. A dependency names the heterogeneous part 11+0 by its plain id."""
     return {job.name, str(job.id)} if "+" in job.name else {job.name}
-
-
-def _waits_for(job: ListedJob, names: Iterable[str]) -> bool:
-    awaited = {array_of(name) for _, name, _ in CONDITION.findall(job.dependency)}
-    return not awaited.isdisjoint(map(array_of, names))
 
 
 def _needed_results(pending: Iterable[ListedJob]) -> Iterator[str]:
@@ -123,30 +147,18 @@ def _broken(
     return broken if is_blocked and any(array_of(name) in causes for _, name in broken) else []
 
 
-def _update(job: ListedJob, broken: Sequence[tuple[str, str]], completed: Container[str]) -> str:
-    """Return the command that removes the `broken` conditions."""
+def _update(job: ListedJob, broken: Sequence[tuple[str, str]], completed: Container[str]) -> Step:
+    """Return the step that removes the `broken` conditions."""
     rest = [
         f"{kind}:{name.removesuffix('_*')}".rstrip(":")
         for kind, name, _ in CONDITION.findall(job.dependency)
         # With "?", any one condition is enough, so the whole dependency is removed.
         if (kind, name) not in broken and "?" not in job.dependency
     ]
-    command = f"scontrol update JobId=JOBS Dependency={','.join(rest)}"
-    if job.name in completed:
-        return f"{IF_AGAIN}: {command}  {OTHERWISE}"
+    action = f"xargs -r -I@ scontrol update JobId=@ Dependency={','.join(rest)}"
+    step = Step(
+        action, "PD", pattern=":".join(broken[0]).translate(str.maketrans("*+", "..")) + "[(]"
+    )
     if all(kind == "afterok" and name in completed for kind, name in broken):
-        return f"{command}  # The jobs that they wait for have completed."
-    question = "# Only if their users say that the jobs before them have succeeded"
-    return f"{question}: {command}  {OTHERWISE}"
-
-
-def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
-    """Yield one line for all jobs that need the same command."""
-    groups = defaultdict[str, list[str]](list)
-    for job, command in stuck:
-        # A range of tasks, such as 19_[25-30], would need quotes in a shell. So use the array's own
-        # id, which stands for all its tasks that wait.
-        groups[command].append(str(job.id) if "[" in job.name else job.name)
-    for command, names in groups.items():
-        wholes = ",".join(sorted({name.partition("+")[0] for name in names}))
-        yield command.replace("JOBS", ",".join(sorted(names))).replace("WHOLE", wholes)
+        return replace(step, remark="The jobs that they wait for have completed.")
+    return replace(step, only_if="their users say that the jobs before them have succeeded")
