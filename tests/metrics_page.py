@@ -88,19 +88,29 @@ Other faults still raise their alerts, such as a lost witness, or a foreign sche
 head node. If you stop the scheduler during a pause, `HadelectUsersNotServed` and
 `HadelectControlleeDown` fire.
 
+### After a member is removed
+
+The other members stop exporting the series of a removed member at once. If the daemons still run
+on that machine, they export only `hadelect_build_info`, unless a scheduler there cannot be killed.
+The same is true for a machine that has not been added yet.
+
 ### With members of earlier releases
+
+A HAD before release 0.6.0 exports the series of a removed member until it is restarted. If all
+members run release 0.5.0, a second loss within a day raises no new `HadelectJobsLost`.
 
 The rules also work if all members run release 0.4.0, with these limits:
 
 - `HadelectDegraded` fires whenever `status` exits with 1, even for a drain or a pause.
 - `HadelectUsersNotServed` fires only if no scheduler runs.
 - `HadelectSplitBrain` fires only if the two leaders have met.
+- `HadelectJobsLost` never fires.
 - The commands in the alerts' texts lack `--pool-name`.
 """
 
 
 def page() -> str:
-    had, replication = _rows(Metrics()), _rows(ReplicationMetrics([]))
+    had, replication = _rows(Metrics()), _rows(ReplicationMetrics())
     replicas = {name for name in had if "_replica_" in name}
     peers = {name for name in had if "{peer}" in name} - replicas
 

@@ -9,6 +9,7 @@ import pytest
 
 from hadelect.had.telemetry.metrics import Metrics
 from tests import needs
+from tests.interface.declared import families
 
 DASHBOARD = Path(__file__).parents[1] / "deploy" / "grafana" / "hadelect.json"
 
@@ -40,7 +41,7 @@ def test_grafana_knows_every_key() -> None:
 def test_every_metric_exists() -> None:
     """A metric that was renamed would be an empty panel."""
     told = set(re.findall(r"hadelect_\w+", DASHBOARD.read_text()))
-    there = {sample for family in Metrics().registry.collect() for sample in names(family)}
+    there = {sample for family in families(Metrics()) for sample in names(family)}
     assert told <= there
 
 

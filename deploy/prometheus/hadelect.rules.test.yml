@@ -276,6 +276,7 @@ tests:
         exp_samples:
           - {labels: '{job="mute", alertname="HadelectUsersNotServed"}', value: 1}
           - {labels: '{job="old", alertname="HadelectUsersNotServed"}', value: 1}
+          - {labels: '{job="old", alertname="HadelectControlleeDown"}', value: 1}
 
   - name: a text has the fault's name, and the command for its pool
     interval: 1m
@@ -423,3 +424,42 @@ tests:
           - {labels: '{job="aside", alertname="HadelectReplicaAside", instance="cm2"}', value: 1}
           - {labels: '{job="down", alertname="HadelectReplicaProblem", instance="cm2"}', value: 1}
           - {labels: '{job="foreign", alertname="HadelectForeignScheduler", instance="cm2"}', value: 1}
+
+  - name: each loss of jobs has its own alert, which ends with the note; cm1 has missed the second loss
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_jobs_lost_timestamp_seconds{job="pool", instance="cm1"}', values: '0 1800000000x9'}
+      - {series: 'hadelect_jobs_lost_timestamp_seconds{job="pool", instance="cm2"}', values: '0 1800000000x1 1800000120x7'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="jobs_lost", severity="note", effect="none"}', values: '_ 1x4 stale'}
+      - {series: 'hadelect_fault{job="pool", instance="cm2", name="jobs_lost", severity="note", effect="none"}', values: '_ 1x5 stale'}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: HadelectJobsLost, exp_alerts: []}
+      - eval_time: 2m
+        alertname: HadelectJobsLost
+        exp_alerts:
+          - exp_labels: {job: pool, severity: warning, lost_at: "1800000000"}
+            exp_annotations:
+              summary: "pool: the scheduler may have lost jobs or other changes before 2027-01-15 08:00:00 +0000 UTC"
+              description: "`hadelect lost` names the jobs, and says what to do. This alert ends after a day."
+      - eval_time: 4m
+        alertname: HadelectJobsLost
+        exp_alerts:
+          - exp_labels: {job: pool, severity: warning, lost_at: "1800000120"}
+            exp_annotations:
+              summary: "pool: the scheduler may have lost jobs or other changes before 2027-01-15 08:02:00 +0000 UTC"
+              description: "`hadelect lost` names the jobs, and says what to do. This alert ends after a day."
+      - {eval_time: 8m, alertname: HadelectJobsLost, exp_alerts: []}
+
+  - name: members of release 0.5.0 raise the alert for lost jobs, too
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="jobs_lost", severity="note", effect="none"}', values: '1x2'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="HadelectJobsLost", alertstate="firing"})', eval_time: 1m, exp_samples: [{labels: '{}', value: 1}]}
+
+  - name: the scheduler is down on the only member that is left
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_controllee_up{job="pool", instance="cm1"}', values: '0x2'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="HadelectControlleeDown", alertstate="firing"})', eval_time: 1m, exp_samples: [{labels: '{}', value: 1}]}

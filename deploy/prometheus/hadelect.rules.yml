@@ -86,6 +86,22 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} history --moves` shows when. See `{{ $h }} help split_brain_ended`.
 
+      # The scheduler may have lost jobs or other changes within the last day. This needs HAD_SCHEDULER.
+      # The label `lost_at` has the time of the loss, so a further loss replaces the alert by a new one.
+      - alert: HadelectJobsLost
+        # Members of release 0.5.0 report the fault, but not its time.
+        expr: >-
+          count_values by (job) ("lost_at", max by (job) (
+            hadelect_jobs_lost_timestamp_seconds and on (job, instance) hadelect_fault{name="jobs_lost"}
+          ))
+          or on (job) max by (job) (hadelect_fault{name="jobs_lost"})
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the scheduler may have lost jobs or other changes{{ with $labels.lost_at }} before {{ . | humanizeTimestamp }}{{ end }}"
+          description: >-
+            {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
+            `{{ $h }} lost` names the jobs, and says what to do. This alert ends after a day.
+
       # Prometheus gets no metrics from any HAD. Metrics from replication daemons do not prevent this alert.
       - alert: HadelectBlind
         # A metric that only HAD has: a replication daemon may live on beside a dead HAD.
@@ -100,9 +116,7 @@ groups:
 
       # The scheduler runs on no head node.
       - alert: HadelectControlleeDown
-        expr: >-
-          max by (job) (hadelect_controllee_up) == 0
-          and max by (job) (hadelect_peer_controllee_up) == 0
+        expr: max by (job) (hadelect_controllee_up or hadelect_peer_controllee_up) == 0
         for: 30s
         labels: {severity: critical}
         annotations:

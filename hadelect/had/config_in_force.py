@@ -16,7 +16,6 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.had.driver import Driver
 from hadelect.had.network.peers import Peers
-from hadelect.had.telemetry.metrics import Metrics
 from hadelect.log import Log
 from hadelect.net.tls import Credentials
 from hadelect.net.wire import Wire
@@ -142,7 +141,6 @@ class ReloadTargets:
     peers: Peers
     tls: Credentials | None
     log: Log
-    metrics: Metrics
     systemd: Notifier
     adjust_supervisor: Callable[[Config, Body | None], None]
 
@@ -177,7 +175,6 @@ class ReloadHandler:
 
     def refuse_reload(self, outcome: ReloadResult) -> None:
         """Report that the reload was refused. The old configuration stays in force."""
-        self._targets.metrics.reload_failed.set(1)
         self._in_force.refused_reload = outcome.text
         event = Reloaded(self._driver.own, outcome.text, warning=True)
         self._driver.reloaded(event, outcome.operator)
@@ -215,11 +212,7 @@ class ReloadHandler:
         return replace(outcome, warnings=tuple(in_force.still_true(config.warnings)))
 
     def _report_success(self) -> None:
-        targets = self._targets
-        targets.metrics.reload_failed.set(0)
         self._in_force.refused_reload = ""
-        if targets.tls is not None:
-            targets.metrics.certificate.set(targets.tls.expires_at)
         self._in_force.reloaded.set()
         self._tell_systemd_ready()
 

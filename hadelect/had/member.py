@@ -131,8 +131,6 @@ class Member:
         self._systemd = around.systemd
         self.log = prepared.log
         self.metrics = Metrics()
-        if prepared.tls is not None:
-            self.metrics.certificate.set(prepared.tls.expires_at)
         rules, config = prepared.rules, prepared.config
         self.recorder = recorder_of(config)
         own = own_rules(config, prepared.store.found.record, prepared.membership.voters)
@@ -172,7 +170,7 @@ class Member:
         self._stand_in = (
             StandIn(around.stand_in, self.log.info, lingers) if around.stand_in else None
         )
-        self._replication = client_of(config, self.driver, self.metrics.replicas, self._stand_in)
+        self._replication = client_of(config, self.driver, self.metrics, self._stand_in)
         self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(lambda: self.config, self.hear)
@@ -209,7 +207,6 @@ class Member:
             peers=self.peers,
             tls=self._prepared.tls,
             log=self.log,
-            metrics=self.metrics,
             systemd=self._systemd,
             adjust_supervisor=self._adjust_supervisor,
         )
@@ -287,11 +284,8 @@ class Member:
             status=self._reporter.status,
             timeline=self._pool_history.timeline,
             pulse=self._pulse,
-            peers=self.peers,
-            drill_results=self._prepared.drill_results,
             metrics=self.metrics,
-            log=self.log,
-            history=self._prepared.history,
+            readings=self._reporter.readings,
             recorder=self.recorder,
         )
         return HttpAnswers(sources).view()

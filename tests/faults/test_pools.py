@@ -12,7 +12,7 @@ from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.vocabulary import PoolConfig
 from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import judge_pool
-from hadelect.had.telemetry.metrics import Metrics
+from hadelect.had.telemetry.metrics import Metrics, health_readings
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.schedulers.interface import ClusterFindings
 from hadelect.status.reply import status_of
@@ -125,8 +125,7 @@ def test_all_readers_select_from_one_list(name):
     facts, state = pool(**POOLS[name])
     view, metrics = view_of(**POOLS[name]), Metrics()
     health, document = judge_pool(view), status_dict(view)
-    metrics.show_health(health)
-    scraped = metrics.text(facts.rules, state, NOW).decode()
+    scraped = metrics.text(facts.rules, state, NOW, health_readings(health)).decode()
     report = report_of(view, [], ClusterFindings())
     assert [one["name"] for one in document["all_faults"]] == [one.name for one in health.all]
     for fault in health.all:

@@ -193,6 +193,10 @@ class Running:
             assert done, f"{self.name} does not end; what goes on: {left or stopping.get_stack()}"
             await stopping
 
+    def gauge(self, name: str) -> float:
+        lines = self.member._http_view().metrics().decode().splitlines()
+        return next(float(one.split()[1]) for one in lines if one.startswith(f"hadelect_{name} "))
+
     def counted(self, result: str) -> float:
         """Messages of all kinds with that result."""
         samples = next(iter(self.member.metrics.messages.collect())).samples

@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc.aio
 import pytest
-from prometheus_client import CollectorRegistry
+from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
@@ -21,7 +21,7 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Outcome, Role, Term
 from hadelect.had import replication_client
 from hadelect.had.replication_client import ClientDeps, ReplicationClient, put_leader_update
-from hadelect.had.telemetry.metrics import ReplicaMetrics
+from hadelect.had.telemetry.metrics import Metrics
 from hadelect.pb import replication_pb2 as pb
 from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 
@@ -91,8 +91,7 @@ class Side:
     def __init__(self, socket: Path, flush_seconds: float = 30.0) -> None:
         self.events: asyncio.Queue[Event] = asyncio.Queue()
         self.state = boot(RULES, None, same_boot=True, now=Millis(0)).state
-        self.registry = CollectorRegistry()
-        self.metrics = ReplicaMetrics(self.registry)
+        self.metrics = Metrics()
         listed = {A: "a:41450", B: "b:41451"}
         beside = ClientDeps(lambda: RULES, socket, flush_seconds, lambda: self.state, listed)
         self.client = ReplicationClient(beside, self.events.put_nowait, self.metrics)
@@ -113,7 +112,11 @@ class Side:
                 return event.replica
 
     def count(self, name: str, **labels: str) -> float | None:
-        return self.registry.get_sample_value(name, labels)
+        text = self.metrics.text(RULES, self.state, Millis(0)).decode()
+        samples = (one for family in text_string_to_metric_families(text) for one in family.samples)
+        return next(
+            (one.value for one in samples if (one.name, one.labels) == (name, labels)), None
+        )
 
 
 @contextlib.asynccontextmanager

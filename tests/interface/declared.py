@@ -8,12 +8,13 @@ import dataclasses
 import importlib
 import json
 import pkgutil
+import re
 import typing
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 import click
 from google.protobuf import descriptor_pb2 as proto
-from prometheus_client import Counter, Gauge, Histogram, Metric
+from prometheus_client import Counter, Histogram, Metric
 
 from hadelect import pb
 from hadelect.cli import activate
@@ -22,6 +23,7 @@ from hadelect.cli.output import Exit, PluginStatus
 from hadelect.config import schema
 from hadelect.core.fault_names import FaultName
 from hadelect.had.telemetry import metrics as had_metrics
+from hadelect.metrics import Gauges
 from hadelect.replication import metrics as replication_metrics
 from tests.interface.listing import REQUIRES, Listing
 
@@ -36,7 +38,7 @@ def declared() -> Listing:
     add_fault_names(listing)
     add_variables(listing)
     add_metrics(listing, "had", had_metrics.Metrics())
-    add_metrics(listing, "replication", replication_metrics.Metrics([]))
+    add_metrics(listing, "replication", replication_metrics.Metrics())
     add_protos(listing)
     # These two commands need systemd, which the pool of observed.py lacks.
     add_json_keys(listing, "json activate, deactivate ", activate.Report)
@@ -117,11 +119,13 @@ def add_variables(listing: Listing) -> None:
 
 def families(metrics) -> Iterable[Metric]:
     """Return the metrics of a daemon, each with a sample that shows its labels."""
-    for metric in _metrics_in(metrics):
+    for metric in (one for one in vars(metrics).values() if isinstance(one, Counter | Histogram)):
         for count in range(1, MOST_LABELS):
             with contextlib.suppress(ValueError):  # Only the right number of labels is taken.
                 metric.labels(*[ANY] * count)
-    return metrics.registry.collect()
+    named = (re.findall(r"\w+", series) for series in metrics.gauges)
+    readings = [(name, 0, *[ANY] * len(labels)) for name, *labels in named]
+    return [*metrics.registry.collect(), *Gauges(metrics.gauges, readings).collect()]
 
 
 def add_metrics(listing: Listing, daemon: str, metrics) -> None:
@@ -132,14 +136,6 @@ def add_metrics(listing: Listing, daemon: str, metrics) -> None:
             listing.add(thing, family.type, *(f"label {label}" for label in sample.labels))
             for label, value in sample.labels.items():
                 listing.add(thing, f"{label}={value}" * (value != ANY and label != "version"))
-
-
-def _metrics_in(holder: object) -> Iterator[Counter | Gauge | Histogram]:
-    for value in getattr(holder, "__dict__", {}).values():
-        if isinstance(value, Counter | Gauge | Histogram):
-            yield value
-        elif type(value).__module__ == type(holder).__module__:
-            yield from _metrics_in(value)
 
 
 # --- Protos ---

@@ -1,7 +1,7 @@
 """Collects what a running member reports about itself: its status, its metrics, its HTTP answers.
 
 The package hadelect/status has the pure functions that build the replies. They are fed here with
-the present values of the member's parts. None of these parts is changed, except the metrics.
+the present values of the member's parts. None of these parts is changed.
 """
 
 import asyncio
@@ -22,7 +22,6 @@ from hadelect.core.texts.sentences import (
     unfenced,
 )
 from hadelect.core.vocabulary import (
-    LOCK,
     ControlleeState,
     Role,
     Rules,
@@ -37,10 +36,11 @@ from hadelect.had.driver import Driver, Pulse
 from hadelect.had.network.peers import Peers
 from hadelect.had.service.watch import ServiceWatch
 from hadelect.had.service_address import AddressKeeper
-from hadelect.had.telemetry.metrics import Metrics
+from hadelect.had.telemetry.metrics import Metrics, health_readings
 from hadelect.had.telemetry.recorder import FlightRecorder
 from hadelect.history.history_file import History
 from hadelect.log import Log
+from hadelect.metrics import Reading
 from hadelect.net import tls
 from hadelect.net.tls import Credentials
 from hadelect.pb.control_pb2 import Notice, StatusReply
@@ -118,7 +118,7 @@ class StatusReporter:
             )
         for peer in self._driver.state.peers:
             # The status already shows a refused peer, with the reason for the refusal.
-            if not peer.refused_because and peer.name != LOCK:
+            if not peer.refused_because and peer.name in rules.voters:
                 yield from sources.peers.link(peer.name).warnings()
 
     def _notes(self) -> Iterator[Notice]:
@@ -130,6 +130,24 @@ class StatusReporter:
         }
         for name, texts in notes.items():
             yield from (Notice(name=name, text=text, is_note=True) for text in texts)
+
+    def readings(self) -> Iterator[Reading]:
+        """Yield the gauges that do not come from the core's state. Any thread may call this."""
+        sources, driver, facts = self._sources, self._driver, self._in_force.facts
+        service, rules = sources.service, facts.rules
+        yield from health_readings(judge_pool(self.status()))
+        yield "jobs_lost_timestamp_seconds", service.ledger.newest.lost_at if service else 0
+        yield "config_reload_failed", bool(self._in_force.refused_reload)
+        expires_at = sources.tls.expires_at if sources.tls else tls.NEVER
+        yield "certificate_expiry_timestamp_seconds", expires_at
+        yield "lines_dropped", sources.log.dropped, "log"
+        yield "lines_dropped", sources.history.dropped, "history"
+        for name in rules.identity.members:
+            yield "drill_passed_timestamp_seconds", sources.drill_results.passed.get(name, 0), name
+        for peer in (peer for peer in driver.state.peers if peer.name in rules.voters):
+            digest = sources.peers.link(peer.name).config_digest
+            differs = digest not in ("", facts.config_digest) and reaches(rules, peer, driver.now)
+            yield "config_mismatch", differs or bool(peer.refused_because), peer.name
 
     async def log_regularly(self) -> None:
         """Log one line of status at regular intervals, until the task is cancelled.
@@ -153,11 +171,8 @@ class HttpSources:
     status: Callable[[], StatusReply]
     timeline: Callable[[], dict[str, Any]]
     pulse: Pulse
-    peers: Peers
-    drill_results: DrillResults
     metrics: Metrics
-    log: Log
-    history: History
+    readings: Callable[[], Iterable[Reading]]
     recorder: FlightRecorder | None
 
 
@@ -197,23 +212,10 @@ class HttpAnswers:
         return explain_dict(explain_reply(rules, state, rules.me, now, allow_unfenced=allowed))
 
     def _metrics_text(self) -> bytes:
-        """Set the gauges that do not come from the core's state, and return all metrics as text."""
-        sources, driver, rules = self._sources, self._driver, self._in_force.rules
-        metrics, own = sources.metrics, self._in_force.facts.config_digest
-        for name in rules.others:
-            digest = sources.peers.link(name).config_digest
-            peer = driver.state.peer(name)
-            differs = bool(digest) and digest != own and reaches(rules, peer, driver.now)
-            metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
-        metrics.show_health(judge_pool(sources.status()))
-        metrics.proved.clear()
-        for name in rules.identity.members:
-            metrics.proved.labels(name).set(sources.drill_results.passed.get(name, 0))
-        dropped = metrics.lines_dropped
-        dropped.labels("log").set(sources.log.dropped)
-        dropped.labels("history").set(sources.history.dropped)
-        dropped.labels("flight").set(sources.recorder.dropped if sources.recorder else 0)
-        return metrics.text(self._in_force.rules, driver.state, driver.now)
+        sources, driver = self._sources, self._driver
+        dropped = sources.recorder.dropped if sources.recorder else 0
+        readings: list[Reading] = [*sources.readings(), ("lines_dropped", dropped, "flight")]
+        return sources.metrics.text(self._in_force.rules, driver.state, driver.now, readings)
 
 
 def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:

@@ -7,7 +7,7 @@ can run in one process, as they do in tests.
 import asyncio
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -33,10 +33,11 @@ from hadelect.core.replication.events import (
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.log import Log
+from hadelect.metrics import Reading, copy_readings
 from hadelect.net import ports, tls, transport
 from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.reflection import add_reflection
-from hadelect.net.tls import Credentials, TlsError, credentials
+from hadelect.net.tls import NEVER, Credentials, TlsError, credentials
 from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
@@ -60,7 +61,7 @@ from hadelect.replication.daemon.state_service import (
 )
 from hadelect.replication.daemon.view_watch import ViewDeps, ViewWatch
 from hadelect.replication.files.disk import Worker
-from hadelect.replication.metrics import Metrics
+from hadelect.replication.metrics import Metrics, peak_memory
 from hadelect.replication.network.copy_exchange import CopyExchange
 from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
 from hadelect.replication.network.transfer import Downloads, RateLimit, TransferDeps, Uploads
@@ -298,7 +299,8 @@ class Daemon:
         self._upload_worker = Worker("uploads")
         self.config, self.log = prepared.config, prepared.log
         rules = prepared.rules
-        self.metrics, self.alone = Metrics(rules.peers), not rules.peers
+        self.metrics, self.alone = Metrics(), not rules.peers
+        self._is_member, self._reload_failed = True, False
         self.driver = Driver(rules, process.core, process.crashed)
         self._reloads = Reloader(self, process.read)
         ours = local_member_of(prepared)
@@ -459,7 +461,7 @@ class Daemon:
             self.local,
             self.note_file,
             self._emit,
-            self.metrics.late,
+            self.metrics.lag,
             self.comparison,
         )
         self.driver.boot(world, found)
@@ -562,7 +564,8 @@ class Daemon:
         """Switch to the head nodes that the pool has agreed on. They override the configuration."""
         old, term_offsets = self.driver.rules, agreed.term_offsets
         members = tuple([Name(daemon.name) for daemon in agreed.daemons])
-        if old.me not in members:  # This head node was removed from the pool, so it has no peers.
+        self._is_member = old.me in members
+        if not self._is_member:  # This head node was removed from the pool, so it has no peers.
             members, term_offsets = (old.me,), (old.term_offset,)
         self.book.move([daemon for daemon in agreed.daemons if daemon.name != old.me])
         self.peers.follow(members)
@@ -628,7 +631,7 @@ class Daemon:
         self._systemd.reloading()
 
     def refuse_reload(self, outcome: ReloadResult) -> None:
-        self.metrics.reload_failed.set(1)
+        self._reload_failed = True
         self.note(outcome.text, warning=True)
         self._systemd.ready("replicating")
 
@@ -651,7 +654,7 @@ class Daemon:
         self.setup.check_again()
         waiting = tuple(str(one) for one in outcome.differences if one.change is Change.RESTART)
         self.note(outcome.text, warning=bool(waiting))
-        self.metrics.reload_failed.set(0)
+        self._reload_failed = False
         self._systemd.ready("replicating")
         return replace(outcome, warnings=(*config.warnings, *waiting))
 
@@ -683,11 +686,19 @@ class Daemon:
             self.note(f"HTTP on port {self._http.port}")
 
     def _metrics_text(self) -> bytes:
-        metrics = self.metrics
-        metrics.asides.set(len(self.state_view.asides))
-        metrics.had_up.set(self.local.connected)
-        metrics.lines_dropped.labels("log").set(self.log.dropped)
-        if self._prepared.tls is not None:
-            metrics.certificate.set(self._prepared.tls.expires_at)
-        connected = {name: self.peers.connected(name) for name in self.driver.rules.peers}
-        return metrics.text(self.driver.replica, connected)
+        return self.metrics.scrape(self._readings(), is_member=self._is_member)
+
+    def _readings(self) -> Iterator[Reading]:
+        copy, tls = self.driver.replica, self._prepared.tls
+        yield from copy_readings(copy)
+        yield "replica_lag_seconds", copy.lag_ms / 1000
+        yield "replica_ready", copy.ready
+        yield "replica_asides", len(self.state_view.asides)
+        yield "replica_asides_alarming", self.metrics.alarming_asides
+        yield "replica_had_up", self.local.connected
+        yield "replica_memory_bytes", peak_memory()
+        yield "config_reload_failed", self._reload_failed
+        yield "certificate_expiry_timestamp_seconds", tls.expires_at if tls else NEVER
+        yield "lines_dropped", self.log.dropped, "log"
+        for name in self.driver.rules.peers:
+            yield "replica_peer_up", self.peers.connected(name), name

@@ -15,7 +15,11 @@ from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
 from hadelect.had.telemetry.metrics import Metrics
+from hadelect.replication.metrics import Metrics as ReplicationMetrics
 from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
+from tests.had.members import led, pool_of
+from tests.had.test_member import get
+from tests.interface.declared import families
 from tests.status.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
 
 # Names and labels that users rely on; tests/test_docs.py checks the complete list.
@@ -32,6 +36,12 @@ PEERS = """
 peer_is_leader{peer}, peer_term{peer}, peer_fit{peer}, peer_drained{peer}, peer_controllee_up{peer},
 peer_stop_failed{peer}, stop_failed, foreign_controllee
 """
+NOT_FROM_THE_CORE = (
+    ("config_mismatch", 0, A),
+    ("config_reload_failed", 0),
+    ("certificate_expiry_timestamp_seconds", 0),
+    ("pool_status", 0),
+)
 
 
 def samples(text: str) -> dict[str, set[str]]:
@@ -54,7 +64,6 @@ def full() -> Metrics:
     metrics.count_event(replace(told, cause=Cause.SPLIT_BRAIN))
     metrics.message("Alive", "in")
     metrics.restarts.labels("exit").inc()
-    metrics.mismatch.labels(A).set(0)
     return metrics
 
 
@@ -67,17 +76,53 @@ def value(text: str, sample: str) -> float:
 @pytest.mark.parametrize("name", re.findall(r"\w+(?:\{[\w,]+\})?", CONTRACT + PEERS))
 def test_every_name_of_the_contract_is_exposed(name: str) -> None:
     """With exactly its labels, and the prefix."""
-    found = samples(full().text(RULES, follower(), NOW).decode())
+    found = samples(full().text(RULES, follower(), NOW, NOT_FROM_THE_CORE).decode())
     plain, _, labels = name.removesuffix("}").partition("{")
     assert found[f"hadelect_{plain}"] == set(filter(None, labels.split(",")))
 
 
-def test_what_an_alert_watches_is_there_from_the_start() -> None:
-    """Only a counter whose labels are not known yet has no sample before it counts."""
-    found = samples(Metrics().text(RULES, follower(), NOW).decode())
-    later = {"role_transitions_total", "messages_total", "config_mismatch"}
-    names = {word.split("{")[0] for word in re.findall(r"\w+(?:\{[\w,]+\})?", CONTRACT + PEERS)}
-    assert {f"hadelect_{name}" for name in names - later} <= set(found)
+@pytest.mark.ci
+async def test_a_running_member_has_a_value_for_every_metric(tmp_path) -> None:
+    """Except those that need a pause, a fault or replication."""
+    async with pool_of(tmp_path, 2) as pool:
+        text = (await get(await led(pool), "/metrics"))[1]
+    empty = [one.name for one in text_string_to_metric_families(text) if not one.samples]
+    later = "hadelect_(paused_until|fault|peer_replica|replica_refused)"
+    assert [name for name in empty if not re.match(later, name)] == []
+
+
+def without(name):
+    members = tuple(one for one in RULES.voters if one != name)
+    return replace(RULES, identity=replace(RULES.identity, members=members, witnesses=()))
+
+
+@pytest.mark.parametrize("guests", [(), (C,)])
+def test_a_removed_member_leaves_no_series(guests) -> None:
+    metrics, rules = full(), replace(without(C), guests=guests)
+    state = replace(follower(), replica=THEIRS, replica_at=NOW)
+    assert f'"{C}"' in metrics.text(RULES, state, NOW).decode()
+    state = replace(state, peers=tuple(state.peer(name) for name in rules.peers))
+    assert f'"{C}"' not in metrics.text(rules, state, NOW).decode()
+
+
+def test_a_removed_member_shows_only_its_release_unless_its_scheduler_is_stuck() -> None:
+    rules, state = without(RULES.me), follower()
+    assert set(samples(full().text(rules, state, NOW).decode())) == {"hadelect_build_info"}
+    left = replace(state, fitness=replace(state.fitness, leftover="pid 9"))
+    assert value(full().text(rules, left, NOW).decode(), "hadelect_stop_failed") == 1
+
+
+@pytest.mark.parametrize("daemon", [Metrics, ReplicationMetrics])
+def test_only_gauges_have_a_member_as_a_label(daemon) -> None:
+    """The series of a counter or a histogram would outlast the member."""
+    lasting = (family for family in families(daemon()) if family.type != "gauge")
+    labels = {label for family in lasting for label in family.samples[0].labels}
+    assert labels.isdisjoint({"peer", "member"})
+
+
+def test_two_faults_with_the_same_labels_are_one_series() -> None:
+    twice = [("fault", 1, "config_warning", A, "warning", "none")] * 2
+    assert full().text(RULES, follower(), NOW, twice).count(b"hadelect_fault{") == 1
 
 
 def test_a_standby_alone_tells_of_its_peers() -> None:
