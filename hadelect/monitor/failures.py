@@ -397,9 +397,18 @@ def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failur
                 since[event.member] = Failure(what, text, begin, None, event.member)
             elif event.kind in ends and event.member in since:
                 found.append(replace(since.pop(event.member), end=event.at))
-        for failure in merged([*found, *since.values()], RELAPSE):
-            if (failure.end or present.now) - failure.begin >= patience:
-                yield failure
+        found += since.values()
+        for failure in merged(found, RELAPSE):
+            lengths = [
+                (one.end or present.now) - one.begin for one in found if _includes(failure, one)
+            ]
+            if sum(lengths) >= patience:
+                times = f" ({len(lengths)} times, for {sum(lengths):.0f} s in all)"
+                yield replace(failure, text=failure.text + times) if len(lengths) > 1 else failure
+
+
+def _includes(joined: Failure, part: Failure) -> bool:
+    return part.subject == joined.subject and 0 <= part.begin - joined.begin <= length(joined)
 
 
 # --- What the members answer now ---

@@ -329,6 +329,18 @@ def test_a_replication_daemon_that_restarts() -> None:
     assert whats(find([behind], present(300, "cm1"), LIMITS)) == [(What.REPLICATION, 100, None)]
 
 
+def test_the_time_between_short_replication_faults_is_no_failure() -> None:
+    def found(*faults: tuple[int, int]):
+        events = [at(begin, "cm2", Mark.STATE_BEHIND) for begin, _ in faults]
+        events += [at(end, "cm2", Mark.STATE_WELL) for _, end in faults]
+        return find(events, present(400, "cm1"), LIMITS)
+
+    assert not found((100, 105), (200, 205), (300, 305))
+    (failure,) = found((100, 140), (200, 240))
+    assert whats([failure]) == [(What.REPLICATION, 100, 240)]
+    assert failure.text.endswith(" (2 times, for 80 s in all)")
+
+
 def test_a_member_that_is_missing_for_long() -> None:
     """Not after a reboot."""
     assert not find([], present(2000, "cm1", missing={"cm3": 1000}), LIMITS)
