@@ -140,6 +140,22 @@ async def test_another_key_is_no_member(tmp_path: Path) -> None:
             await until(lambda r=running: "another key" in r.state.no_stream)  # type: ignore[misc]
 
 
+@pytest.mark.ci
+async def test_a_refusal_is_logged_once_until_a_peer_connects(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("hadelect.replication.network.peers.REFUSED_SECONDS", 0.01)
+    async with pool(tmp_path, 2) as (one, other):
+        peers, name = other.daemon.peers, one.daemon.driver.rules.me
+        ours, refusals = peers._local.pool, other.daemon.metrics.refusals
+        for _ in range(2):
+            peers._local.pool, enough = "another", refusals["unwelcome"] + 3
+            peers._links[name].peer_stream.end("test")
+            await until(lambda enough=enough: refusals["unwelcome"] >= enough)
+            peers._local.pool = ours
+            await until(lambda: peers.connected(name))
+    lines = other.daemon.config.log.path.read_text().splitlines()
+    assert sum("refused: " in line and "correct HAD_POOL" in line for line in lines) == 2
+
+
 async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
     """Junk that no gRPC client would send: the daemons go on replicating."""
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:

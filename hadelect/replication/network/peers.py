@@ -10,6 +10,7 @@ import asyncio
 import dataclasses
 import itertools
 import secrets
+from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
@@ -437,6 +438,7 @@ STEADY_SECONDS = 1.0
 MAX_MESSAGE = 8 << 20  # This limit in bytes fits the longest message, a BlocksPart.
 # gRPC's flow-control window, in bytes. If gRPC sizes the window itself, it grows without bound.
 LOOKAHEAD = 4 << 20
+REFUSALS_REMEMBERED = 64
 
 
 class Unreachable(Exception):
@@ -487,9 +489,9 @@ class Peers:
         self._dialling: set[Name] = set()
         self._tasks = asyncio.TaskGroup()  # run() enters this group.
         self._runs = False
-        self._log_refusal = RateLimited[str](
-            lambda text, more: listener.note(and_more(text, more), warning=True)
-        )
+        self._limited_refusals = RateLimited[str](self._warn_of_refusal)
+        # What was logged since a peer last connected. A refused daemon tries again for ever.
+        self._logged_refusals = deque[str](maxlen=REFUSALS_REMEMBERED)
         self._handshake_limit = HandshakeLimit()
         self._closing = False
 
@@ -744,6 +746,7 @@ class Peers:
             link.peer_stream.end("the same daemon has opened a new connection")
         link.peer_stream, link.life = peer_stream, greeting.life
         link.trouble, link.advert = "", None
+        self._logged_refusals.clear()
         link.log(f"the replication daemon of {link.name} is connected")
         began = asyncio.get_running_loop().time()
         self._listener.peer_up(link.name)
@@ -778,3 +781,11 @@ class Peers:
             link.trouble = str(error)
             self._listener.peer_down(link.name, link.trouble)
         self._log_refusal(f"refused: {error}")
+
+    def _log_refusal(self, text: str) -> None:
+        if text not in self._logged_refusals:
+            self._limited_refusals(text)
+
+    def _warn_of_refusal(self, text: str, left_out: int) -> None:
+        self._logged_refusals.append(text)
+        self._listener.note(and_more(text, left_out), warning=True)
