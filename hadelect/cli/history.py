@@ -101,7 +101,8 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
     With --moves, the time without a scheduler runs from the exit of the old scheduler to the start
     of the new one. If the old leader just fell silent, that gap is unknown, and the line shows the
-    time from its last message.
+    time from its last message. If a leader only restarts its scheduler, as it may after a short
+    network outage, that is no move. Use --pool to see such restarts.
 
     The exit code is 0, or 3 if no history could be read.
     """
