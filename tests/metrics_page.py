@@ -94,6 +94,9 @@ The other members stop exporting the series of a removed member at once. If the 
 on that machine, they export only `hadelect_build_info`, unless a scheduler there cannot be killed.
 The same is true for a machine that has not been added yet.
 
+Take the machine out of `prometheus.yml`, too. If it cannot reach the pool, it does not learn of its
+removal, and still raises alerts.
+
 ### With members of earlier releases
 
 A HAD before release 0.6.0 exports the series of a removed member until it is restarted. If all

@@ -33,6 +33,7 @@ set -e
 hostname {name}
 mount --bind {home}/slurm /etc/slurm
 mount --bind {home}/hosts /etc/hosts
+mount -t tmpfs none /etc/systemd/system  # Debian's package has enabled slurmctld.service there.
 mount --bind {home}/run /run
 mount --bind {home}/lib /var/lib
 mount --bind {home}/log /var/log

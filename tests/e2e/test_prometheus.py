@@ -8,14 +8,17 @@ import sys
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.e2e import slurm
 from tests.e2e.host import Host, socket_to
-from tests.e2e.lab import CALM, Lab, Pool, until
+from tests.e2e.lab import CALM, STORY, Lab, Pool, until
+from tests.e2e.replicas import Replicas
 
 Build = Callable[[Pool], Lab]
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
@@ -72,6 +75,9 @@ class Prometheus:
             return None
         return float(found[0]["value"][1]) if found else None
 
+    def labels(self, label: str, expression: str) -> set[str]:
+        return {one["metric"][label] for one in self.ask("query", query=expression)["result"]}
+
     def firing(self) -> set[str]:
         alerts = self.ask("alerts")["alerts"]  # Raises OSError.
         return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
@@ -91,7 +97,7 @@ class Prometheus:
 
 @contextmanager
 def prometheus(
-    home: Path, host: Host, targets: list[Host], *, hurried: bool = True
+    home: Path, host: Host, targets: list[Host], *, hurried: bool = True, ports=(9460,)
 ) -> Iterator[Prometheus]:
     """Scrapes `targets` from `host`. If hurried, twice a second, and alerts hardly wait."""
     home.mkdir()
@@ -100,7 +106,7 @@ def prometheus(
         rules = rules.replace("for: 1m", "for: 1s").replace("for: 15s", "for: 1s")
     (home / "rules.yml").write_text(rules)
     every = "500ms" if hurried else "3s"
-    scraped = ", ".join(f'"{target.address}:9460"' for target in targets)
+    scraped = ", ".join(f'"{target.address}:{port}"' for target in targets for port in ports)
     (home / "prometheus.yml").write_text(
         f"global: {{scrape_interval: {every}, evaluation_interval: {every}}}\n"
         f"rule_files: [{home}/rules.yml]\n"
@@ -211,6 +217,112 @@ def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
         )
     for name in ("drain", "standby", "outage"):
         assert [note_of(host) for host in labs[name].hosts if host.up and note_of(host)] == []
+
+
+@pytest.mark.timeout(900)
+def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_path: Path) -> None:
+    """Prometheus goes on scraping both daemons of all four machines."""
+    program("prometheus")
+    lab = build(
+        Pool("majority", hosts=4, servers=1, preset="", more=(("HAD_LEASE_DURATION", CALM),))
+    )
+    replicas = Replicas(lab, REPLICATION_HTTP_ADDRESS=":9461")
+    replicas.start_all()
+    retired = replicas.current()
+    *staying, dead = lab.peers(retired)
+    with prometheus(
+        tmp_path / "prometheus", lab.servers[0], lab.hosts, hurried=False, ports=(9460, 9461)
+    ) as seen:
+
+        def remove(host: Host) -> None:
+            done = staying[0].cli("member", "remove", host.name, within=ALERT_SECONDS)
+            assert done.returncode == 0, done.stdout + done.stderr
+
+        def series_of(host: Host) -> set[str]:
+            ours = '__name__=~"hadelect.*|ALERTS", __name__!="hadelect_build_info"'
+            labels = ("peer", "member", "instance")
+            about = (f'{{{ours}, {label}=~"{host.address}:.*"}}' for label in labels)
+            return seen.labels("__name__", " or ".join(about))
+
+        def is_forgotten(host: Host) -> None:
+            until(lambda: not series_of(host), ALERT_SECONDS, lambda: str(series_of(host)))
+
+        becomes(lambda: seen.value("sum(up)") == 8, "were all scraped")
+        assert series_of(retired)
+        remove(retired)
+        is_forgotten(retired)
+
+        lab.settled(*staying, dead)
+        dead.power_off()
+        becomes(lambda: seen.firing() >= LOST, f"did {LOST} fire", ALERT_SECONDS)
+        remove(dead)
+        is_forgotten(dead)
+        dead.new_boot()
+        replicas.start_all(dead)
+        becomes(lambda: seen.value("sum(up)") == 8, "was the dead machine back")
+        is_forgotten(dead)
+        assert seen.fired() - {"HadelectDegraded"} == LOST
+        degraded = 'last_over_time(ALERTS{alertname="HadelectDegraded", alertstate="firing"}[1h])'
+        assert seen.labels("name", degraded) <= {"needs_both_members"}
+
+        # Without a leader, the last member dials the removed ones again, as guests.
+        lab.settled(*staying).power_off()
+        dead.power_off()
+        wanted = FIRED["outage"] - LOST
+        becomes(lambda: wanted <= seen.firing(), f"did {wanted} fire", ALERT_SECONDS)
+        assert series_of(retired) == series_of(dead) == set()
+
+
+@pytest.mark.timeout(900)
+def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Path, request) -> None:
+    program("prometheus")
+    if reason := slurm.unavailable():
+        pytest.skip(reason)
+    with (
+        closing(slurm.Pool(tmp_path)) as pool,
+        prometheus(tmp_path / "prometheus", pool.node, pool.heads, hurried=False) as seen,
+    ):
+        request.node.stash[STORY] = pool.story
+        for head in pool.heads:
+            shutil.copy(slurm.DEPLOY / "hadelect.conf", head.config)
+        pool.boot()
+
+        def losses() -> set[str]:
+            return seen.labels("lost_at", 'ALERTS{alertname="HadelectJobsLost"}')
+
+        def healthy_leader() -> slurm.Head:
+            status = partial(pool.heads[0].cli, "status", within=ALERT_SECONDS)
+            until(lambda: status().returncode == 0, ALERT_SECONDS, lambda: status().stdout)
+            return pool.leader()
+
+        def move() -> None:
+            old = healthy_leader()
+            pool.submit(1, "--hold", "--wrap=true")
+            pool.led_by(next(head for head in pool.heads if head is not old))
+            time.sleep(10)  # For three scrapes.
+
+        def lose_a_job() -> set[str]:
+            old, before = healthy_leader(), losses()
+            old.replication.kill()
+            (job,) = pool.submit(1, "--hold", "--wrap=true")
+            pool.cut(old)
+            becomes(lambda: losses() - before, "did a new alert fire", ALERT_SECONDS)
+            pool.leader()
+            assert job not in pool.jobs()
+            pool.net.mend(old.number)
+            old.new_boot()
+            old.boot()
+            return losses()
+
+        move()
+        assert "HadelectJobsLost" not in seen.fired()
+        first = lose_a_job()
+        assert seen.description("HadelectJobsLost").startswith("`hadelect lost` ")
+        move()
+        assert losses() == first
+        assert lose_a_job().isdisjoint(first)
+        ever = 'last_over_time(ALERTS{alertname="HadelectJobsLost", alertstate="firing"}[1h])'
+        assert seen.value(f"count({ever})") == 2
 
 
 def split_twice(lab: Lab, seen: Prometheus) -> None:
