@@ -384,3 +384,9 @@ def test_a_line_that_is_typed_later_spares_a_job_that_was_requeued(submit, typed
     (line,) = surveyed(CANCELLED, WAITS)[0].lines
     tools = f'squeue() {{ echo 7 {AT + submit}; }}; xargs() {{ echo "$@" $(cat); }}'
     assert subprocess.check_output(["sh", "-c", f"{tools}; {line}"], text=True).strip() == typed
+
+
+def test_the_cancellation_of_a_heterogeneous_job_that_had_not_started_is_found():
+    queue = "7 7+0 PENDING -60 None None\n8 7+1 PENDING -60 None None"
+    slurm, fates = surveyed(f"{CANCELLED}\n8 8 CANCELLED -60 None -3", queue)
+    assert (fates, slurm.commands) == (["7+0 undone", "7+1 undone"], ["scancel 7"])

@@ -87,6 +87,9 @@ class Aftermath:
         # A restore of a saved copy may have put void jobs back into the queue. They are not lost.
         back = {array_of(job.name) for job in queue if self._is_void(array_of(job.name))}
         records = [job for job in records if array_of(job.name) not in back]
+        # Until a heterogeneous job starts, slurmdbd names its parts by their plain ids.
+        parts = {job.id: job.name for job in queue if "+" in job.name}
+        records = [replace(job, name=parts[job.id]) if job.id in parts else job for job in records]
         ended = last_ends(records)
         queue = list(split(queue, list(ended)))
         pairs, is_sure = self._lost_ends(ended, queue)
