@@ -129,6 +129,7 @@ class FaultName(StrEnum):
     MEMBER_LIST_DIFFERS = auto()
     RELOAD_REFUSED = auto()
     RESTART_PENDING = auto()
+    UNIT_NOT_ENABLED = auto()
     MODULE_MISSING = auto()
     RELEASE_DIFFERS = auto()
     CERTIFICATE_EXPIRES = auto()

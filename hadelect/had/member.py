@@ -31,6 +31,7 @@ from hadelect.had.admin.restore import Restorer
 from hadelect.had.admin.split_watch import SplitWatch
 from hadelect.had.admin.timeline import PoolHistory
 from hadelect.had.admin.watchers import Watchers
+from hadelect.had.boot_check import BootCheck
 from hadelect.had.config_in_force import ConfigInForce, ReloadHandler, ReloadTargets
 from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
@@ -153,6 +154,7 @@ class Member:
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
         self._splits = SplitWatch(self.driver)
+        self._boot_check = BootCheck(self._on_boot_warning)
         self._reporter = self._new_status_reporter()
         self.watchers = Watchers(rules, self._reporter.status)
         deps = self._command_deps()
@@ -256,6 +258,7 @@ class Member:
             address=self._address,
             service=self._service,
             splits=self._splits,
+            boot_check=self._boot_check,
             replication=self._hello.replication,
             is_unfenced=self._is_unfenced,
         )
@@ -355,6 +358,7 @@ class Member:
         for part in (*lasting_parts, self._restorer.watch(), self._recall_killed_stop(), *others):
             self._start_task(part)
         self._start_task(self._splits.keep(self._pool_history, self._events.add))
+        self._start_task(self._boot_check.keep(replicates=replication is not None))
         config, state = lambda: self.config, lambda: self.driver.state
         disk_fails = self._readiness.add_source(FaultName.STATE_DIR_FAILS, unable=True)
         self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))
@@ -492,6 +496,11 @@ class Member:
         busy = self._prepared.store.busy_for()
         if busy > max(DISK_SECONDS, self.rules.lease_ms / 1000):
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
+
+    def _on_boot_warning(self, warning: str) -> None:
+        self.wire.tell_of_boot(warning)
+        if warning:
+            self.log.warning(f"on {self.rules.me}: {warning}")
 
     async def _make_way(self, to: str, because: str) -> bool:
         """Ask the core for a planned move, because this leader cannot serve users.

@@ -76,6 +76,7 @@ class Opened:
     config_digest: str
     message: core.Message
     file_differs: str = ""
+    boot_warning: str = ""
 
 
 def identity_digest(identity: Identity) -> str:
@@ -103,6 +104,7 @@ class Wire:
         self._me = me
         self._config_digest = config_digest
         self._file_differs = ""
+        self._boot_warning = ""
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
 
@@ -128,6 +130,11 @@ class Wire:
         self._file_differs = differs[:MAX_WORDS]
         self._last = None
 
+    def tell_of_boot(self, warning: str) -> None:
+        """Send this warning about our systemd units with every message from now on."""
+        self._boot_warning = warning
+        self._last = None
+
     def encode(self, message: core.Message) -> bytes:
         """Return the message as bytes, in an envelope that names this member as its sender.
 
@@ -142,6 +149,7 @@ class Wire:
             identity_digest=self.digest,
             config_digest=self._config_digest,
             file_differs=self._file_differs,
+            boot_warning=self._boot_warning,
         )
         put(envelope, message)
         data = envelope.SerializeToString()
@@ -168,6 +176,7 @@ class Wire:
             config_digest=text(envelope.config_digest, "config_digest", least=0),
             message=take(envelope),
             file_differs=words(envelope.file_differs, "file_differs"),
+            boot_warning=words(envelope.boot_warning, "boot_warning"),
         )
         if not isinstance(opened.message, core.Hello):
             self._check_membership(opened)

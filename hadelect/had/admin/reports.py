@@ -14,7 +14,7 @@ from typing import Any
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee
-from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import (
@@ -31,6 +31,7 @@ from hadelect.faults.notices import warnings
 from hadelect.had.activator import Activator
 from hadelect.had.admin import killed_stops
 from hadelect.had.admin.split_watch import SplitWatch
+from hadelect.had.boot_check import BootCheck
 from hadelect.had.config_in_force import ConfigInForce
 from hadelect.had.driver import Driver, Pulse
 from hadelect.had.network.peers import Peers
@@ -65,6 +66,7 @@ class StatusSources:
     address: AddressKeeper | None
     service: ServiceWatch | None
     splits: SplitWatch
+    boot_check: BootCheck
     # The address of this member's replication daemon, or "" if it has none.
     replication: str
     # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
@@ -85,7 +87,7 @@ class StatusReporter:
         links = [sources.peers.link(name) for name in in_force.rules.others]
         digests = {link.name: link.config_digest for link in links}
         other_files = tuple((link.name, link.file_differs) for link in links)
-        notices = (*self._warnings(), *self._notes())
+        notices = (*self._warnings(), *self._boot_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
         reply.replication = sources.replication
@@ -120,6 +122,16 @@ class StatusReporter:
             # The status already shows a refused peer, with the reason for the refusal.
             if not peer.refused_because and peer.name in rules.voters:
                 yield from sources.peers.link(peer.name).warnings()
+
+    def _boot_warnings(self) -> Iterator[Notice]:
+        sources, rules = self._sources, self._in_force.rules
+        heard = reached(rules, self._driver.state, self._driver.now)
+        told = {
+            name: sources.peers.link(name).boot_warning for name in rules.others if name in heard
+        }
+        told[rules.me] = sources.boot_check.warning
+        for name in filter(told.get, rules.voters):
+            yield from warnings(FaultName.UNIT_NOT_ENABLED, [f"on {name}: {told[name]}"], name)
 
     def _notes(self) -> Iterator[Notice]:
         service, stop, now = self._sources.service, self._driver.state.killed_stop, time.time()
