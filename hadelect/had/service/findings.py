@@ -16,7 +16,7 @@ from enum import Enum, auto
 from hadelect.core.fault_names import NO_START
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Outcome
-from hadelect.had.service.verdict import ConfirmedFindings
+from hadelect.had.service.verdict import Answered, ConfirmedFindings
 from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 
 DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
@@ -76,6 +76,8 @@ class Findings:
         # True once a comparison has found no difference from the leader, after `_was_served`
         # became true.
         self._has_fitted = False
+        # Since our last answer, a third member has had answers while we had none.
+        self._is_at_fault = False
         self.answer: QueryResult | None = None  # The present scheduler's last answer.
 
     def begin_run(self, now: float, *, runs: bool) -> None:
@@ -88,7 +90,7 @@ class Findings:
     def note(self, now: float, answer: QueryResult) -> None:
         self.answer = answer
         if answer.outcome is Outcome.DONE:
-            self._served_at, self._was_served = now, True
+            self._served_at, self._was_served, self._is_at_fault = now, True, False
 
     def is_served(self, now: float) -> bool:
         """Return whether the last query was answered, and the next answer is not overdue."""
@@ -107,7 +109,13 @@ class Findings:
         return (self.answer and self.answer.because) or "the scheduler does not answer"
 
     def confirmed(
-        self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
+        self,
+        now: float,
+        obstacles: Sequence[Obstacle],
+        comparison: Comparison,
+        *,
+        others: bool,
+        answered: Answered = Answered.UNCLEAR,
     ) -> ConfirmedFindings:
         """Record the problems found at `now`, and return the problems that have lasted long enough.
 
@@ -123,7 +131,10 @@ class Findings:
             needed[DIFFERENCE] = timing.difference if self._has_fitted else 0.0
         if others and self.is_served(now):
             needed[DISAGREEMENT] = timing.disagreement
+        if self._was_served and self.unserved(now):
+            needed[answered.name] = timing.disagreement
         lasting = self._lasting(now, needed)
+        self._is_at_fault |= Answered.THIRD_MEMBER.name in lasting
         return ConfirmedFindings(
             self.unserved(now),
             tuple(
@@ -134,6 +145,8 @@ class Findings:
             serves_only_here=DISAGREEMENT in lasting,
             was_served=self._was_served,
             has_fitted=self._has_fitted,
+            contradicts_leader=Answered.ONLY_LEADER.name in lasting and not self._is_at_fault,
+            may_be_own_fault=self.answer is not None and self.answer.outcome is Outcome.UNKNOWN,
         )
 
     def _lasting(self, now: float, needed: Mapping[str, float]) -> set[str]:

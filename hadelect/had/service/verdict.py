@@ -16,10 +16,14 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
 5. A standby with a newer release of the scheduler is not ready, because a move there cannot be
    undone. This rule does not apply while the leader cannot serve users and no member gets an
    answer.
+6. If a witness is the only member left that can judge the leader from outside, its silence is
+   reported, but moves nothing. A witness is not believed if it got no answers while another standby
+   or witness got them.
 """
 
 from collections.abc import Iterable
 from dataclasses import replace
+from enum import Enum, auto
 
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import frozen_struct
@@ -49,6 +53,14 @@ STOP_WOULD_LOSE = Obstacle(
 )
 
 
+class Answered(Enum):
+    """Which other members get answers, as a standby or a witness sees it."""
+
+    UNCLEAR = auto()
+    ONLY_LEADER = auto()  # No third member has an opinion.
+    THIRD_MEMBER = auto()
+
+
 @frozen_struct
 class ConfirmedFindings:
     """This member's problems with the scheduler that have lasted long enough to act on."""
@@ -61,6 +73,9 @@ class ConfirmedFindings:
     was_served: bool = True  # The scheduler has answered this member since the daemon's start.
     # After that answer, a comparison with the leader has found no difference.
     has_fitted: bool = True
+    # The leader gets answers, this member gets none, and no third member can say who is at fault.
+    contradicts_leader: bool = False
+    may_be_own_fault: bool = False  # The last query has failed with another error than silence.
 
 
 @frozen_struct
@@ -113,6 +128,14 @@ def blames_leader(rules: Rules, state: State) -> bool:
     return len(unserved_peers(rules, state)) >= AGREEING and not served_peers(rules, state)
 
 
+def who_is_answered(rules: Rules, state: State) -> Answered:
+    reports = {name: report_of(rules, state, name) for name in rules.others}
+    served = {name for name, one in reports.items() if one and one.is_served}
+    if served - {state.leader}:
+        return Answered.THIRD_MEMBER
+    return Answered.ONLY_LEADER if served and not unserved_peers(rules, state) else Answered.UNCLEAR
+
+
 def cannot_reach(leader: Name | None, because: str) -> str:
     return (
         f"the scheduler on {leader} answers queries there, but not from here ({because}); compare"
@@ -130,7 +153,8 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
     obstacles = [one for one in confirmed.obstacles if one.severity > Severity.WARNING]
     if rules.never_leads:
         opinion = confirmed.unserved if confirmed.was_served else ""
-        return Verdict(None, tuple(named(obstacles)), unserved=opinion)
+        alone = [_only_leader(rules, state, confirmed)] if confirmed.contradicts_leader else []
+        return Verdict(None, (*named(obstacles), *alone), unserved=opinion)
     # Silence is no fault if this member has a newer release (`conversion`), because its commands
     # may not work with the leader's scheduler.
     faults = (
@@ -163,6 +187,16 @@ def _unserved(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obsta
         return Obstacle(Severity.NOT_READY, text, FaultName.NO_ANSWER_HERE)
     text = f"users are not served, as seen from {rules.me}: {confirmed.unserved}"
     return Obstacle(Severity.NOT_READY, text, FaultName.USERS_NOT_SERVED)
+
+
+def _only_leader(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obstacle:
+    name = FaultName.NO_ANSWER_HERE if confirmed.may_be_own_fault else FaultName.USERS_NOT_SERVED
+    text = (
+        f"the scheduler on {state.leader} answers queries there, but not from {rules.me}"
+        f" ({confirmed.unserved}); if users get no answer either, open the scheduler's port in the"
+        f" firewall of {state.leader}"
+    )
+    return Obstacle(Severity.NOT_READY, text, name)
 
 
 def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:

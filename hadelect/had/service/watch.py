@@ -46,6 +46,7 @@ from hadelect.had.service.verdict import (
     served_peers,
     unserved_peers,
     verdict_on,
+    who_is_answered,
 )
 from hadelect.had.state_copy import save_before_upgrade
 from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
@@ -326,7 +327,11 @@ class ServiceWatch(Observer):
         rules, state = self._driver.rules, self._driver.state
         obstacles = (*checked.obstacles, *filter(None, [self._hangs.obstacle]))
         confirmed = self._findings.confirmed(
-            time.monotonic(), obstacles, checked.comparison, others=blames_leader(rules, state)
+            time.monotonic(),
+            obstacles,
+            checked.comparison,
+            others=blames_leader(rules, state),
+            answered=who_is_answered(rules, state),
         )
         verdict = verdict_on(rules, state, confirmed)
         self._report = replace(

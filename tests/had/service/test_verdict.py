@@ -3,14 +3,16 @@
 import pytest
 
 from hadelect.core.messages import Report, ServiceReport
-from hadelect.core.vocabulary import Name, Term
+from hadelect.core.vocabulary import Name, Outcome, Term
+from hadelect.had.service.findings import CheckTiming, Comparison, Findings
 from hadelect.had.service.verdict import (
     ConfirmedFindings,
     blames_leader,
     unserved_peers,
     verdict_on,
+    who_is_answered,
 )
-from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
 
 WELL, UNSERVED = ServiceReport(), ServiceReport("authentication error", Term(64))
@@ -150,3 +152,34 @@ def test_the_failed_queries_of_a_newer_release_do_not_prevent_a_handover():
     standby = follower(B, WELL, WELL)
     assert severity(standby, newer) is Severity.NOT_READY
     assert not verdict_on(standby.rules, standby.state, newer).faults
+
+
+SERVED = ServiceReport(is_served=True)
+WORKS, ALONE = (Outcome.DONE, SERVED, SERVED), (Outcome.FAILED, SERVED, None)
+BROKEN = (Outcome.FAILED, SERVED, SERVED)
+# For each minute: the result of the witness's queries, the leader's report and the standby's.
+MINUTES = {
+    "a firewall": ([WORKS, ALONE], ["users_not_served"]),
+    "the port is opened": ([WORKS, ALONE, (Outcome.DONE, SERVED, None)], []),
+    "the standby boots": ([WORKS, ALONE, (Outcome.FAILED, SERVED, WELL)], ["users_not_served"]),
+    "another error": ([WORKS, (Outcome.UNKNOWN, SERVED, None)], ["no_answer_here"]),
+    "its commands never worked": ([ALONE], []),
+    "its commands broke before": ([WORKS, BROKEN, ALONE], []),
+    "its commands were repaired": ([WORKS, BROKEN, WORKS, ALONE], ["users_not_served"]),
+    "the leader reports it": ([WORKS, (Outcome.FAILED, UNSERVED, None)], []),
+    "the standby reports it": ([WORKS, (Outcome.FAILED, SERVED, UNSERVED)], []),
+}
+
+
+@pytest.mark.parametrize(("minutes", "names"), MINUTES.values(), ids=MINUTES)
+def test_when_a_witness_reports_that_only_the_leader_gets_answers(minutes, names):
+    findings = Findings(CheckTiming())
+    findings.begin_run(0, runs=True)
+    for minute, (outcome, leaders, standbys) in enumerate(minutes):
+        witness = follower(C, leaders, standbys)
+        answered = who_is_answered(witness.rules, witness.state)
+        for now in range(60 * minute, 60 * minute + 60, 5):
+            findings.note(now, QueryResult(outcome))
+            confirmed = findings.confirmed(now, (), Comparison(), others=False, answered=answered)
+    verdict = verdict_on(witness.rules, witness.state, confirmed)
+    assert ([one.name for one in verdict.faults], verdict.gravest) == (names, None)
