@@ -41,6 +41,7 @@ from hadelect.pb.control_pb2 import (
 LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN for this long.
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
+QUERY_SECONDS = 25.0  # The other members try this long to get an answer from a new scheduler.
 SAVE_SECONDS = 600.0
 RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
@@ -104,9 +105,10 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
 
     The drill begins only if `hadelect status` exits with 0. It first saves a copy of the state.
     Then it moves the scheduler to each head node in turn, and at last back to the present leader. A
-    head node passes if the scheduler keeps running there and the probe succeeds. After the first
-    failure, or if you press Ctrl-C, the drill moves the scheduler back at once. Each move is a
-    planned move, and is never forced.
+    head node passes if the scheduler keeps running there and the probe succeeds. With
+    HAD_SCHEDULER, the scheduler must also answer another member, which tests the firewall. After
+    the first failure, or if you press Ctrl-C, the drill moves the scheduler back at once. Each move
+    is a planned move, and is never forced.
 
     The exit code is 0 if all head nodes have passed, 1 if they have passed with a warning, 2 if a
     head node has failed, and 3 if the drill could not begin or finish.
@@ -314,11 +316,29 @@ class Drill:
             _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; checking it")
             reply = await self._step(name, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
-            reply = await self._step(name, DrillRequest.STAYS, self._stay)
+            reply = await self._serves_and_stays(name)
         if reply.ok:
             trial.verdict, self._proved[name] = PASSED, int(time.time())
         else:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
+
+    async def _serves_and_stays(self, name: str) -> CommandReply:
+        """Check that the scheduler on `name` keeps running, and answers from outside its machine."""
+        others = [one for one in self._voters if one != name]
+        asking = (self._step(one, DrillRequest.QUERY, QUERY_SECONDS) for one in others)
+        replies = dict(zip(others, await asyncio.gather(*asking), strict=True))
+        silent = [f"{one} ({it.text})" for one, it in replies.items() if it.successor_is_unable]
+        is_shut_off = bool(silent) and not any(it.ok for it in replies.values())
+        stays = await self._step(name, DrillRequest.STAYS, 0 if is_shut_off else self._stay)
+        if not (stays.ok and silent):
+            return stays
+        text = (
+            f"its scheduler does not answer {' or '.join(silent)}; check that the firewall of"
+            f" {name} opens the scheduler's port"
+        )
+        if not is_shut_off:
+            self._report.warnings.append(f"{name}: {text}")
+        return CommandReply(ok=not is_shut_off, text=text)
 
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
         """Store why the drill ends at `trial`. Without `has_failed`, its verdict is NOT_TRIED."""

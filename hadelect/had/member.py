@@ -219,7 +219,11 @@ class Member:
         if service is None:
             return None
         deps = WatchDeps(
-            self.driver, lambda: self.config, self._readiness.add_graded_source(), self.log.warning
+            self.driver,
+            lambda: self.config,
+            self._readiness.add_graded_source(),
+            self.log.warning,
+            self._awaits_return,
         )
         return ServiceWatch(service, deps)
 
@@ -234,6 +238,7 @@ class Member:
             unready=self._readiness.add_source(FaultName.DRILL_RUNS),
             address_trouble=lambda: self._address.trouble if self._address else "",
             hand_over=hand_over,
+            service=self._service,
         )
         return Drill(deps)
 
@@ -550,6 +555,9 @@ class Member:
     def _adjust_supervisor(self, config: Config, program: Body | None) -> None:
         if self._supervisor is not None:
             self._supervisor.adjust(config, program)
+
+    def _awaits_return(self) -> bool:
+        return self._drill.awaits_return()
 
     def _is_unfenced(self) -> bool:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"

@@ -406,6 +406,7 @@ class DrillRequest(_message.Message):
         IS_WELL: _ClassVar[DrillRequest.Step]
         STAYS: _ClassVar[DrillRequest.Step]
         LEAVE: _ClassVar[DrillRequest.Step]
+        QUERY: _ClassVar[DrillRequest.Step]
     UNSPECIFIED: DrillRequest.Step
     JOIN: DrillRequest.Step
     SAVE: DrillRequest.Step
@@ -413,6 +414,7 @@ class DrillRequest(_message.Message):
     IS_WELL: DrillRequest.Step
     STAYS: DrillRequest.Step
     LEAVE: DrillRequest.Step
+    QUERY: DrillRequest.Step
     class ProvedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]

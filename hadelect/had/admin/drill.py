@@ -1,9 +1,9 @@
 """Carries out, on one member, the steps that the command `hadelect drill` asks for.
 
 The command itself directs the drill (cli/drill.py). A head node passes if the scheduler starts
-there, passes its probe, and keeps running for some seconds. Each step is answered with a
-CommandReply. If something else has interrupted a step, such as a pause, that reply has the field
-`late` set, and the head node has neither passed nor failed.
+there, passes its probe, answers another member, and keeps running for some seconds. Each step is
+answered with a CommandReply. If something else has interrupted a step, such as a pause, that reply
+has the field `late` set, and the head node has neither passed nor failed.
 
 The command keeps telling each member that the drill is still running. If these messages stop, the
 command has died, and the head node that led before the drill takes the scheduler back. During a
@@ -24,6 +24,7 @@ from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import held
 from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState
 from hadelect.had.driver import Driver, Observer
+from hadelect.had.service.watch import ServiceWatch
 from hadelect.had.state_copy import save_before_drill
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
 from hadelect.state_dir.drill_results import DrillResults
@@ -44,6 +45,7 @@ class DrillDeps:
     # Returns why the leader lacks the service address, or "".
     address_trouble: Callable[[], str]
     hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
+    service: ServiceWatch | None
 
 
 class Drill(Observer):
@@ -60,6 +62,13 @@ class Drill(Observer):
         self._ended = ""
         # The fault that made this member resign, or "" if its last resignation had another cause.
         self._left = ""
+        self._home = ""
+        self._was_served = False  # The scheduler answered this member when the drill began.
+
+    def awaits_return(self) -> bool:
+        """Return whether a drill is to bring the scheduler back to this member."""
+        is_running = self._expiry is not None and not self._expiry.done()
+        return is_running and self._home == self._driver.rules.me
 
     def decided(self, event: Event, decision: Decision) -> None:
         if isinstance(event, ControlleeChanged) and event.state is ControlleeState.STOPPED:
@@ -93,6 +102,8 @@ class Drill(Observer):
                 return await self._wait_for(self._is_well, seconds)
             case DrillRequest.STAYS:
                 return await self._stays(seconds)
+            case DrillRequest.QUERY:
+                return await self._query(seconds)
             case DrillRequest.LEAVE:
                 self.close()
                 self._leave()
@@ -114,6 +125,8 @@ class Drill(Observer):
         self.close()
         if drill != self._drill:
             self._drill, self._ended, self._left = drill, "", ""
+            report = self._driver.state.service
+            self._home, self._was_served = home, report is not None and report.is_served
         rules = self._driver.rules
         self._deps.unready("a drill is under way" if rules.primary == rules.me else "")
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
@@ -137,6 +150,12 @@ class Drill(Observer):
     def _leave(self) -> None:
         self._drill, self._last = "", self._drill or self._last
         self._deps.unready("")
+
+    async def _query(self, seconds: float) -> CommandReply:
+        if self._deps.service is None or not self._was_served:
+            return CommandReply(ok=False, text="this member cannot query the scheduler")
+        because = await self._deps.service.wait_for_answer(seconds)
+        return CommandReply(ok=not because, text=because, successor_is_unable=bool(because))
 
     # --- Whether this member passes ---
 

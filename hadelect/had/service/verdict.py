@@ -7,7 +7,7 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
    on a witness.
 2. If only one standby gets no answer, the fault is assumed to be on that standby. If the leader
    gets no answer either, or if two members get none, the standby is judged by its local checks
-   alone.
+   alone. So is the head node that led before a drill, because the scheduler must get back there.
 3. The leader hands over if its own machine cannot serve users. It also hands over if only it
    gets answers, and two other members get none. If no member gets an answer, hangs.py decides.
 4. A standby that has just started is not ready until it has had an answer, and its set-up equals
@@ -76,6 +76,7 @@ class ConfirmedFindings:
     # The leader gets answers, this member gets none, and no third member can say who is at fault.
     contradicts_leader: bool = False
     may_be_own_fault: bool = False  # The last query has failed with another error than silence.
+    awaits_return: bool = False  # This member led before the present drill.
 
 
 @frozen_struct
@@ -217,7 +218,7 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
     ):
         found.append(STOP_WOULD_LOSE)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
-    if (leaders and leaders.unserved) or agreeing >= AGREEING:
+    if (leaders and leaders.unserved) or agreeing >= AGREEING or confirmed.awaits_return:
         return found
     if confirmed.unserved and leaders and not confirmed.conversion:
         found.append(

@@ -72,6 +72,7 @@ class WatchDeps:
     config: Callable[[], Config]
     readiness: Callable[[ReadinessChanged], None]
     warn: Callable[[str], None]
+    awaits_return: Callable[[], bool]  # A drill is to bring the scheduler back to this member.
     timing: CheckTiming = CheckTiming()
 
 
@@ -239,6 +240,17 @@ class ServiceWatch(Observer):
                 await self._hangs.note(answer)
             await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.local_check)
 
+    async def wait_for_answer(self, seconds: float) -> str:
+        """Query the scheduler until it answers, and return "". After `seconds`, return why not."""
+        because = f"no answer within {seconds:g} s"
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while (answer := await self._ask()).outcome is not Outcome.DONE:
+                    because = answer.because or because
+                    await asyncio.sleep(self._timing.local_check / 5)
+                return ""
+        return because
+
     def _is_served(self) -> bool:
         return self._findings.is_served(time.monotonic())
 
@@ -333,6 +345,7 @@ class ServiceWatch(Observer):
             others=blames_leader(rules, state),
             answered=who_is_answered(rules, state),
         )
+        confirmed = replace(confirmed, awaits_return=self._deps.awaits_return())
         verdict = verdict_on(rules, state, confirmed)
         self._report = replace(
             self._report,
@@ -431,7 +444,7 @@ class ServiceWatch(Observer):
         if isinstance(lacks, Exception):
             return f"its checks of the scheduler's files have failed: {lacks}", answer.because
         difference = await call(partial(self._service.difference, facts, leaders, leader))
-        return lacks or str(difference), answer.because
+        return lacks or str(difference), "" if self._deps.awaits_return() else answer.because
 
     def _lacks_for_start(self) -> str:
         """Return why a new scheduler would not serve users on this machine, or "". This blocks."""
