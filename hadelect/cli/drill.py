@@ -323,7 +323,7 @@ class Drill:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
 
     async def _serves_and_stays(self, name: str) -> CommandReply:
-        """Check that the scheduler on `name` keeps running, and answers from outside its machine."""
+        """Check that the scheduler on `name` keeps running, and answers the other members."""
         others = [one for one in self._voters if one != name]
         asking = (self._step(one, DrillRequest.QUERY, QUERY_SECONDS) for one in others)
         replies = dict(zip(others, await asyncio.gather(*asking), strict=True))

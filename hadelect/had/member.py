@@ -505,7 +505,7 @@ class Member:
     def _on_boot_warning(self, warning: str) -> None:
         self.wire.tell_of_boot(warning)
         if warning:
-            self.log.warning(f"on {self.rules.me}: {warning}")
+            self.note(f"on {self.rules.me}: {warning}", warning=True)
 
     async def _make_way(self, to: str, because: str) -> bool:
         """Ask the core for a planned move, because this leader cannot serve users.
