@@ -194,9 +194,16 @@ def _of_member(
     elif why := _why_not_elected(view, row):
         yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
     elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):
-        yield fault(FaultName.FOLLOWS_ANOTHER, f"follows {row.leader or 'nobody'}")
+        yield fault(*_why_not_following(row, leader))
     elif leader and leader.hears and row.member not in (*leader.hears, leader.member):
         yield fault(FaultName.FOLLOWS_ANOTHER, "is not heard by the leader")
+
+
+def _why_not_following(row: MemberStatus, leader: MemberStatus) -> tuple[FaultName, str]:
+    are_linked = row.member in leader.hears and leader.member in row.hears
+    if are_linked and not row.leader and row.term < leader.term:
+        return FaultName.MEMBER_STARTING, "has not confirmed the new leader yet"
+    return FaultName.FOLLOWS_ANOTHER, f"follows {row.leader or 'nobody'}"
 
 
 def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:

@@ -88,7 +88,9 @@ class Health:
             if fault.name in (*HOLDS, FaultName.NEEDS_BOTH_MEMBERS):
                 return TakesOver.NO, fault.name
         if standby.too_few_voters:
-            return TakesOver.NO, FaultName.TOO_FEW_MEMBERS
+            names = {fault.name for fault in self.others}
+            waits = FaultName.MEMBER_STARTING in names and FaultName.UNREACHABLE not in names
+            return TakesOver.NO, FaultName.MEMBER_STARTING if waits else FaultName.TOO_FEW_MEMBERS
         last = (fault.name for fault in own if fault.effect is Effect.LAST_RESORT)
         name = next(last, "")
         return (TakesOver.LAST_RESORT if name else TakesOver.YES), name

@@ -183,3 +183,18 @@ def test_two_voters_are_a_fault_only_while_the_leader_needs_a_majority(gone, rem
     assert faults()["needs_both_members"].endswith(remedy)
     assert not faults(mode="none")
     assert list(faults(**POOLS["disabled"])) == ["disabled"]
+
+
+@pytest.mark.parametrize(
+    ("how", "name"),
+    [
+        ({"cm3": {"vote_embargoed": True}}, "member_starting"),
+        ({"cm3": None}, "too_few_members"),
+        ({"cm2": {"leader": None, "term": 0}}, "member_starting"),
+        ({"cm2": {"leader": None, "term": 0, "hears": (C,)}}, "follows_another"),
+        ({"cm2": {"leader": None}}, "follows_another"),
+    ],
+)
+def test_a_pool_that_is_only_starting_does_not_look_broken(how, name):
+    view = view_of(me=A, **how)
+    assert judge_pool(view).takeover(view.members[1]) == ("no", name)
