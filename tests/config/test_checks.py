@@ -135,6 +135,14 @@ def test_errors(loaded: Load, sets: list[str], said: str) -> None:
         (["HAD_PORT=5001"], "did you mean HAD_ARGS = -p PORT?"),
         (["HAD_ARBITRATION=majority", "HAD_LIST=127.0.0.1:5001 127.0.0.1:5002"], "survives no"),
         (
+            [
+                "HAD_ARBITRATION=majority",
+                "HAD_LIST=127.0.0.1:5001",
+                "HAD_WITNESS_LIST=127.0.0.1:5002",
+            ],
+            "survives no",
+        ),
+        (
             ["HAD_ARBITRATION=majority", "HAD_PRESET=fast", "HAD_LEASE_DURATION=0.8"],
             "less than 1 s",
         ),

@@ -183,3 +183,8 @@ def test_when_a_witness_reports_that_only_the_leader_gets_answers(minutes, names
             confirmed = findings.confirmed(now, (), Comparison(), others=False, answered=answered)
     verdict = verdict_on(witness.rules, witness.state, confirmed)
     assert ([one.name for one in verdict.faults], verdict.gravest) == (names, None)
+
+
+def test_a_drill_may_return_to_a_head_node_that_gets_no_answer():
+    home = ConfirmedFindings("timed out", awaits_return=True)
+    assert severity(follower(B, SERVED, WELL), home) is None

@@ -13,7 +13,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.had import member
 from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.watch import WatchDeps
-from hadelect.pb.control_pb2 import DrainRequest, RestartRequest
+from hadelect.pb.control_pb2 import DrainRequest, DrillRequest, RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.schedulers.service import (
     Counter,
@@ -303,3 +303,19 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
         leader = await led(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
         await until(lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER)
+
+
+@pytest.mark.ci
+async def test_in_a_drill_silence_is_blamed_on_the_head_node_on_trial(module, leader):
+    async def step(kind, seconds=60):
+        request = DrillRequest(id="1", home=leader.name, step=kind, seconds=seconds)
+        return await leader.member._drill.step(request)
+
+    await until(lambda: report(leader).is_served)
+    await step(DrillRequest.JOIN)
+    assert (await step(DrillRequest.QUERY)).ok
+    module.ask = lambda **_: QueryResult(Outcome.FAILED, "timed out")
+    assert (await step(DrillRequest.QUERY, 0.05)).successor_is_unable
+    assert await leader.member._service.examine("cm2", ()) == ("", "")
+    await step(DrillRequest.LEAVE)
+    assert await leader.member._service.examine("cm2", ()) == ("", "timed out")
