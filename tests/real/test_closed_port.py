@@ -99,7 +99,9 @@ def test_a_witness_whose_queries_failed_before_is_not_asked(cluster, heads):
     close(cluster, cluster.login, chain="output")
     time.sleep(NOTICE_SECONDS)
     drill(cluster, 0)
-    test_a_drill_finds_the_closed_port(cluster, heads)
+    close(cluster, standby)
+    assert "login" not in drill(cluster, 2)["members"][0]["because"]
+    assert cluster.controllers.leader() is leader
     reopen(standby)
     standby.wait_for(f"{cluster.hadelect} status")
     leader.power_off()

@@ -125,8 +125,8 @@ class Drill(Observer):
         self.close()
         if drill != self._drill:
             self._drill, self._ended, self._left = drill, "", ""
-            report = self._driver.state.service
-            self._home, self._was_served = home, report is not None and report.is_served
+            service = self._deps.service
+            self._home, self._was_served = home, service is not None and service.can_query()
         rules = self._driver.rules
         self._deps.unready("a drill is under way" if rules.primary == rules.me else "")
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))

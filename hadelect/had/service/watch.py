@@ -240,6 +240,11 @@ class ServiceWatch(Observer):
                 await self._hangs.note(answer)
             await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.local_check)
 
+    def can_query(self) -> bool:
+        """Return whether queries should work here. On a witness, only an answer shows that."""
+        answer = self._findings.answer
+        return not self._driver.rules.never_leads or bool(answer and answer.outcome is Outcome.DONE)
+
     async def wait_for_answer(self, seconds: float) -> str:
         """Query the scheduler until it answers, and return "". After `seconds`, return why not."""
         because = f"no answer within {seconds:g} s"
