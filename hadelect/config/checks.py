@@ -14,12 +14,13 @@ from hadelect.config.errors import Finding, InvalidValue
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
-from hadelect.config.schema import ValueKind
+from hadelect.config.schema import LONG_LEASE, ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, is_file
 
+SLOW_LEASE = 60  # In seconds. A longer lease gets a warning, unless it was chosen for hadelect.
 LONGEST_POOL = 255  # In characters.
 LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
 
@@ -402,3 +403,10 @@ def _check_lock_file(settings: Settings, config: Config) -> None:
         steps = manual("admin/configure.md", "Changing the mode")
         remedy = f"remove it, or change to mode majority; see {steps}"
         settings.warn("HAD_WITNESS_LIST", text, remedy)
+    if config.lease > SLOW_LEASE and not settings.is_set("HAD_LEASE_DURATION"):
+        settings.warn(
+            "HAD_LEASE_DURATION",
+            "this value comes from HTCondor's HA_LOCK_HOLD_TIME, so a dead leader is replaced only"
+            f" after {config.lease:g} s",
+            f"set HAD_LEASE_DURATION = {LONG_LEASE} and HAD_HEARTBEAT_INTERVAL = 1 on all members",
+        )

@@ -37,6 +37,8 @@ def test_htcondors_variables(tmp_path: Path) -> None:
     assert (config.lease, config.heartbeat, config.margin) == (300, 60, 50)
     own = read(tmp_path, *theirs, "HAD_LEASE_DURATION=8", "HAD_HEARTBEAT_INTERVAL=1")
     assert (own.lease, own.heartbeat) == (8, 1)
+    assert "replaced only after 300 s" in "".join(config.warnings)
+    assert "replaced" not in "".join(read(tmp_path, *theirs, "HAD_LEASE_DURATION=300").warnings)
     other = read(tmp_path, *theirs, f"HA_NEGOTIATOR_LOCK_URL=file:{tmp_path}/own")
     assert other.lock_file == tmp_path / "own" / "NEGOTIATOR.lock"
     default = read(tmp_path, *theirs[:1], "HA_LOCK_HOLD_TIME=an hour", "HA_POLL_PERIOD=$ENV(")
