@@ -157,7 +157,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("MAX_HAD_LOG", SIZE, "10 MB", "HAD_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE),
     Variable("HAD_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of HAD.", change=LIVE),
     Variable("HAD_LOG_FORMAT", WORD, "text", "This selects whether each line in the logs of both daemons is plain text or a JSON object.", words=("text", "json"), change=LIVE),
-    Variable("HAD_UPDATE_INTERVAL", SECONDS, "300", "At this interval, HAD writes a status line to its log and sends its ClassAd to HTCondor's collectors, even if nothing has changed.", 1, 7 * DAY, change=LIVE),
+    Variable("HAD_UPDATE_INTERVAL", SECONDS, "300", "At this interval, HAD writes a status line to its log and sends its ClassAd to HTCondor's collectors, even if nothing has changed. The leader sends its ClassAd at least every 30 s.", 1, 7 * DAY, change=LIVE),
     Variable("HAD_ADVERTISE", PATH, "$(SBIN)/condor_advertise", "HAD runs this program so that the member appears in HTCondor's `condor_status -subsystem had`. If the program does not exist, nothing is sent. To turn this off, write `HAD_ADVERTISE =` without a value.", change=LIVE, may_be_empty=True),
     Variable("MAX_HAD_HISTORY", SIZE, "4 MB", "The history file in HAD_STATE_DIR is rotated when it reaches this size, and one old file is kept. The default is enough for about 20,000 entries or more. With 0, the history is never rotated."),
     Variable("HAD_FLIGHT_RECORDER", BOOLEAN, "true", "If this is true, HAD records every input and every decision of the election in `$(HAD_STATE_DIR)/flight`. `hadelect replay` reads this recording."),

@@ -319,8 +319,8 @@ class Advertiser(Protocol):
         """Tell the scheduler's tools that this head node exists, and whether it leads.
 
         HAD calls this in a separate thread when it starts, when it gains or loses the leadership,
-        and every HAD_UPDATE_INTERVAL. The method may block, which delays only the next call. It may
-        raise OSError or ValueError, whose text HAD logs as a warning.
+        and at least every HAD_UPDATE_INTERVAL. The method may block, which delays only the next
+        call. It may raise OSError or ValueError, whose text HAD logs as a warning.
         """
 
     def interrupt(self) -> None:

@@ -43,7 +43,7 @@ ADVERTISE = """\
 #!/bin/sh
 case $1 in
 UPDATE_HAD_AD) cat >{home}/ad.new; mv {home}/ad.new {home}/ad ;;
-INVALIDATE_HAD_ADS) rm {home}/ad ;;
+INVALIDATE_HAD_ADS) if grep -q '^Name = '; then rm {home}/ad; fi ;;
 esac
 """
 

@@ -18,6 +18,8 @@ from hadelect.schedulers.table import advertisers
 from hadelect.system.threads import in_a_daemon_thread
 
 WITHDRAW_SECONDS = 2.0  # A daemon that stops waits this long for its ad to be withdrawn.
+# The leader repeats its ad at least this often, because a machine that returns has forgotten it.
+LEADER_SECONDS = 30.0
 
 
 class Advertising(Observer):
@@ -42,15 +44,16 @@ class Advertising(Observer):
     async def keep(self) -> None:
         """Send the ad now, every HAD_UPDATE_INTERVAL, and when this member starts or stops leading.
 
-        This runs until cancelled.
+        The leader also sends it every LEADER_SECONDS. This runs until cancelled.
         """
         while True:
             self._changed.clear()
             config, rules = self._in_force()
             for one in self._troubles:
                 await self._try(one, partial(one.send, config, rules, leads=self._leads))
+            pause = config.log.update_interval
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(config.log.update_interval):
+                async with asyncio.timeout(min(pause, LEADER_SECONDS) if self._leads else pause):
                     await self._changed.wait()
 
     async def withdraw(self) -> None:

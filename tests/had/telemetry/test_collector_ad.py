@@ -27,6 +27,7 @@ from tests import needs
 from tests.configs import config_in
 from tests.core.member import rules_of
 from tests.had.members import addresses, led, pool_of, until
+from tests.schedulers.condor_tools import install
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
 # file for each Name. A file beside it makes the program hang or fail.
@@ -41,7 +42,7 @@ name=$(echo "$ad" | sed -n 's/^Name = "\\(.*\\)"$/\\1/p')
 [ ! -e "$home/fails" ] || { echo "couldn't locate collector: cm1 is not known" >&2; exit 1; }
 case $1 in
 UPDATE_HAD_AD) echo "$ad" >"$home/new.$$"; mv "$home/new.$$" "$home/ads/$name" ;;
-INVALIDATE_HAD_ADS) rm "$home/ads/$name" ;;
+INVALIDATE_HAD_ADS) [ -z "$name" ] || rm "$home/ads/$name" ;;
 esac
 """
 
@@ -158,6 +159,24 @@ async def test_a_pool_with_a_name_has_an_ad_of_its_own(tmp_path: Path) -> None:
     """A collector keeps one ad for each Name, and another pool may run on the same machine."""
     async with pool_of(tmp_path, 1) as (running,):
         assert identity_of(running.config, "").name.startswith("had-b@")
+
+
+@pytest.mark.parametrize("leads", [False, True])
+def test_a_dead_collector_keeps_no_other_one_from_learning_who_leads(tmp_path, collector, leads):
+    """The call for cm1 fails, but only after cm2 has got its ad."""
+    home, members = collector.home, addresses(1)
+    os.mkfifo(home / "told")
+    script = f"""cd {home}; case "$1 $3" in
+        *cm1) read _ < told; echo cm1 is dead >&2; exit 1;;
+        UPDATE*cm2) cat > ad; echo > told;;
+        INVALIDATE*cm2) cat > query;; esac"""
+    install(home, "condor_advertise", script)
+    install(home, "condor_config_val", "echo cm1, cm2")
+    config, me = collector.used(config_in(tmp_path, members[0], members)), Name(members[0].name)
+    with pytest.raises(OSError, match="cm1 is dead"):
+        CollectorAd().send(config, rules_of(me, members=(me,)), leads=leads)
+    assert ad_of((home / "ad").read_text())["HadIsActive"] is leads
+    assert (home / "query").exists() is leads
 
 
 def test_text_stays_text() -> None:
