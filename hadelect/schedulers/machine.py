@@ -7,6 +7,7 @@ import re
 import shutil
 import stat
 import subprocess
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,6 +35,7 @@ SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
 LONGEST_COMPLAINT = 200
 NOT_STARTED = 127  # The exit code of a tool that could not be started, as in a shell.
+REPLACEMENT_SECONDS = 300
 LONGEST_FILE = 16 * MB  # `read_below` refuses a job's script or environment that is larger.
 
 
@@ -101,6 +103,15 @@ def read_below(top: Path, path: Path) -> bytes:
         if not stat.S_ISREG(found.st_mode) or found.st_size > LONGEST_FILE:
             raise OSError(f"{path} is not a plain file of at most {LONGEST_FILE // MB} MB")
         return os.read(fd, found.st_size)
+
+
+def wait_for_replacement(copy: Path) -> None:
+    """Raise OSError if this saved copy is so new that the pool's state may still be on its way.
+
+    HAD then repeats its call of `Service.lost_in`.
+    """
+    if time.time() - copy.stat().st_mtime < REPLACEMENT_SECONDS:
+        raise OSError("the pool's state has not arrived yet")
 
 
 def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:

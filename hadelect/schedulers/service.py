@@ -404,7 +404,7 @@ class Service(ABC):
         """Return the jobs in a saved copy whose ids a start has skipped (`StartPlan.void`).
 
         The directory `copy` has one entry for each path of STATE_FILE. The result may also have
-        jobs with any id whose fate is UNDONE.
+        jobs with any id whose fate is UNDONE or MAY_RUN_TWICE.
 
         For a day after such a start, each head node calls this once for each of its saved copies,
         without a time limit. HAD writes the first 500 jobs into the history, for `hadelect lost`.

@@ -50,6 +50,10 @@ class Batch(ABC):
     def node_works(self) -> None:
         """Wait until no job of the judge runs much too long, and the node takes jobs."""
 
+    def decided(self, line: str) -> str:
+        """Return what the administrator types for this line of `hadelect lost`."""
+        return line
+
     def long_job(self, name: str, *, runs: bool) -> str:
         """Like `submission`. The job runs for ten minutes, or else waits without being held."""
         raise NotImplementedError

@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 
 from tests.e2e.lab import until
 from tests.real import firewall, manual
-from tests.real.batch import Batch
+from tests.real.batch import Batch, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.manual import among
@@ -30,9 +30,9 @@ CONTAINER = """
 ENABLE_KERNEL_TUNING = false
 DISCARD_SESSION_KEYRING_ON_STARTUP = false
 BASE_CGROUP =
-# Six slots on any host, and each job needs a match of its own.
-NUM_CPUS = 6
-MEMORY = 6144
+# Eight slots on any host, and each job needs a match of its own.
+NUM_CPUS = 8
+MEMORY = 8192
 use feature : StaticSlots
 STARTD_DETECT_GPUS = false
 RunBenchmarks = false
@@ -74,7 +74,7 @@ def start(machines: Sequence[Machine]) -> None:
         login.sh(as_user(user, "echo data > input"))
     get_htcondor(first, "central_manager")
     get_htcondor(login, "execute", "submit")
-    login.wait_for("condor_status -af Name | grep slot6")
+    login.wait_for("condor_status -af Name | grep slot8")
 
 
 def as_user(user: str, script: str) -> str:
@@ -161,9 +161,12 @@ class Schedd(Batch):
     """Alice uses the schedd that hadelect runs."""
 
     hadelect, pause = SCHEDD, 0.5
+    takes_orders = True
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "condor_schedd")
+        self.question = self.alice("timeout 10 condor_q -totals")
+        self.judge: Judge | None = None  # The judge that knows which jobs were cancelled.
 
     def set_up(self, options: str) -> None:
         (first, second), login = self.heads, self.login
@@ -212,6 +215,40 @@ class Schedd(Batch):
     def cancel(self, ids: Sequence[int]) -> None:
         self.login.tried(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
 
+    def long_job(self, name: str, *, runs: bool) -> str:
+        text = description("long", "sleep 600", f"batch_name = {name}", f"requirements = {runs}")
+        return self.alice(f"echo {text} | condor_submit -terse")
+
+    def order(self, verb: str, job_id: int) -> bool:
+        command = {"cancel": "condor_rm", "hold": "condor_hold"}[verb]
+        return self.login.tried(self.alice(f"{command} {job_id}.0")).returncode == 0
+
+    def unfinished(self) -> dict[str, Queued]:
+        """A shadow that only reconnects does not count in NumShadowStarts."""
+        will_start = "JobStatus == 1 || (JobStatus == 2 && ShadowBday =?= undefined)"
+        columns = f"ClusterId JobBatchName JobStatus '(NumShadowStarts ?: 0) + int({will_start})'"
+        query = f"condor_q -constraint '!member(JobStatus, {{3, 4}})' -af:j {columns}"
+        rows = map(str.split, self.login.sh(self.alice(query)).splitlines())
+        return {
+            key: Queued(int(number), name, status == "5", int(starts))
+            for key, number, name, status, starts in rows
+        }
+
+    def decided(self, line: str) -> str:
+        return line.removeprefix("# Only if the execute nodes of the stuck jobs are up: ")
+
+    def tidy_up(self) -> None:
+        """Alice releases the stuck jobs that she still needs, and removes her forgotten long jobs.
+
+        She does not know the id of a job whose `condor_submit` was interrupted.
+        """
+        is_stuck = 'JobStatus == 5 && regexp("^Stuck", HoldReason)'
+        is_forgotten = 'regexp("^long[0-9]", JobBatchName) && JobStatus == 2 && time() - QDate > 60'
+        query = f"condor_q -constraint '({is_stuck}) || ({is_forgotten})' -af:j JobBatchName"
+        for job, name in map(str.split, self.login.sh(self.alice(query)).splitlines()):
+            is_over = re.match(r"long\d", name) or (self.login.site.shared / f"ran-{name}").exists()
+            self.login.tried(self.alice(f"condor_{'rm' if is_over else 'release'} {job}"))
+
     def node_works(self) -> None:
         """Only `status` may tell what to type for a job or a slot that is stuck."""
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
@@ -220,7 +257,8 @@ class Schedd(Batch):
         slots = f"condor_status -constraint '{is_held}' -af Name"
 
         def stuck() -> str:
-            Judge(self).recovers(may_lose=False)
+            (self.judge or Judge(self)).recovers(may_lose=False)
+            self.tidy_up()
             return self.login.sh(f"{slots}; ({running}) | grep ^judged || true; sleep 1")
 
         until(lambda: not stuck(), 120, lambda: f"nobody has named {stuck()}")

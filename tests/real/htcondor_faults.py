@@ -107,6 +107,7 @@ class Judges(Judge):
     def __init__(self, schedd: Schedd, negotiator: Negotiator) -> None:
         super().__init__(schedd, runs_jobs=True)
         self.matches, self.dags = Judge(negotiator), Dags(schedd)
+        schedd.judge = self
         self.without_match = 0.0  # The longest time between two of its jobs, in the last fault.
 
     @contextlib.contextmanager
@@ -119,6 +120,7 @@ class Judges(Judge):
         if may_lose:
             self.dags.after_loss()
         self.dags.none_has_vanished()
+        self.cluster.tidy_up()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
 
@@ -155,6 +157,14 @@ def is_replaced(machine: Machine, program: str, signal: str) -> None:
 # --- Machines ---
 
 
+def shows_as_leader(collector: Machine, leader: Machine, seconds: float) -> None:
+    """Wait until this collector has one active HAD for each of the two pools."""
+    active = f"condor_status -pool {collector} -subsystem had -constraint HadIsActive -af Machine"
+    collector.wait_for(
+        f"{active} | xargs | grep -x '{leader.full_name} {leader.full_name}'", seconds
+    )
+
+
 def both_lead_on(judge: Judges, leader: Machine) -> None:
     if judge.negotiators()[0] is not leader:
         leader.sh("hadelect handover")
@@ -166,8 +176,11 @@ def power_loss(judge, leader, standby):
     both_lead_on(judge, leader)
     leader.power_off()
     takes_over(judge, standby)
+    shows_as_leader(standby, standby, 10)
     judge.matches.serves(2)
+    judge.type_advice()
     leader.boot()
+    shows_as_leader(leader, standby, 70)
 
 
 @fault(may_lose=True, within=90)
@@ -182,6 +195,7 @@ def cut_cable(judge, leader, standby):
     both_lead_on(judge, leader)
     leader.cut()
     takes_over(judge, standby)
+    shows_as_leader(standby, standby, 10)
     judge.matches.serves(2)
     leader.mend()
 

@@ -44,7 +44,7 @@ SIMPLE_ADVICE = re.compile(
 # These must be typed on the head node that `status` names.
 ADVICE_ON_A_HEAD = re.compile(
     rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*"
-    rf"`((?:{HADELECT} state forget|xargs|[^`]* condor_vacate(?:_job)?) [^`]*)`",
+    rf"`((?:{HADELECT} state forget|xargs|[^`]* condor_(?:vacate(?:_job)?|hold)) [^`]*)`",
     re.MULTILINE,
 )
 # Any other command that changes jobs or nodes is typed on the leader.
@@ -232,7 +232,7 @@ class Judge:
 
     def _steps(self) -> list[tuple[Machine, str]]:
         lines = dict.fromkeys(line for loss in self._losses() for line in loss["commands"])
-        return self._on_the_leader(list(lines))
+        return self._on_the_leader([self.cluster.decided(line) for line in lines])
 
     def _on_the_leader(self, commands: Sequence[str]) -> list[tuple[Machine, str]]:
         return [(head, one) for one in commands for head in self.cluster.controllers.running()[:1]]

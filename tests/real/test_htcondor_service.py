@@ -152,13 +152,45 @@ def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, clust
         login.sh(f"nft -f - <<< '{CUT_OFF}'")
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
         login.wait_for(f"{SCHEDD} status | grep '^degraded.* {job}[ )].*jobs_stuck'")
-        (command,) = re.findall(r"`(\S+ condor_vacate_job [^`]*)`", login.tried(STATUS).stdout)
+        (command,) = re.findall(r"`(\S+ condor_hold [^`]*)`", login.tried(STATUS).stdout)
         cluster.controllers.leader().sh(command)
+        assert cluster.unfinished()[job].is_held
         login.sh("nft delete table inet cut")
     login.wait_for(
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
     cluster.node_works()
+
+
+def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later(judge, cluster):
+    """The new schedd cannot reach the running job, so HTCondor does not restart it by itself."""
+    login, script = cluster.login, "echo >> /shared/removed; sleep 600"
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    running, waiting, held = (
+        login.sh(command).split()[-1]
+        for command in (
+            cluster.submission("long1", script, is_held=False),
+            *[cluster.long_job("waits", runs=False)] * 2,
+        )
+    )
+    login.wait_for("test -e /shared/removed")
+    judge.serves(10)
+    with judge.fault([], may_lose=True):
+        standby.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
+        login.sh(cluster.alice(f"condor_hold {held}; condor_rm {waiting} {running}"))
+        leader.power_off()
+        login.sh(f"nft -f - <<< '{CUT_OFF}'")
+        standby.sh("systemctl kill --signal=CONT hadelect-replication@schedd")
+        login.wait_for(f"{STATUS} | grep '^degraded.* {running}[ )].* lost`.*jobs_stuck'", 240)
+        judge.type_advice()
+        assert cluster.unfinished()[running].is_held
+        login.sh("nft delete table inet cut")
+        leader.boot()
+    for job, state in ((running, "Removed"), (waiting, "Removed"), (held, "Held")):
+        login.wait_for(f"{SCHEDD} lost | grep 'job {job}  state {state}'", 60)
+    print(login.sh(f"{SCHEDD} lost"))
+    cluster.node_works()
+    assert login.sh("cat /shared/removed") == "\n"
 
 
 def test_lost_names_the_dag_of_a_lost_node(judge, cluster):

@@ -97,6 +97,20 @@ class TestReplicated(Stories):
         outages = strike(judge, fault, TRIALS.get(fault.name, 1))
         assert max(outage.unserved for outage in outages) <= fault.within
 
+    def test_the_old_leader_names_a_job_whose_deletion_was_lost(self, judge, cluster):
+        leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+        job = int(cluster.submit("true", "-h").partition(".")[0])
+        judge.serves(20)
+        with judge.fault([], may_lose=True):
+            standby.sh("systemctl kill --signal=STOP hadelect-replication")
+            assert cluster.order("cancel", job)
+            leader.sh("sync")  # pbs_server does not sync its accounting log.
+            leader.power_off()
+            standby.sh("systemctl kill --signal=CONT hadelect-replication")
+            standby.wait_for("pgrep -x pbs_server")
+            leader.boot()
+        standby.wait_for(f"hadelect lost | grep 'job {job}  state Deleted'", 60)
+
     def test_no_job_stays_running(self, cluster):
         cluster.all_jobs_end()
 

@@ -6,12 +6,13 @@ its units in usr/lib/systemd/system.
 
 import contextlib
 import os
+import re
 import shutil
 import time
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from tests.real.batch import Batch
+from tests.real.batch import Batch, Queued
 from tests.real.machines import Site, on_all
 
 INSTALLATION = os.environ.get("HADELECT_TORQUE", "")
@@ -57,6 +58,7 @@ def installation() -> Path:
 
 class Cluster(Batch):
     question = "timeout 5 qstat -B"
+    takes_orders = True
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "pbs_server")
@@ -80,6 +82,33 @@ class Cluster(Batch):
     def cancel(self, ids: Sequence[int]) -> None:
         self.login.tried(f"{AS_USER} qdel {' '.join(map(str, ids))}")
 
+    def long_job(self, name: str, *, runs: bool) -> str:
+        later = "" if runs else "-a $(date -d tomorrow +%Y%m%d%H%M)"
+        return f"{self.submission(name[:15], 'sleep 600', is_held=False)} {later}"
+
+    def order(self, verb: str, job_id: int) -> bool:
+        command = {"cancel": "qdel", "hold": "qhold"}[verb]
+        done = self.login.tried(f"{AS_USER} timeout {QSUB_SECONDS} {command} {job_id}")
+        return done.returncode == 0
+
+    def unfinished(self) -> dict[str, Queued]:
+        """A deleted job is shown as running until pbs_mom reports its end."""
+        self.answers()
+        found = {}
+        for text in self.login.sh("qstat -f -1 -t 2>/dev/null").split("Job Id: ")[1:]:
+            key, job = text.split()[0], dict(re.findall(r"^ +(\w+) = (.*)", text, re.MULTILINE))
+            state, number = job["job_state"], int(re.split(r"\D", key)[0])
+            if state in "HQW" or (state == "R" and self._is_alive(key)):
+                starts = int(job.get("start_count", 0)) + (state in "QW")
+                found[key] = Queued(number, job["Job_Name"], job["Hold_Types"] != "n", starts)
+        return found
+
+    def _is_alive(self, job: str) -> bool:
+        """The pause lets a signal of `qdel` take effect."""
+        return not self.login.tried(
+            f"sleep 1; grep -qszFx PBS_JOBID={job} /proc/*/environ"
+        ).returncode
+
     def node_works(self) -> None:
         """The next fault need not wait for pbs_mom. A job that stays is found at a later call."""
         self.runs_a_job()
@@ -90,7 +119,9 @@ class Cluster(Batch):
         ]
 
     def _active(self) -> list[str]:
-        return [name for name, (_, state) in self.jobs().items() if state in "QRE"]
+        """A long job runs on if its `qsub` was interrupted, because its owner lacks the id."""
+        active = (name for name, (_, state) in self.jobs().items() if state in "QRE")
+        return [name for name in active if not name.startswith("long")]
 
     def all_jobs_end(self) -> None:
         """Every job that waits or runs now must end."""

@@ -7,6 +7,7 @@ import pytest
 from hadelect.net.wire import fit_warnings
 from hadelect.schedulers.htcondor.leftovers import WATCHED_SECONDS, Leftovers
 from hadelect.schedulers.htcondor.tools import Tools
+from hadelect.schedulers.service import Fate, Loss
 from tests.schedulers.condor_tools import install
 
 START = 1_800_000_000
@@ -19,7 +20,7 @@ class Pool:
         self.home, self.leftovers = home, Leftovers(START)
         install(home, "condor_config_val", "echo ha@")
         install(home, "condor_status", STATUS)
-        install(home, "condor_q", 'cat "$HOME/queue"')
+        install(home, "condor_q", 'sed "s/$/ alice/" "$HOME/queue"')
         self.has(queue="", cm1="", cm2="", cm1_newer="", cm2_newer="")
 
     def has(self, **files):
@@ -87,3 +88,22 @@ def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):
     pool.has(queue=f"5.0 {START - 9} 9 a\n6.0 {START - 9} 9 b\n")
     for _ in range(2):
         assert pool.look(WATCHED_SECONDS + 1) == ["5.0"]
+
+
+def test_stuck_jobs_are_held_because_they_may_have_ended_or_been_removed(pool):
+    pool.has(queue="".join(f"2000000000.{n} {START - 9} 3 a\n" for n in range(1000, 1099)))
+    assert [pool.look(), pool.look()][1]
+    text = f"on {'h' * 64}:51450: {pool.leftovers.obstacles[0].text}"
+    assert re.findall(r"condor_\w+", text) == ["condor_hold"]
+    assert fit_warnings([text]) == (text,)
+
+
+def test_after_a_loss_status_points_to_lost_which_holds_jobs_before_it_frees_slots(pool):
+    pool.leftovers.loss = Loss(START, 9, 99)
+    pool.has(queue=f"5.0 {START - 9} 3 a\n", cm2="lost 9.0\n")
+    assert pool.look() == pool.look() == []
+    survey = pool.leftovers.survey(START + 1)
+    assert [(job.name, job.user, job.fate) for job in survey.jobs] == [("5.0", "alice", Fate.STUCK)]
+    assert re.findall(r"condor_(hold|vacate)", "".join(survey.commands)) == ["hold", "vacate"]
+    told = "".join(one.text for one in pool.leftovers.obstacles)
+    assert re.findall("`(.*?)`", told) == ["hadelect lost"] * 2

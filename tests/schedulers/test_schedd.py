@@ -20,7 +20,7 @@ from hadelect.had.service.saved_jobs import SavedJobs
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.service import journal_obstacles
 from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
-from hadelect.schedulers.service import LostJob, Severity, StartPlan
+from hadelect.schedulers.service import Fate, LostJob, Severity, StartPlan
 from tests import needs
 from tests.configs import replicating
 from tests.schedulers.condor_tools import install
@@ -205,6 +205,37 @@ def test_a_saved_copy_names_the_void_clusters_once(head):
     saved, loss = SavedJobs(head.service, copy.parent), JobIds(first_void=3, last_void=10_002)
     assert saved.new_in(loss) == [LostJob(3, "alice", "/home/a b", "")]
     assert saved.new_in(loss) == []
+
+
+def statuses(*values):
+    return "".join(f"103 2.{proc} JobStatus {value}\n" for proc, value in enumerate(values))
+
+
+@pytest.mark.parametrize("earlier", ["", statuses(1, 1, 1, 1, 1, 1)], ids=["compacted", "appended"])
+def test_a_saved_copy_names_the_lost_removals_holds_and_ends(head, earlier):
+    """The removal of 2.3 was not lost, no user has held 2.4, and 2.5 was released again."""
+    copy = head.config.saved_copies / "7.42-files"
+    (copy / "0.spool").mkdir(parents=True)
+    (copy / "why.json").touch()
+    common = START + submitted(2) + earlier + statuses(2, 1, 2, 3, 2, 1)
+    holds = "103 2.1 HoldReasonCode 1\n103 2.5 HoldReasonCode 1\n103 2.5 JobStatus 1\n"
+    for log in (copy / "0.spool/job_queue.log", head.queue):
+        log.write_text(f"{common}{statuses(3, 5, 4, 3, 5, 5)}{holds}102 2.0\n102 02.-1\n")
+    saved, loss = SavedJobs(head.service, copy.parent), JobIds(first_void=3, last_void=99)
+    assert saved.new_in(loss) == []
+    head.queue.write_text(f"{common}{submitted(100)}{statuses(4)}102 2.0\n")
+    assert [(job.name, job.user, job.fate, job.state) for job in saved.new_in(loss)] == [
+        ("2.0", "alice", Fate.UNDONE, "Removed"),
+        ("2.1", "alice", Fate.UNDONE, "Held"),
+        ("2.2", "alice", Fate.MAY_RUN_TWICE, "Completed"),
+    ]
+    head.queue.write_text(common + submitted(200))
+    assert saved.new_in(JobIds(first_void=101, last_void=199)) == []
+
+
+def test_users_must_repeat_what_they_did_after_the_last_write_to_this_copy(head):
+    os.utime(head.queue, (1000, 1000))
+    assert start(head, 9, is_unplanned=True).saved_at == 1000
 
 
 def test_without_an_address_status_says_what_is_missing(head):

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.schedulers.service import LostJob
+from hadelect.schedulers.service import Fate, LostJob
 from hadelect.schedulers.torque import job_ids
 from hadelect.schedulers.torque.job_ids import IDS, MARGIN, TorqueIdPlanner, counter_in, later, plus
 from tests.schedulers.torque_stand_in import JOB, SERVERDB
@@ -211,3 +211,18 @@ def test_a_raised_id_is_later(start, steps):
     raised = plus(start, steps)
     assert raised == 0 or later(start, raised) == later(raised, start) == raised
     assert later(start, 0) == start
+
+
+def test_a_saved_copy_names_the_deletions_that_the_pool_lacks(state, tmp_path):
+    old, void = State(tmp_path / "old"), (100, 10_099)
+    state.log("D", 97)
+    for job, day in ((97, 29), ("98[2]", 29), (99, 30), (100, 30)):
+        old.log("D", job, day)
+    assert job_ids.undone_deletions(old.path, state.path, void) is None
+    assert state.start().void == void
+    assert job_ids.undone_deletions(old.path, state.path, void) == [
+        LostJob(98, "", "", "", "98[2]", Fate.UNDONE, "Deleted"),
+        LostJob(99, "alice", "/home/alice/a & b", "", "99", Fate.UNDONE, "Deleted"),
+    ]
+    state.job(10_100)
+    assert job_ids.undone_deletions(old.path, state.path, state.start().void) == []

@@ -127,7 +127,7 @@ class CollectorAd:
 
         # Without -pool, condor_advertise tells one collector after the other. The threads of an
         # executor would delay HAD's exit.
-        pools = [("-pool", one) for one in self._collectors] or [()]
+        pools = [["-pool", one] for one in self._collectors] or [[]]
         threads = [threading.Thread(target=tell, args=pool, daemon=True) for pool in pools]
         try:
             for thread in threads:

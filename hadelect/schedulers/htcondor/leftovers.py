@@ -3,6 +3,9 @@
 A claim reserves a slot of an execute node for one schedd. A schedd stores only the claims on which
 a job runs, so the next schedd does not know the other claims. The execute node keeps such a claim
 for 20 minutes. If the queue has lost a running job, the execute node keeps that job for 40 minutes.
+
+A stuck job may have finished, or its owner may have removed it. So the advice is to hold the job,
+and to let its owner decide. After a loss, `hadelect lost` has the commands. Otherwise `status` has.
 """
 
 import contextlib
@@ -13,8 +16,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from hadelect.core.fault_names import FaultName
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.htcondor.tools import TOOL_SECONDS, Tools
-from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.schedulers.service import Fate, Loss, LostJob, Obstacle, Severity, Survey
 from hadelect.system.text import printable
 
 # New stuck slots and jobs are searched for this long after the schedd's start, because a collector
@@ -24,11 +28,15 @@ ATTEMPTS = 3  # A job counts as stuck after this many attempts to reconnect, abo
 # The room for names in a fault's text. A text above MAX_WARNING_BYTES (net/wire.py) would be cut in
 # the middle of its command.
 NAME_BYTES = 300
+MOST_JOBS_NAMED = 8
 MOST_COMPARED = 1_000  # The names of this many slots must fit into one argument of condor_status.
 # This variable lets root change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
-RUNNING = ("condor_q", "-allusers", "-constraint", "member(JobStatus, {2, 6, 7})")
-JOB_FIELDS = ("JobCurrentStartDate", "JobCurrentReconnectAttempt", "RemoteHost")
+IS_RUNNING = "member(JobStatus, {2, 6, 7})"
+RUNNING = ("condor_q", "-allusers", "-constraint", IS_RUNNING)
+JOB_FIELDS = ("JobCurrentStartDate", "JobCurrentReconnectAttempt", "RemoteHost", "Owner")
+HOLD_REASON = "Stuck after a restart of the schedd. Release this job only if it must run again."
+INCOMPLETE = "only the old leader's files show which jobs were submitted, removed or held last"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +46,16 @@ class Queue:
     slots: set[str]
     # The number of attempts to reconnect, for each job that an earlier schedd has started.
     attempts: dict[str, int]
+    owners: dict[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    name: FaultName
+    fault: str
+    remedy: str  # For `status`.
+    line: str  # For `hadelect lost`.
+    jobs: tuple[LostJob, ...] = ()
 
 
 class Leftovers:
@@ -47,37 +65,61 @@ class Leftovers:
         self._started_at = int(started_at)
         self._slots: set[str] = set()
         self._jobs: set[str] = set()
-        self.obstacles: list[Obstacle] = []
+        self._repairs: list[Repair] = []
+        self._surveyed: set[FaultName] = set()
+        self.loss: Loss | None = None  # The loss with which the present schedd has started.
+
+    @property
+    def obstacles(self) -> list[Obstacle]:
+        """After a loss, a fault is reported only when `hadelect lost` has its command."""
+        pointer = f"`{HADELECT} lost` has the steps" if self.loss else ""
+        return [
+            Obstacle(Severity.NOT_READY, f"{one.fault}; {pointer or one.remedy}", one.name)
+            for one in self._repairs
+            if not self.loss or one.name in self._surveyed
+        ]
+
+    def survey(self, now: float) -> Survey:
+        """Return the result of the last `look`."""
+        repairs = self._repairs
+        self._surveyed = {one.name for one in repairs}
+        jobs = tuple([job for one in repairs for job in one.jobs])
+        return Survey(jobs, tuple([one.line for one in repairs]), INCOMPLETE, self._goes_on(now))
+
+    def _goes_on(self, now: float) -> bool:
+        return now - self._started_at < WATCHED_SECONDS or bool(self._slots or self._jobs)
 
     def look(self, tools: Tools, collectors: Sequence[str], endpoint: str, now: float) -> None:
-        """Set `obstacles` to the slots and jobs that this call and the previous one find stuck.
+        """Note the slots and jobs that this call and the previous one find stuck.
 
         One call is not enough, because the collectors and the schedd answer at different times.
         """
         is_watched = now - self._started_at < WATCHED_SECONDS
-        if not (is_watched or self._slots or self._jobs):
+        if not self._goes_on(now):
             return
         try:
             name = tools.settings("SCHEDD_NAME")["SCHEDD_NAME"]
             queue = self._queue(tools, endpoint)
         except OSError:
-            self.obstacles = []
+            self._repairs = []
             return
         blocked = self._blocked(tools, collectors, name, queue)
         slots = set[str]().union(*blocked.values()) if blocked else self._slots
         jobs = {job for job, attempts in queue.attempts.items() if attempts >= ATTEMPTS}
         lasting = {collector: found & self._slots for collector, found in blocked.items()}
-        self.obstacles = [
+        stuck = {job: queue.owners[job] for job in jobs & self._jobs}
+        self._repairs = [
+            *_of_jobs(name, stuck, self._started_at),
             *_of_slots(lasting, self._started_at),
-            *_of_jobs(name, jobs & self._jobs, self._started_at),
         ]
         self._slots = slots if is_watched else slots & self._slots
         self._jobs = jobs if is_watched else jobs & self._jobs
 
     def _queue(self, tools: Tools, endpoint: str) -> Queue:
-        rows = _rows(tools, (*RUNNING, "-af:j", *JOB_FIELDS), 4, SCHEDD_HOST=endpoint)
+        rows = _rows(tools, (*RUNNING, "-af:j", *JOB_FIELDS), 5, SCHEDD_HOST=endpoint)
         old = [row for row in rows if _number(row[1]) <= self._started_at]
-        return Queue({slot for *_, slot in rows}, {row[0]: _number(row[2]) for row in old})
+        attempts = {row[0]: _number(row[2]) for row in old}
+        return Queue({row[3] for row in rows}, attempts, {row[0]: row[4] for row in old})
 
     def _blocked(
         self, tools: Tools, collectors: Sequence[str], name: str, queue: Queue
@@ -127,7 +169,7 @@ def _number(text: str) -> int:
 # command spares a new job if it is typed late or twice.
 
 
-def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstacle]:
+def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Repair]:
     collector = max(known, key=lambda one: len(known[one]), default="")
     if slots := known.get(collector):
         pool = f"-pool {shlex.quote(collector)}"
@@ -139,21 +181,29 @@ def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstac
         )
         named = _fitting(slots)
         freed = "them" if named == len(slots) else f"{named} of them; then ask for the status again"
-        text = f"an earlier schedd has left slots blocked ({len(slots)}); `{command}` frees {freed}"
-        yield Obstacle(Severity.NOT_READY, text, FaultName.SLOTS_BLOCKED)
+        fault = f"an earlier schedd has left slots blocked ({len(slots)})"
+        yield Repair(FaultName.SLOTS_BLOCKED, fault, f"`{command}` frees {freed}", command)
 
 
-def _of_jobs(schedd: str, jobs: Collection[str], started_at: int) -> Iterator[Obstacle]:
-    if jobs:
+def _of_jobs(schedd: str, owners: Mapping[str, str], started_at: int) -> Iterator[Repair]:
+    if owners:
         command = (
-            f"{AS_ROOT} condor_vacate_job -name {shlex.quote(schedd)} -fast -constraint"
-            f" 'JobCurrentStartDate <= {started_at} && JobCurrentReconnectAttempt >= {ATTEMPTS}'"
+            f"{AS_ROOT} condor_hold -name {shlex.quote(schedd)} -reason '{HOLD_REASON}' -constraint"
+            f" '{IS_RUNNING} && JobCurrentStartDate <= {started_at}"
+            f" && JobCurrentReconnectAttempt >= {ATTEMPTS}'"
         )
-        text = (
-            f"the schedd cannot reconnect to running jobs ({len(jobs)}: {_first(jobs)}); if their"
-            f" execute nodes are up, `{command}` makes them run again from the beginning"
+        jobs = [
+            LostJob(_number(job.partition(".")[0]), owner, "", "", job, Fate.STUCK, "Disconnected")
+            for job, owner in sorted(owners.items())
+        ]
+        named = _first(sorted(owners)[:MOST_JOBS_NAMED])
+        yield Repair(
+            FaultName.JOBS_STUCK,
+            f"the schedd cannot reconnect to running jobs ({len(jobs)}: {named})",
+            f"if their execute nodes are up, `{command}` holds them; then tell their owners",
+            f"# Only if the execute nodes of the stuck jobs are up: {command}",
+            tuple(jobs),
         )
-        yield Obstacle(Severity.NOT_READY, text, FaultName.JOBS_STUCK)
 
 
 def _first(names: Collection[str]) -> str:

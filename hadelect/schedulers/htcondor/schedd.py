@@ -25,16 +25,25 @@ from hadelect.config import parser, values
 from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
-from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.htcondor import job_log, undone
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
-from hadelect.schedulers.machine import closed_directory
+from hadelect.schedulers.machine import closed_directory, wait_for_replacement
 from hadelect.schedulers.recipe import short_name
-from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult, Severity, StartPlan
+from hadelect.schedulers.service import (
+    Counter,
+    Loss,
+    LostJob,
+    Obstacle,
+    QueryResult,
+    Severity,
+    StartPlan,
+    Survey,
+)
 from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, real_path
 
@@ -70,6 +79,10 @@ class ScheddService(CondorService):
     """The `Service` for a condor_schedd that listens at the service address."""
 
     program = SCHEDD
+    advice_after_loss = (
+        "A job or a DAG that was removed, held or finished in that time may be running again. Its"
+        " owner must check it with `condor_q`, and stop it with `condor_rm` or `condor_hold`."
+    )
     harm_of_restore = (
         "jobs and DAGs that have ended since that copy may run again, even twice at once; see"
         f" {manual('admin/restore.md')}"
@@ -334,15 +347,49 @@ class ScheddService(CondorService):
             return StartPlan(saved)
         new = ids.plus(used, ids.margin)
         repair = (sys.executable, "-I", "-S", job_log.__file__, log, str(saved), str(new))
-        return StartPlan(new, repair, (saved, ids.plus(new, -1)))
+        return StartPlan(
+            new, repair, (saved, ids.plus(new, -1)), saved_at=Path(log).stat().st_mtime
+        )
 
-    def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
-        ids, clusters = self._ids(), defaultdict[int, dict[str, str]](dict)
+    def note_loss(self, loss: Loss, earlier_at: int) -> None:
+        self._leftovers.loss = loss
+
+    def survey(self, loss: Loss) -> Survey | None:
+        return self._leftovers.survey(time.time()) if loss == self._leftovers.loss else None
+
+    def lost_in(self, copy: Path, void: tuple[int, int]) -> list[LostJob]:
+        jobs: list[LostJob] = []
         for log in copy.glob(f"*/{JOB_LOG}"):
-            with contextlib.suppress(OSError):
-                for number, name, value in OF_CLUSTER.findall(_committed_tail(log)):
-                    if ids.steps(void[0], int(number)) <= ids.steps(*void):
-                        clusters[int(number)][name] = value
+            try:
+                next_id, tail = _committed_tail(log)
+            except OSError:
+                continue
+            # A copy with another next id is left from another loss.
+            revived = self._revived(tail, void) if self._is_void(next_id, void) else []
+            if revived is None:
+                wait_for_replacement(copy)
+            jobs += [*self._void_clusters(tail, void), *(revived or ())]
+        return jobs
+
+    def _is_void(self, number: int, void: tuple[int, int]) -> bool:
+        ids = self._ids()
+        return ids.steps(void[0], number) <= ids.steps(*void)
+
+    def _revived(self, saved: str, void: tuple[int, int]) -> list[LostJob] | None:
+        """Return the jobs that the loss has brought back, or None if that cannot be told now."""
+        if not (stopped := undone.stopped_in(saved)):
+            return []
+        try:
+            log = Path(self._last_settings()["JOB_QUEUE_LOG"])
+            return undone.revived(stopped, log, lambda one: self.later_id(one, void[1]) != void[1])
+        except OSError:
+            return None
+
+    def _void_clusters(self, saved: str, void: tuple[int, int]) -> Iterator[LostJob]:
+        clusters = defaultdict[int, dict[str, str]](dict)
+        for number, name, value in OF_CLUSTER.findall(saved):
+            if self._is_void(int(number), void):
+                clusters[int(number)][name] = value
         for number, found in sorted(clusters.items()):
             user, directory, program = (found.get(name, "") for name in ("Owner", "Iwd", "Cmd"))
             dag = found.get("DAGManNodesLog", "").removesuffix(".nodes.log").replace("/./", "/")
@@ -380,12 +427,13 @@ def _is_taken(ip: str, port: int) -> bool:
     return False
 
 
-def _committed_tail(log: Path) -> str:
-    """Return the last LAST_BYTES of job_queue.log, without an open transaction. Raises OSError."""
+def _committed_tail(log: Path) -> tuple[int, str]:
+    """Return the next cluster id, and the last LAST_BYTES of the valid records. Raises OSError."""
     fd = os.open(log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         end = job_log.committed_end(fd)
         start = max(0, end - LAST_BYTES)
-        return os.pread(fd, end - start, start).decode(errors="replace")
+        tail = os.pread(fd, end - start, start).decode(errors="replace")
+        return job_log.next_cluster(fd, end) or 0, tail
     finally:
         os.close(fd)

@@ -26,7 +26,7 @@ from typing import TypeVar
 from xml.sax.saxutils import unescape
 
 from hadelect.schedulers.machine import MB, read_below
-from hadelect.schedulers.service import Counter, LostJob, StartPlan
+from hadelect.schedulers.service import Counter, Fate, LostJob, StartPlan
 from hadelect.schedulers.torque import repair
 from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
 from hadelect.system.paths import exists
@@ -44,10 +44,12 @@ MOST_NAMED = 500  # The history has room for this many lost jobs.
 KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
 # On a slow disk, the search for lost jobs must not delay the start for longer than this.
 NAMING_SECONDS = 5.0
+LAST_BYTES = 16 * MB
 NUMBER = re.compile(r"\d+")
 # The accounting record of a job that has ended, or was deleted or aborted.
 ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)
 QUEUED = re.compile(rb"^[^;\n]*;Q;(\d+)", re.MULTILINE)
+DELETED = re.compile(rb"^([^;\n]*);D;((\d+)(?:\[\d*\])?)[^;\n]*;", re.MULTILINE)
 OWNER = re.compile(r"<Job_Owner\b[^>]*>([^<@]+)")
 DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)")
 
@@ -65,6 +67,38 @@ def later(one: int, other: int) -> int:
 def plus(start: int, steps: int) -> int:
     """Return the job id that comes `steps` ids after `start`. `steps` may be negative."""
     return (start + steps) % IDS if start < IDS else start + steps
+
+
+def is_between(number: int, first: int, last: int) -> bool:
+    return (number - first) % IDS <= (last - first) % IDS
+
+
+def undone_deletions(saved: Path, state: Path, void: tuple[int, int]) -> list[LostJob] | None:
+    """Return the jobs whose `qdel` is in the accounting of a saved copy, but not of the `state`.
+
+    Return None if the state is still from before the loss. Raises OSError.
+    """
+    if not is_between(repair.next_id_in(read_below(saved, saved / SERVERDB)) or 0, *void):
+        return []  # This copy is left from another loss.
+    # The lost seconds may include midnight.
+    logs = sorted((saved / "accounting").glob("[0-9]" * 8))[-2:]
+    deleted = {record for log in logs for record in DELETED.findall(_end_of(log))}
+    if deleted and later(counter_in(state).next_id, void[1]) == void[1]:
+        return None
+    for log in logs:
+        with contextlib.suppress(FileNotFoundError):
+            ours = _end_of(state / "accounting" / log.name, log.stat().st_size)
+            deleted -= set(DELETED.findall(ours))
+    jobs = sorted({(int(number), name.decode()) for _, name, number in deleted})
+    jobs = [job for job in jobs if not is_between(job[0], *void)][:MOST_NAMED]
+    texts = {number: "" for number, _ in jobs}
+    for entry in repair.job_files(state):
+        found = NUMBER.match(entry.name)
+        if found and entry.name.endswith((JOB, ARRAY)) and texts.get(int(found[0])) == "":
+            with contextlib.suppress(OSError):
+                texts[int(found[0])] = read_below(state, Path(entry)).decode(errors="replace")
+    details = {one: (_first(OWNER, text), _first(DIRECTORY, text)) for one, text in texts.items()}
+    return [LostJob(one, *details[one], "", name, Fate.UNDONE, "Deleted") for one, name in jobs]
 
 
 def counter_in(state: Path) -> Counter:
@@ -194,8 +228,7 @@ class TorqueIdPlanner:
         by_id, deadline = IdsInState(), time.monotonic() + NAMING_SECONDS
         for entry in repair.job_files(self.state):
             found = NUMBER.match(entry.name)
-            is_void = found and (int(found[0]) - first) % IDS <= (last - first) % IDS
-            if found and is_void and entry.name.endswith(SCRIPT):
+            if found and is_between(int(found[0]), first, last) and entry.name.endswith(SCRIPT):
                 by_id.scripts[int(found[0])] = Path(entry)
         return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
@@ -239,10 +272,11 @@ def _first_void(saved: int, used: int, whole: set[int], ended: set[int] | None) 
     return later(after_last, saved) if ended is None else after_last
 
 
-def _end_of(log: Path) -> bytes:
+def _end_of(log: Path, size: int = 0) -> bytes:
+    """Return the last LAST_BYTES of the log, or of its first `size` bytes."""
     with os.fdopen(os.open(log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
-        file.seek(max(0, os.fstat(file.fileno()).st_size - 16 * MB))
-        return file.read()
+        file.seek(max(0, (size or os.fstat(file.fileno()).st_size) - LAST_BYTES))
+        return file.read(LAST_BYTES)
 
 
 def _first(pattern: re.Pattern[str], text: str) -> str:

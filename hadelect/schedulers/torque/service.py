@@ -4,6 +4,7 @@ docs/admin/torque.md describes the same behaviour for administrators.
 """
 
 import contextlib
+import dataclasses
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -22,6 +23,7 @@ from hadelect.schedulers.machine import (
     enabled_unit_obstacles,
     find_tool,
     run_tool,
+    wait_for_replacement,
 )
 from hadelect.schedulers.service import (
     Counter,
@@ -59,6 +61,11 @@ SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
 
 
 class TorqueService(Service):
+    advice_after_loss = (
+        "A job that was deleted or held in that time may run, and a job below the void ids may be"
+        " lost. Users must check their jobs with `qstat`."
+    )
+
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
         self._daemons = Daemons()
@@ -332,12 +339,19 @@ class TorqueService(Service):
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         self._begin_run()
         planner = job_ids.TorqueIdPlanner(self._home / STATE, self._config().state_dir / LOST_JOBS)
-        return planner.plan(given, is_unplanned=is_unplanned)
+        plan, counter = planner.plan(given, is_unplanned=is_unplanned), self.counter()
+        return dataclasses.replace(plan, saved_at=counter.saved_at if counter else 0.0)
 
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
         for serverdb in copy.glob(f"*/{SERVERDB}"):
+            undone = None
+            with contextlib.suppress(OSError):
+                undone = job_ids.undone_deletions(serverdb.parent, self._home / STATE, void)
+            if undone is None:
+                wait_for_replacement(copy)
             planner = job_ids.TorqueIdPlanner(serverdb.parent, self._config().state_dir / LOST_JOBS)
             yield from planner.jobs_between(*void)
+            yield from undone or ()
 
 
 def _series(release: str) -> tuple[int, ...]:
