@@ -220,11 +220,11 @@ def earlier_leaders(name: str, member: str, age: int) -> str:
     An ad stays if it is younger than `age` seconds, so that a split brain shows two leaders.
     """
     conditions = (
-        "TARGET.HadIsActive =?= true",
-        "TARGET.HadelectVersion =!= undefined",
-        f"TARGET.Name != {_literal(name)}",
-        f"stringListMember({_literal(member)}, TARGET.HadList)",
-        f"TARGET.LastHeardFrom <= time() - {age}",
+        "HadIsActive =?= true",
+        "HadelectVersion =!= undefined",
+        f"Name != {_literal(name)}",
+        f"stringListMember({_literal(member)}, HadList)",
+        f"LastHeardFrom <= time() - {age}",
     )
     query = text_of({"MyType": "Query", "TargetType": "HAD"})
     return f"{query}Requirements = {' && '.join(conditions)}\n"
