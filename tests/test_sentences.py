@@ -8,6 +8,7 @@ import pytest
 
 from hadelect.schedulers.htcondor.refusals import REFUSAL
 from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
+from hadelect.setup.conf import MOUNT_HOOK
 from tests.processes import ROOT
 
 # What other programs write, by the file that reads it.
@@ -33,6 +34,7 @@ FOREIGN = {
     "cli/targets.py": {"too long"},  # Python
     "had/admin/commands.py": {"failed to connect"},  # gRPC
     "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
+    "setup/conf.py": {MOUNT_HOOK.pattern},  # A command that release 0.5.0 has written.
     "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
         "stream removed (socket closed)",
