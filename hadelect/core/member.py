@@ -729,12 +729,9 @@ def ask_for_place(rules: Rules, state: Draft) -> None:
     The request is repeated once in a lease. The primary never starts a scheduler beside the leader.
     """
     if rules.primary != rules.me or unready_because(state) or not could_lead(rules, state):
-        state.ask_at = state.spares = None
+        state.ask_at = None
         return
     assert state.leader is not None
-    if state.spares == state.leader:
-        return  # We became the primary by a reload, and a reload never moves the leadership.
-    state.spares = None
     if state.ask_at is None:
         state.ask_at = Millis(state.now + rules.preempt_delay_ms)
     if state.now >= state.ask_at:
@@ -813,7 +810,8 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
 
 # --- Reload: a change of the configuration while the member runs ---
 #
-# 1. A reload never moves the leadership, and never touches the scheduler.
+# 1. A reload itself never moves the leadership, and never touches the scheduler. A member that it
+#    makes the primary asks for a handover like any other primary.
 # 2. A value that was sent or set before the reload keeps its meaning. Examples are the lease in an
 #    Alive or a VoteRequest, a deadline, and a cooldown. Later values follow the new rules.
 # 3. A reload never changes the pool's name, its members, its mode or the scheduler's name.
@@ -834,7 +832,6 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
     if new == rules:
         return
     state.report_due = state.now
-    pool_config.keep_current_leader(rules, new, state)
     actions.hooks_reloaded(rules, new, state)
     actions.check_reloaded(rules, new, state)
     if state.leading:

@@ -515,9 +515,6 @@ class State(Frozen):
     fitness: Fitness = Fitness()
     relapses: int = 0  # This member's cooldowns in a row, including the present one.
     ask_at: Millis | None = None  # When this member, as the primary, next asks for a handover.
-    # The member that led when a reload or a change of the members made us the primary. We do not
-    # ask that leader for a handover.
-    spares: Name | None = None
     service: ServiceReport | None = None  # Our own report, if HAD_SCHEDULER is set.
     primary: PrimaryReturns = PrimaryReturns()
     draining: PendingDrain | None = None  # While set, we already report that we are drained.

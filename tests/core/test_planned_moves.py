@@ -178,6 +178,15 @@ def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
     assert [word.successor for word in sent(told, Resign, C)] == [A]
 
 
+def test_the_primary_waits_for_the_end_of_an_operators_change():
+    leader = agreed(replace(rules_of(B), use_primary=True), A, C)
+    ack(leader, A)
+    leader.feed(order(leader, A, B, C, lease_ms=Millis(4000)))
+    assert leader.state.leading.change
+    leader.hear(A, AskHandover(leader.state.term, "the primary is back"))
+    assert leader.state.leaving is None
+
+
 def test_a_primary_that_declines_stops_the_scheduler_only_once():
     leader = leader_of(replace(rules_of(B), use_primary=True), C)
     asks = AskHandover(leader.state.term, "the primary is back")

@@ -329,12 +329,13 @@ def test_a_stranger_and_another_mode_are_not_believed():
     assert member.state.record.config == config_of(A, B, C)
 
 
-def test_who_becomes_the_primary_by_a_change_leaves_the_leader_in_its_place():
-    rules = replace(rules_of(B), use_primary=True)
+def test_a_member_that_a_change_makes_the_primary_asks_for_a_handover():
+    rules = replace(rules_of(B), use_primary=True, preempt_delay_ms=0)
     member = Member(rules, Record(clean=True, config=config_of(A, B, C)))
     member.follow(A, 64)
     member.hear(A, OffersConfig(config_of(B, A, C, number=2)))
-    assert member.state.spares == A
+    member.wait(1000)
+    assert member.state.ask_at is not None
 
 
 # --- The lease of a file ---

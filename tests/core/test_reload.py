@@ -20,7 +20,6 @@ from hadelect.core.effects import (
 from hadelect.core.events import (
     ActionFinished,
     ControlleeChanged,
-    Drain,
     Handover,
     Persisted,
     Reloaded,
@@ -37,8 +36,6 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.state import Phase
-from hadelect.core.texts.explain import lasting_rules
-from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
     ActionKind,
     Arbitration,
@@ -372,35 +369,11 @@ def asks(member: Member) -> bool:
     return bool(sent(told, AskHandover))
 
 
-def test_a_reload_that_makes_a_primary_moves_nobody() -> None:
-    """HAD_USE_PRIMARY = true while another leads: it does not ask for its place."""
-    member = primary_made_live()
-    assert not asks(member)
-    reasons_given = lasting_rules(member.rules, member.state)
-    assert Topic.PRIMARY_SPARES in [each.topic for each in reasons_given]
-
-
-def test_the_new_primary_asks_the_next_leader() -> None:
-    """Only the leader of that moment is left in its place."""
-    member = primary_made_live()
-    member.wait(LISTEN)
-    member.follow(C, 130)
-    member.wait(1000)
-    assert asks(member)
-
-
-def test_the_new_primary_asks_when_it_comes_back() -> None:
-    """Drained and undrained is a return, like a restart."""
-    member = primary_made_live()
-    member.feed(Drain(1, True, "maintenance"))
-    member.feed(Persisted(member.state.record.serial))
-    assert not asks(member)
-    member.feed(Drain(2, False, "done"))
-    assert asks(member)
+def test_a_member_that_a_reload_makes_the_primary_asks_for_a_handover() -> None:
+    assert asks(primary_made_live())
 
 
 def test_a_primary_that_was_one_before_goes_on_asking() -> None:
-    """A reload of something else spares nobody."""
     member = Member(replace(rules_of(me=A), use_primary=True))
     member.follow(B, 65)
     reload(member, preempt_delay_ms=100)

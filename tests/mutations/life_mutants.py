@@ -149,12 +149,12 @@ RELOADS = (
         test("test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
-        "a new primary asks for its place at once",
-        "core/member.py",
-        "    pool_config.keep_current_leader(rules, new, state)\n",
-        "",
-        "a reload moves the leader",
-        story("reload_primary"),
+        "the leader hands over to a new primary in the middle of the change",
+        "core/election/resign.py",
+        "    if state.leading.change and state.leading.change.command:\n",
+        "    if False:\n",
+        "the operator does not learn whether the members have changed",
+        story("members_new_primary"),
     ),
 )
 

@@ -175,8 +175,6 @@ def test_the_leader_reboots(pool: Pool) -> None:
 def test_the_primary_returns(pool: Pool) -> None:
     """It takes its place back, but only when its collector is full."""
     primary = pool.managers[0]
-    if pool.next_match() is not primary:  # A reload moves nothing.
-        primary.sh(f"hadelect handover --to {primary.full_name}:51450 --reason trial")
     pool.configure("HAD_USE_PRIMARY = true")
     until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
     with story(pool, "returning primary", replaced_within=LEASE + 2):

@@ -327,7 +327,7 @@ def agreed(world: World) -> bool:
     if primary not in (None, leader.name):
         first = world.machines[primary] if primary else leader
         theirs = first.daemon.state if first.daemon else None
-        waits = theirs and (theirs.fitness.until or theirs.spares == leader.name)
+        waits = theirs and theirs.fitness.until
         if first.up and not waits and leader.daemon.now() >= state.primary.waits_until:
             return False
     term = leader.daemon.state.term

@@ -137,6 +137,8 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     """
     if state.leading is None or state.leaving or sender != rules.primary:
         return
+    if state.leading.change and state.leading.change.command:
+        return  # The change may have made the sender the primary, and its command needs an answer.
     view = state.peer(sender)
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return

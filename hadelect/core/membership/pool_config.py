@@ -280,19 +280,8 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
         why = logged(Kind.REMOVED if new.never_leads else Kind.LIST_OUTDATED)
         change_role(new, state, Role.PASSIVE, Cause.SPLIT_BRAIN, why)
         return
-    keep_current_leader(old, new, state)
     if state.role is Role.ELECTION:
         to_passive(new, state, Cause.LOST_ELECTION, logged(Kind.CONFIG_DIFFERS))
-
-
-def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
-    """Keep a reload or a change of the members from moving the scheduler to this member.
-
-    If that change has made this member the primary, it must not ask the present leader to hand
-    over.
-    """
-    if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
-        state.spares, state.ask_at = state.leader, None
 
 
 def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:

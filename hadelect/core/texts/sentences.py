@@ -169,7 +169,6 @@ class Topic(Enum):
     PRIORITY = "priority"
     PRIMARY_ASKS = "primary_asks"
     PRIMARY_NOT_READY = "primary_not_ready"
-    PRIMARY_SPARES = "primary_spares"  # A reload has made this member the primary.
     PRIMARY_ELSEWHERE = "primary_elsewhere"
     NO_FAILBACK = "no_failback"
     WOULD_LEAD = "would_lead"
@@ -614,8 +613,6 @@ REASONS: dict[Topic, str] = {
     Topic.PRIORITY: "priority {priority}: entry {entry} of {entries} in HAD_LIST",
     Topic.PRIMARY_ASKS: "it is the primary: it asks {leader} to hand over",
     Topic.PRIMARY_NOT_READY: "it is the primary: once it is ready, it asks {leader} to hand over",
-    Topic.PRIMARY_SPARES: "it became the primary by a reload; {leader} stays the leader, because a"
-    " reload never moves the scheduler",
     Topic.PRIMARY_ELSEWHERE: "{primary} is the primary: it leads whenever it is alive and fit",
     Topic.NO_FAILBACK: "it has a higher priority than {leader}, but without HAD_USE_PRIMARY the"
     " scheduler does not move back",
