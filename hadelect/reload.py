@@ -3,25 +3,31 @@
 1. The files are read in a thread, so that a file server that hangs delays no heartbeat.
 2. One reload runs at a time. All requests that arrive during a reload, however many, cause only one
    further reload.
-3. A reload is applied completely or not at all. If something cannot be used, the old configuration
+3. A daemon applies a reload completely or not at all. If something is unusable, its configuration
    stays in force, and the reason is reported. Examples are a mistake in the file, an expired
    certificate, and a log that cannot be opened.
-4. A reload never moves the leader and never touches the scheduler, even if it fails.
+4. A reload never touches the scheduler, even if it fails. Only HAD_USE_PRIMARY leads to a move.
+5. Each daemon judges only the variables that it uses. HAD passes its reload on to the replication
+   daemon, and reports for both (had/replication_reload.py).
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from enum import Enum
 from typing import Protocol, assert_never
 
 from hadelect import log
+from hadelect.config.commands import PROBE_SUFFIXES
 from hadelect.config.errors import CHANGED, ConfigError, from_to
 from hadelect.config.model import Address, Config, ReplicationSpec
-from hadelect.config.schema import VARIABLES, Change
+from hadelect.config.schema import VARIABLES, Change, UsedBy
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
+from hadelect.core.vocabulary import ActionKind
 from hadelect.net.tls import KeyPair, TlsError, read_and_try
 from hadelect.startup.supervisor_settings import next_program
 from hadelect.supervisor.packets import Body
+from hadelect.system.manual import manual
 from hadelect.system.text import printable
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
@@ -34,6 +40,13 @@ from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 _TLS = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
 
 
+class Untaken(Enum):
+    """The outcome of a change that the replication daemon has not reported as taken."""
+
+    UNCONFIRMED = "not confirmed"
+    UNUSED = "not used"
+
+
 @frozen_struct
 class Difference:
     """A changed variable. Anybody may see it, because private values are masked."""
@@ -42,78 +55,109 @@ class Difference:
     old: str
     new: str
     change: Change
+    used_by: UsedBy = UsedBy.HAD
+    steps: tuple[str, str] | None = None  # As in Variable.
+    untaken: Untaken | None = None
+    remark: str = ""  # Replaces the usual remedy.
 
     def __str__(self) -> str:
-        values = from_to(self.old, self.new)
-        return f"{self.name}: {values}, {outcome(self.change)}{remedy(self.change)}"
+        return f"{self.name}: {from_to(self.old, self.new)}, {self.outcome}{self.remedy}"
+
+    @property
+    def outcome(self) -> str:
+        """Return, in words, what the reload has done with this variable."""
+        if self.untaken:
+            return self.untaken.value
+        match self.change:
+            case Change.LIVE:
+                return "applied"
+            case Change.RESTART | Change.NEXT_START:
+                return "needs a restart"
+            case Change.MEMBERSHIP:
+                return "kept"
+            case Change.NEVER:
+                return "refused"
+        assert_never(self.change)
+
+    @property
+    def remedy(self) -> str:
+        """Return what an operator must do so that the change takes effect, or "".
+
+        The result is appended to `outcome`, so it begins with a space or a colon.
+        """
+        if self.remark:
+            return f": {self.remark}"
+        match self.change:
+            case Change.LIVE:
+                return ""
+            case Change.NEXT_START:
+                return f" of the scheduler: `{HADELECT} restart`, or its next start on this machine"
+            case Change.RESTART:
+                steps = f"; follow {manual(*self.steps)}" if self.steps else ""
+                return f" of {_named(self.used_by)}; until then the old value stays in use{steps}"
+            case Change.MEMBERSHIP:
+                return (
+                    ": the pool uses the list that its members have agreed on; to use this list"
+                    f" instead, run `{HADELECT} member apply`"
+                )
+            case Change.NEVER if self.steps:
+                return (
+                    ": it cannot change while the pool runs; undo the change, or follow"
+                    f" {manual(*self.steps)}"
+                )
+            case Change.NEVER:
+                return (
+                    ": it must be equal on all members; undo the change, or stop the daemons of"
+                    " all members, change it everywhere and start them"
+                )
+        assert_never(self.change)
+
+    def needs_restart_of(self, daemon: UsedBy) -> bool:
+        return self.change is Change.RESTART and daemon in self.used_by
 
 
-def outcome(change: Change) -> str:
-    """Return, in words, what a reload does with a variable that has this kind of change."""
-    match change:
-        case Change.LIVE:
-            return "applied"
-        case Change.RESTART | Change.NEXT_START:
-            return "needs a restart"
-        case Change.MEMBERSHIP:
-            return "kept"
-        case Change.NEVER:
-            return "refused"
-    assert_never(change)
-
-
-def remedy(change: Change) -> str:
-    """Return what an operator must do so that a change takes effect, or "" if nothing is needed.
-
-    The result is appended to the result of `outcome`, so it begins with a space or a colon.
-    """
-    match change:
-        case Change.LIVE:
-            return ""
-        case Change.NEXT_START:
-            return f" of the scheduler: `{HADELECT} restart`, or its next start on this machine"
-        case Change.RESTART:
-            return " of this member's HAD; until then the old value stays in use"
-        case Change.MEMBERSHIP:
-            return (
-                ": the pool uses the list that its members have agreed on; to use this list"
-                f" instead, run `{HADELECT} member apply`"
-            )
-        case Change.NEVER:
-            return (
-                ": it must be equal on all members; undo the change, or stop all members, change"
-                " it everywhere and start them"
-            )
-    assert_never(change)
+def _named(daemons: UsedBy) -> str:
+    if daemons is UsedBy.REPLICATION:
+        return f"this member's replication daemon (`systemctl restart {REPLICATION_UNIT}`)"
+    return "this member's HAD" + (" and replication daemon" if daemons is UsedBy.BOTH else "")
 
 
 def differences(old: Config, new: Config) -> tuple[Difference, ...]:
     """Return the variables whose values differ, in the schema's order."""
     other_controllee = old.controllee.name != new.controllee.name
-    changes = {
-        row.name.replace("<X>", old.controllee.name): row.change
+    rows = {
+        row.name.replace("<X>", old.controllee.name): row
         for row in VARIABLES
         if not (other_controllee and "<X>" in row.name)
     }
+    exceptions, after = _exceptions(old, new), dict(new.values)
+    found = []
+    for name, text in old.values:
+        if (row := rows.get(name)) and after.get(name, "") != text:
+            texts = (CHANGED, CHANGED) if row.private else (text, after.get(name, ""))
+            change = exceptions.get(row.name, row.change)
+            steps = row.steps if change is row.change else None
+            found.append(Difference(name, *texts, change, row.used_by, steps))
+    return tuple(found)
+
+
+def _exceptions(old: Config, new: Config) -> dict[str, Change]:
+    """Return the rows of the schema that need another change than usual in this reload."""
+    restart = []
     if not _starts_program(old, new):
-        changes = {
-            name: Change.RESTART if change is Change.NEXT_START else change
-            for name, change in changes.items()
-        }
-    if (old.tls is None) != (new.tls is None):  # The ports would change between TLS and plain text.
-        changes |= dict.fromkeys(_TLS, Change.NEVER)
+        restart += [row.name for row in VARIABLES if row.change is Change.NEXT_START]
+    if _changes_built_in_probe(old, new):
+        restart += [f"<X>_CHECK{suffix}" for suffix in PROBE_SUFFIXES]
     # Only this member's own entry needs a restart. The other members announce their addresses.
     if _own_daemon(old) != _own_daemon(new):
-        changes["REPLICATION_LIST"] = Change.RESTART
-    private = {row.name.replace("<X>", old.controllee.name) for row in VARIABLES if row.private}
-    after = dict(new.values)
-    return tuple(
-        Difference(name, CHANGED, CHANGED, changes[name])
-        if name in private
-        else Difference(name, text, after.get(name, ""), changes[name])
-        for name, text in old.values
-        if name in changes and after.get(name, "") != text
-    )
+        restart.append("REPLICATION_LIST")
+    if not (old.replication and new.replication) or old.state_paths == new.state_paths:
+        restart.append("STATE_FILE")
+    if old.arbitration != "lock" or old.lock_file == new.lock_file:
+        restart.append("HAD_LOCK_FILE")
+    # The ports would change between TLS and plain text.
+    never = _TLS if (old.tls is None) != (new.tls is None) else ()
+    return dict.fromkeys(restart, Change.RESTART) | dict.fromkeys(never, Change.NEVER)
 
 
 def with_agreed_lists(config: Config, new: Config) -> Config:
@@ -130,10 +174,11 @@ def with_agreed_lists(config: Config, new: Config) -> Config:
     return replace(config, values=tuple(values))
 
 
-def reloaded(old: Config, new: Config) -> Config:
+def reloaded(old: Config, new: Config, daemon: UsedBy = UsedBy.HAD) -> Config:
     """Return `new`, but with the old value of each variable that a running daemon cannot change."""
     applied = (Change.LIVE, Change.NEXT_START)
-    kept = {item.name for item in differences(old, new) if item.change not in applied}
+    used = [item for item in differences(old, new) if daemon in item.used_by]
+    kept = {item.name for item in used if item.change not in applied}
     program = new.controllee if _starts_program(old, new) else old.controllee
     before, after = dict(old.values), dict(new.values)
     values = tuple((name, (before if name in kept else after)[name]) for name in before)
@@ -145,6 +190,7 @@ def reloaded(old: Config, new: Config) -> Config:
         witnesses=old.witnesses,
         arbitration=old.arbitration,
         scheduler=old.scheduler,
+        check=old.check if _changes_built_in_probe(old, new) else new.check,
         controllee=replace(
             old.controllee,
             argv=program.argv,
@@ -178,6 +224,11 @@ def _starts_program(old: Config, new: Config) -> bool:
     scheduler needs a restart of HAD.
     """
     return old.controllee.external is None and new.controllee.external is None
+
+
+def _changes_built_in_probe(old: Config, new: Config) -> bool:
+    """Return whether the limits in `new` are for the probe of another HAD_SCHEDULER."""
+    return old.scheduler != new.scheduler and ActionKind.CHECK.value not in dict(new.actions)
 
 
 def _own_daemon(config: Config) -> Address | None:
@@ -238,6 +289,8 @@ class ReloadResult:
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     operator: str = ""
+    # Why the replication daemon, which runs, has not taken a reload that HAD has taken.
+    replication_failure: str = ""
 
     def with_agreed_lists(self) -> "ReloadResult":
         """Return this result with the changes of HAD_LIST and HAD_WITNESS_LIST marked as applied.
@@ -257,7 +310,8 @@ class ReloadResult:
         if self.problems:
             why = "; ".join((*self.problems, *self.warnings))
             return f"reload refused, the old configuration stays in use: {why}{by}"
-        return f"reload: {'; '.join(map(str, self.differences)) or 'nothing has changed'}{by}"
+        parts = filter(None, (*map(str, self.differences), self.replication_failure))
+        return f"reload: {'; '.join(parts) or 'nothing has changed'}{by}"
 
 
 class Reloadable(Protocol):
@@ -280,8 +334,19 @@ class Reloadable(Protocol):
 class Reloader:
     """Runs the reloads of one daemon, one at a time."""
 
-    def __init__(self, member: Reloadable, read: Callable[[], Config]) -> None:
-        """`read` loads the configuration. It is called in a thread, and may raise ConfigError."""
+    def __init__(
+        self,
+        member: Reloadable,
+        read: Callable[[], Config],
+        daemon: UsedBy,
+        pass_on: Callable[[Config, ReloadResult], Awaitable[ReloadResult]] | None = None,
+    ) -> None:
+        """`read` loads the configuration. It is called in a thread, and may raise ConfigError.
+
+        `pass_on` reloads the other daemon, once it is certain that this one accepts the files.
+        """
+        self._daemon = daemon
+        self._pass_on = pass_on
         self._member = member
         self._read = read
         self._running: asyncio.Task[ReloadResult] | None = None
@@ -315,7 +380,9 @@ class Reloader:
         self._member.reloading()
         old, alone = self._member.config, self._member.alone
         loop = asyncio.get_running_loop()
-        reading = loop.create_task(off_the_loop(lambda: read_all(self._read, old, alone=alone)))
+        reading = loop.create_task(
+            off_the_loop(lambda: read_all(self._read, old, self._daemon, alone=alone))
+        )
         done, _ = await asyncio.wait((reading,), timeout=PATIENCE_SECONDS)
         if not done:
             self._member.refuse_reload(ReloadResult(problems=(NOT_READ_YET,), operator=operator))
@@ -327,10 +394,17 @@ class Reloader:
             return outcome
         for warning in found.pair.warnings if found.pair else ():
             self._member.note(warning, warning=True)
-        return self._member.adopt(found, ReloadResult(found.differences, operator=operator))
+        outcome = ReloadResult(found.differences, operator=operator)
+        if self._pass_on is not None:
+            try:
+                outcome = await self._pass_on(found.config, outcome)
+            except asyncio.CancelledError:
+                found.log.close()
+                raise
+        return self._member.adopt(found, outcome)
 
 
-def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> NewConfig:
+def read_all(read: Callable[[], Config], old: Config, daemon: UsedBy, *, alone: bool) -> NewConfig:
     """Read and check everything that a reload needs. This may block, so call it in a thread.
 
     Raises ConfigError if the reload must be refused. If the member is `alone` in its pool, the
@@ -338,10 +412,12 @@ def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> NewConf
     """
     new = read()
     changes = differences(old, new)
+    if daemon is UsedBy.REPLICATION:
+        changes = tuple(replace(one, used_by=daemon) for one in changes if daemon in one.used_by)
     never = [str(item) for item in changes if item.change is Change.NEVER]
     if never:
         raise ConfigError(never)
-    merged = reloaded(old, new)
+    merged = reloaded(old, new, daemon)
     problems: list[str] = []
     pair = None
     if merged.tls is not None:

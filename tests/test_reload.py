@@ -140,7 +140,7 @@ async def test_what_must_be_equal_is_refused_as_a_whole(
         running.file = lambda: replace(change(running.config), lease=9.0)
         reply = await asked(running)
         assert not reply.ok
-        assert "it must be equal on all members" in reply.problems[0]
+        assert "undo the change" in reply.problems[0]
         assert running.member.driver.rules.lease_ms == 1000 * LONG
 
 
@@ -510,7 +510,7 @@ async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> No
         reply = await asked(running)
         assert not reply.ok
         assert "HAD_TLS_CERT" in reply.problems[0]
-        assert "stop all members" in reply.problems[0]
+        assert "stop the daemons of all members" in reply.problems[0]
         async with grpc.aio.insecure_channel(running.name) as channel:
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
 

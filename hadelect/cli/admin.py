@@ -40,7 +40,8 @@ from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.config.schema import VARIABLES, UsedBy
+from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.faults.rows import RUNNING, leaders
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -62,7 +63,7 @@ GRACE_SECONDS = 2.0
 # The default time limit of a command. It is long, because the scheduler may have to stop first.
 ORDER_SECONDS = 60.0
 # Longer than a member may need to read its files, and then to agree on a new lease.
-RELOAD_SECONDS = 20.0
+RELOAD_SECONDS = 30.0
 
 ORDER_EXIT_CODES = (
     "The exit code is 0 if the command is done, 1 if it was refused or has not finished in time,"
@@ -428,16 +429,18 @@ async def restart(
 def reload(source: ConfigSource, form: str) -> None:
     """Make the member on this machine read its configuration again.
 
-    The scheduler does not move. If the file has a mistake, the member refuses the whole file, and
-    goes on with its old configuration. The command says of each change whether it is applied or
-    needs a restart. If you have changed the lease since the last reload, the whole pool takes the
-    new lease.
+    This reloads HAD and the replication daemon. If the file has a mistake, the member refuses the
+    whole file, and goes on with its old configuration. The command says of each change whether it
+    is applied or needs a restart. If you have changed the lease since the last reload, the whole
+    pool takes the new lease. The scheduler does not move, unless you switch HAD_USE_PRIMARY on.
 
-    The exit code is 0 if the file was accepted, 1 if it was refused, and 3 if no member answers on
-    this machine.
+    The exit code is 0 if the file was accepted. It is 1 if a daemon has refused the file, or if the
+    replication daemon runs and does not answer. It is 3 if no member answers on this machine.
     """
     pool = loaded(load_for_reload, source.path, source.settings)
     reply = asyncio.run(_reload(pool))
+    if pool.replication and reply.ok and not reply.taken_by_had:
+        _correct_earlier_release(reply)
     if form == "json":
         click.echo(json.dumps(_reload_dict(reply), indent=2))
     else:
@@ -451,18 +454,31 @@ async def _reload(pool: PoolView) -> ReloadReply:
     return reply
 
 
+def _correct_earlier_release(reply: ReloadReply) -> None:
+    """Correct the reply of a HAD before 0.6.0, which has not asked the replication daemon."""
+    theirs = {row.name for row in VARIABLES if UsedBy.REPLICATION in row.used_by}
+    for item in reply.variables:
+        if item.name in theirs and item.outcome == "applied":
+            item.outcome = "not confirmed"
+    reply.warnings.append(
+        "HAD runs an earlier release, which does not reload the replication daemon; on a head"
+        f" node, run `systemctl reload {REPLICATION_UNIT}`"
+    )
+
+
 def _print_reload(reply: ReloadReply) -> None:
     for warning in reply.warnings:
         print_line(f"hadelect: warning: {warning}", err=True)
+    verdict = "only HAD has reloaded" if reply.taken_by_had else "refused"
     for problem in reply.problems:
-        print_line(f"hadelect: refused: {problem}", err=True)
-    if reply.problems:
+        print_line(f"hadelect: {verdict}: {problem}", err=True)
+    if reply.problems and not reply.taken_by_had:
         click.echo("hadelect: the old configuration stays in use", err=True)
         return
     for item in reply.variables:
         remedy = f": {item.remedy}" if item.remedy else ""
         print_line(f"{item.outcome}: {item.name}: {from_to(item.old, item.new)}{remedy}")
-    if not reply.variables:
+    if reply.ok and not reply.variables:
         click.echo("nothing has changed")
 
 

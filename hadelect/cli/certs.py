@@ -180,7 +180,7 @@ ADVICE = {
     FOREIGN: "uses a certificate that no authority in this machine's HAD_TLS_CA has signed",
     NOT_INSTALLED: "does not use the last certificate that was issued for it; run"
     " `{hadelect} certs install FILE` there",
-    NOT_LOADED: "does not use the certificate in this machine's file; reload that daemon",
+    NOT_LOADED: "does not use the certificate in this machine's file; run `{hadelect} reload`",
 }
 
 
@@ -482,14 +482,18 @@ def _install(site: Site, files: list[File]) -> None:
 def _reload(site: Site) -> None:
     """Make the daemons on this machine load the new certificate.
 
-    Raises Failure if HAD refuses to reload.
+    Raises Failure if the reload fails.
     """
+    # HAD may be down, or of a release that does not pass the reload on.
     with contextlib.suppress(OSError):  # No replication daemon runs here.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is not None:
         print_line("no member runs here; HAD will use the new certificate when it starts")
         return
     reply = asyncio.run(send_here(site.pool, ReloadRequest(operator=operator()), RELOAD_SECONDS))
+    if reply.taken_by_had and not reply.ok:
+        text = f"HAD uses the new certificate, but {'; '.join(reply.problems)}"
+        raise Failure(text, Exit.REFUSED)
     if not reply.ok:
         text = (
             "the member has refused to reload, and goes on with its old certificate:"

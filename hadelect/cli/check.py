@@ -26,6 +26,7 @@ from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words
+from hadelect.replication.files.catalog import why_unusable
 from hadelect.schedulers.table import advice_on, needs_long_lease
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.startup.memory_check import swap_advice
@@ -89,6 +90,16 @@ class ConfigReport:
         return found
 
 
+def stored_versions(subject: Subject) -> Iterator[str]:
+    """Yield why the replication daemon would refuse its store, as after a change of STATE_FILE."""
+    config = subject.config
+    if subject.is_here and config.replication:
+        yield from filter(None, [why_unusable(config.catalog, list(map(str, config.state_paths)))])
+
+
+# HAD imports CHECKS, and must not load the replication daemon's database.
+STORE_CHECK = ConfigCheck(stored_versions, Refusal.REPLICATION_START)
+ALL_CHECKS = (*CHECKS, STORE_CHECK)
 COMMANDS = {
     "config": ("hadelect.cli.check", "config_command", "Check this member's configuration."),
     "pool": ("hadelect.cli.check_pool", "pool_command", "Check the running pool."),
@@ -132,7 +143,7 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 
 
 def report_for(
-    source: ConfigSource, port: int | None = None, checks: Sequence[ConfigCheck] = CHECKS
+    source: ConfigSource, port: int | None = None, checks: Sequence[ConfigCheck] = ALL_CHECKS
 ) -> ConfigReport:
     """Load and check the configuration. Errors are not raised, but become part of the report."""
     try:
@@ -167,7 +178,7 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
         return Subject(changed(config, warnings=(warning, *config.warnings)), is_here=False)
 
 
-def checked(subject: Subject, checks: Sequence[ConfigCheck] = CHECKS) -> ConfigReport:
+def checked(subject: Subject, checks: Sequence[ConfigCheck] = ALL_CHECKS) -> ConfigReport:
     """Run `checks` on a loaded configuration. Raises OSError."""
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.check import ConfigReport, report_for
+from hadelect.cli.check import STORE_CHECK, ConfigReport, report_for
 from hadelect.cli.options import ConfigSource, Setting, format_option
 from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
 from hadelect.cli.pool_option import OPTION, follow_file
@@ -164,7 +164,8 @@ def init(
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
-        report.check = report_for(_as_written(plan, layout), checks=INIT_CHECKS)
+        checks = (*INIT_CHECKS, STORE_CHECK) if top == Path("/") else INIT_CHECKS
+        report.check = report_for(_as_written(plan, layout), checks=checks)
     is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
     report.steps = [*plan.precautions, CORRECT_FIRST] if is_bad else plan.steps
     _print(report, form)

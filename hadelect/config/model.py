@@ -207,6 +207,11 @@ class Config:
         return self.state_dir / "replication" / "aside"
 
     @property
+    def catalog(self) -> Path:
+        """Return the replication daemon's database of versions."""
+        return self.state_dir / "replication" / "catalog.sqlite"
+
+    @property
     def hooks_take(self) -> float:
         """Return for how long hooks and the copying of the last changes may delay a planned stop.
 

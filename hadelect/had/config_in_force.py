@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 
 from hadelect.config.errors import is_about
 from hadelect.config.model import Config
-from hadelect.config.schema import Change
+from hadelect.config.schema import Change, UsedBy
 from hadelect.core.events import Reloaded
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Controllee
@@ -143,6 +143,7 @@ class ReloadTargets:
     log: Log
     systemd: Notifier
     adjust_supervisor: Callable[[Config, Body | None], None]
+    advertise: Callable[[], None]
 
 
 class ReloadHandler:
@@ -195,7 +196,8 @@ class ReloadHandler:
         in_force.replace_config(config)
         targets.wire.reloaded(config.digest)
         targets.peers.reloaded(config.connection_timeout)
-        waiting = [str(item) for item in outcome.differences if item.change is Change.RESTART]
+        # The replication daemon itself warns of the changes that need its restart.
+        waiting = [str(item) for item in outcome.differences if item.needs_restart_of(UsedBy.HAD)]
         in_force.facts = replace(in_force.facts, file=file_of(found.config))
         targets.wire.tell_of_file(in_force.file_difference())
         kept = in_force.warning_about_file()
@@ -205,11 +207,30 @@ class ReloadHandler:
         in_force.facts = replace(in_force.facts, config_digest=config.digest)
         in_force.file_warnings = (*config.warnings, *waiting)
         targets.adjust_supervisor(config, found.program)
-        late = bool(waiting or kept or in_force.changes_for_next_start())
-        event = Reloaded(own, outcome.text, warning=late, unchanged=not outcome.differences)
+        targets.advertise()
+        outcome = self._with_move_to_primary(outcome)
+        failure = outcome.replication_failure
+        late = bool(waiting or kept or failure or in_force.changes_for_next_start())
+        unchanged = not (outcome.differences or failure)
+        event = Reloaded(own, outcome.text, warning=late, unchanged=unchanged)
         self._driver.reloaded(event, outcome.operator)
         self._report_success()
-        return replace(outcome, warnings=tuple(in_force.still_true(config.warnings)))
+        return replace(outcome, warnings=(*in_force.still_true(config.warnings), *outcome.warnings))
+
+    def _with_move_to_primary(self, outcome: ReloadResult) -> ReloadResult:
+        """Announce the planned move that follows if this reload switches HAD_USE_PRIMARY on."""
+        primary, leader = self._in_force.rules.identity.members[0], self._driver.state.leader
+        if not self.config.use_primary or leader in (None, primary):
+            return outcome
+        remark = (
+            f"the scheduler moves from {leader} to the primary {primary}, when both have this"
+            " setting and the primary can take over"
+        )
+        changes = tuple(
+            replace(item, remark=remark) if item.name == "HAD_USE_PRIMARY" else item
+            for item in outcome.differences
+        )
+        return replace(outcome, differences=changes)
 
     def _report_success(self) -> None:
         self._in_force.refused_reload = ""

@@ -11,6 +11,8 @@
    the shared disk would make a second lock on its own disk, and would become a second leader.
 3. Only one thread waits for the file system, which may hang for hours.
    Nothing waits for that thread.
+4. After a change of HAD_LOCK_FILE, a member uses the new place only when the lock is gone from the
+   old one. Otherwise the new place has a copy, and the other members may still use the original.
 """
 
 import asyncio
@@ -28,6 +30,7 @@ from typing import Any, assert_never
 from urllib.parse import quote, unquote
 
 from hadelect.config.model import Config
+from hadelect.config.schema import MOVING_THE_LOCK
 from hadelect.config.shared_place import are_all_here, is_private, unmounted
 from hadelect.core.effects import Record
 from hadelect.core.election.lock import (
@@ -50,9 +53,11 @@ from hadelect.core.messages import Message
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, Term
+from hadelect.state_dir import lock_place
 from hadelect.state_dir.record_codec import config_from, config_to
 from hadelect.system.clock import boottime_ms
 from hadelect.system.files import unique_beside, write_whole
+from hadelect.system.manual import manual
 from hadelect.system.paths import exists
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
@@ -67,6 +72,12 @@ FREE = "free"  # No member can have this name, because each name includes a port
 
 class LockError(OSError):
     """The lock on the shared disk cannot be used. The message says why, and names the remedy."""
+
+
+def _moved(former: Path, problem: str) -> LockError:
+    return LockError(
+        f"HAD_LOCK_FILE was {former}; {problem}: set it back, or follow {manual(*MOVING_THE_LOCK)}"
+    )
 
 
 def name_of(state: LockState) -> str:
@@ -109,6 +120,7 @@ class LockDirectory:
 
     def __init__(self, lock_file: Path, state_dir: Path) -> None:
         self.path = lock_file.with_name(f"{lock_file.name}.d")
+        self._lock_file = lock_file
         self._known = state_dir / KNOWN
 
     def known(self) -> str:
@@ -160,6 +172,19 @@ class LockDirectory:
             raise LockError(f"{self.path} exists, but is not a complete lock: remove it first")
         self._known.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
         self.remember(lock)
+        lock_place.write(self._known.parent, self._lock_file)
+
+    def is_copy_of(self, other: "LockDirectory") -> bool:
+        """Return whether `other` is another directory with the same lock."""
+        if id_in(other.names()) != id_in(self.names()):
+            return False
+        # Two mounts of one directory may have different device numbers, so only a file can tell.
+        trial = self.path / f"trial-{secrets.token_hex(8)}"
+        trial.touch()
+        try:
+            return not exists(other.path / trial.name)
+        finally:
+            trial.unlink()
 
 
 def id_in(names: list[str]) -> str:
@@ -310,12 +335,26 @@ class LockFiles:
                 f"{self.directory} is not the pool's lock: mount the right file system. {remedy}"
             )
         self._lock.remember(found)
+        self._check_place()
         return found
+
+    def _check_place(self) -> None:
+        """Store HAD_LOCK_FILE as the lock's place, or raise LockError if rule 4 forbids that."""
+        state_dir = self._config.state_dir
+        former = lock_place.read(state_dir)
+        if former == self._lock_file:
+            return
+        if former and self._lock.is_copy_of(LockDirectory(former, state_dir)):
+            raise _moved(former, "the lock is still there, and two locks can have two leaders")
+        lock_place.write(state_dir, self._lock_file)
 
     def _make(self) -> None:
         if mount := unmounted(self.directory):
             raise LockError(f"{mount} is not mounted, so {self.directory} cannot be seen: mount it")
         if self._lock.known():
+            former = lock_place.read(self._config.state_dir)
+            if former and former != self._lock_file:
+                raise _moved(former, f"{self.directory} is not there")
             raise LockError(
                 f"{self.directory} is not there: mount its file system. {self._remedy()}"
             )

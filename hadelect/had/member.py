@@ -12,6 +12,7 @@ from typing import Any, Protocol
 
 from hadelect import __version__
 from hadelect.config.model import Config
+from hadelect.config.schema import UsedBy
 from hadelect.core import member
 from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
 from hadelect.core.fault_names import FaultName
@@ -42,6 +43,7 @@ from hadelect.had.network.peers import Peers
 from hadelect.had.network.session import LocalMember
 from hadelect.had.readiness import Readiness, keep_asking, keep_checking_disk, keep_checking_start
 from hadelect.had.replication_client import client_of
+from hadelect.had.replication_reload import reload_replication
 from hadelect.had.service.actions import call
 from hadelect.had.service.watch import ServiceWatch, WatchDeps
 from hadelect.had.service_address import AddressKeeper, AddressKeeperDeps
@@ -147,7 +149,9 @@ class Member:
         self.book = AddressBook(addresses, Resolver(around.look), self._addresses_changed)
         self.peers = self._new_peers()
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
-        self._reloads = Reloader(self._new_reload_handler(), around.read or (lambda: config))
+        self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
+        read = around.read or (lambda: config)
+        self._reloads = Reloader(self._new_reload_handler(), read, UsedBy.HAD, reload_replication)
         self._drill = self._new_drill()
         unready = self._readiness.add_source(FaultName.RESTORE_UNFINISHED, unable=True)
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
@@ -172,8 +176,9 @@ class Member:
         self._stand_in = (
             StandIn(around.stand_in, self.log.info, lingers) if around.stand_in else None
         )
-        self._replication = client_of(config, self.driver, self.metrics, self._stand_in)
-        self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
+        self._replication = client_of(
+            lambda: self.config, self.driver, self.metrics, self._stand_in
+        )
         self._tasks: set[asyncio.Task[Any]] = set()
         self._foreign = ForeignWatch(lambda: self.config, self.hear)
         interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
@@ -211,6 +216,7 @@ class Member:
             log=self.log,
             systemd=self._systemd,
             adjust_supervisor=self._adjust_supervisor,
+            advertise=self._ad.send_soon,
         )
         return ReloadHandler(self.in_force, targets)
 

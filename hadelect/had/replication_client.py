@@ -77,7 +77,7 @@ class Counting(Protocol):
 class ClientDeps:
     rules: Callable[[], Rules]
     socket: Path
-    flush_seconds: float
+    flush_seconds: Callable[[], float]
     state: Callable[[], State]
     # The address in REPLICATION_LIST of each head node, including this one.
     listed: Mapping[Name, str]
@@ -115,8 +115,8 @@ class ReplicationClient(Observer):
             self._tell(self._deps.state())
             self._send(self._request_for(effect))
         if effect.action is ActionKind.FLUSH_STATE:
-            seconds = self._deps.flush_seconds
-            self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
+            seconds = self._deps.flush_seconds()
+            self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id, seconds)
         if effect.action is ActionKind.COMPARE_STATE:
             self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, self._uncompared, effect.id)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
@@ -197,10 +197,10 @@ class ReplicationClient(Observer):
         for number in tuple(self._asked):
             self._end(number, Outcome.UNKNOWN, because)
 
-    def _too_late(self, number: int) -> None:
+    def _too_late(self, number: int, seconds: float) -> None:
         """Cancel and fail the request to copy the scheduler's last writes."""
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
-        limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
+        limit = f"not done in {seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
     def _uncompared(self, number: int) -> None:
@@ -398,9 +398,10 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
 
 
 def client_of(
-    config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
+    in_force: Callable[[], Config], driver: Driver, counting: Counting, stand_in: StandIn | None
 ) -> ReplicationClient | None:
     """Return the client, or None if this member has no replication daemon."""
+    config = in_force()
     spec = config.replication
     if spec is None:
         return None
@@ -412,7 +413,7 @@ def client_of(
     deps = ClientDeps(
         rules=lambda: driver.rules,
         socket=config.replication_socket,
-        flush_seconds=spec.flush_timeout,
+        flush_seconds=lambda: (in_force().replication or spec).flush_timeout,
         state=state,
         listed={Name(member.name): daemon.name for member, daemon in both},
         stand_in=stand_in,

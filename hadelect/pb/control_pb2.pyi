@@ -454,16 +454,18 @@ class ReloadRequest(_message.Message):
     def __init__(self, operator: _Optional[str] = ...) -> None: ...
 
 class ReloadReply(_message.Message):
-    __slots__ = ("ok", "variables", "problems", "warnings")
+    __slots__ = ("ok", "variables", "problems", "warnings", "taken_by_had")
     OK_FIELD_NUMBER: _ClassVar[int]
     VARIABLES_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    TAKEN_BY_HAD_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     variables: _containers.RepeatedCompositeFieldContainer[ReloadedVariable]
     problems: _containers.RepeatedScalarFieldContainer[str]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, ok: _Optional[bool] = ..., variables: _Optional[_Iterable[_Union[ReloadedVariable, _Mapping]]] = ..., problems: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    taken_by_had: bool
+    def __init__(self, ok: _Optional[bool] = ..., variables: _Optional[_Iterable[_Union[ReloadedVariable, _Mapping]]] = ..., problems: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., taken_by_had: _Optional[bool] = ...) -> None: ...
 
 class ReloadedVariable(_message.Message):
     __slots__ = ("name", "old", "new", "outcome", "remedy")

@@ -300,6 +300,41 @@ class Counts(_message.Message):
     alarming_asides: int
     def __init__(self, bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., conflicts: _Optional[int] = ..., asides: _Optional[int] = ..., refused: _Optional[_Mapping[str, int]] = ..., alarming_asides: _Optional[int] = ...) -> None: ...
 
+class ReloadDaemonRequest(_message.Message):
+    __slots__ = ("operator",)
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    operator: str
+    def __init__(self, operator: _Optional[str] = ...) -> None: ...
+
+class ReloadDaemonReply(_message.Message):
+    __slots__ = ("problems", "changes", "values")
+    class ValuesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    problems: _containers.RepeatedScalarFieldContainer[str]
+    changes: _containers.RepeatedCompositeFieldContainer[DaemonChange]
+    values: _containers.ScalarMap[str, bytes]
+    def __init__(self, problems: _Optional[_Iterable[str]] = ..., changes: _Optional[_Iterable[_Union[DaemonChange, _Mapping]]] = ..., values: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+
+class DaemonChange(_message.Message):
+    __slots__ = ("name", "old", "new", "needs_restart")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    OLD_FIELD_NUMBER: _ClassVar[int]
+    NEW_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_RESTART_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    old: str
+    new: str
+    needs_restart: bool
+    def __init__(self, name: _Optional[str] = ..., old: _Optional[str] = ..., new: _Optional[str] = ..., needs_restart: _Optional[bool] = ...) -> None: ...
+
 class StateRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

@@ -175,6 +175,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.FromString,
                 _registered_method=True)
+        self.Reload = channel.unary_unary(
+                '/hadelect.v1.State/Reload',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.ReloadDaemonRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.ReloadDaemonReply.FromString,
+                _registered_method=True)
 
 
 class StateServicer:
@@ -263,6 +268,13 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Reload(self, request, context):
+        """Reload makes the daemon read its configuration again. HAD calls it. It exists since 0.6.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StateServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -325,6 +337,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.LoadBackup,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.SerializeToString,
+            ),
+            'Reload': grpc.unary_unary_rpc_method_handler(
+                    servicer.Reload,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.ReloadDaemonRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.ReloadDaemonReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -653,6 +670,33 @@ class State:
             '/hadelect.v1.State/LoadBackup',
             hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Reload(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.State/Reload',
+            hadelect_dot_pb_dot_replication__pb2.ReloadDaemonRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.ReloadDaemonReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -25,6 +25,7 @@ from hadelect.config.bind_mounts import bind_mounts
 from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import resolve_within_limit, same_member
+from hadelect.config.schema import MOVING_THE_LOCK
 from hadelect.config.shared_place import place_warnings
 from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
@@ -37,9 +38,11 @@ from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence
 from hadelect.startup.start_needs import unmet_start_needs
+from hadelect.state_dir import lock_place
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
 from hadelect.state_dir.record_file import RecordFile, StateDirError, preview
+from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, is_file
 from hadelect.system.text import printable
 
@@ -317,6 +320,17 @@ def volatile_state_dir(subject: Subject) -> Iterable[str]:
     return volatile_warnings(subject.config, subject.file) if subject.is_here else ()
 
 
+def moved_lock(subject: Subject) -> Iterator[str]:
+    config = subject.config
+    is_asked = subject.is_here and config.arbitration == "lock"
+    former = lock_place.read(config.state_dir) if is_asked else None
+    if former not in (None, config.lock_file):
+        yield (
+            f"HAD_LOCK_FILE was {former}, and a restart alone does not move the lock; set it back,"
+            f" or follow {manual(*MOVING_THE_LOCK)}"
+        )
+
+
 def certificate_warnings(subject: Subject) -> Iterator[str]:
     for pair in subject.key_pairs.values():
         yield from pair.warnings
@@ -411,6 +425,7 @@ CHECKS = (
     ConfigCheck(_of_config(background_warnings)),
     ConfigCheck(_of_config(missing_arping)),
     ConfigCheck(_of_config(place_warnings)),
+    ConfigCheck(moved_lock),
     ConfigCheck(volatile_state_dir),
     ConfigCheck(address_trouble),
     ConfigCheck(problems_of_start),

@@ -106,6 +106,19 @@ def test_another_manager_for_the_controllee_needs_a_restart(loaded: Load) -> Non
         assert reloaded(before, after).controllee == before.controllee
 
 
+def test_the_probe_keeps_its_limits_until_another_module_is_in_use(loaded: Load) -> None:
+    """Otherwise the old module's probe would restart a busy scheduler after three failures."""
+    old, new = loaded("HAD_SCHEDULER=htcondor"), loaded("NEGOTIATOR_CHECK_INTERVAL=7")
+    assert {item.change for item in differences(old, new)} == {Change.RESTART}
+    assert reloaded(old, new).check == old.check
+
+
+@pytest.mark.parametrize("name", ["STATE_FILE", "HAD_LOCK_FILE"])
+def test_a_path_needs_no_stop_without_replication_and_lock(loaded: Load, name: str) -> None:
+    (found,) = differences(loaded(), loaded(f"{name}=/srv/other"))
+    assert (found.change, found.steps) == (Change.RESTART, None)
+
+
 def test_another_controllee_is_one_difference(loaded: Load) -> None:
     """Not one for each variable that is named after it."""
     new = loaded("HAD_CONTROLLEE=SCHEDD", "SCHEDD=/bin/sleep")

@@ -6,7 +6,7 @@ Usage: `python -m tests.config.variables_page FILE`. A test checks that the page
 import sys
 from pathlib import Path
 
-from hadelect.config.schema import VARIABLES, Variable
+from hadelect.config.schema import VARIABLES, Change, UsedBy, Variable
 
 HEAD = """# Configuration variables
 
@@ -18,7 +18,7 @@ This page lists every variable that you can set in hadelect.conf.
 For example, with `HAD_CONTROLLEE = SLURMCTLD`, the variable `<X>_ARGS` is SLURMCTLD_ARGS.
 
 The column *change* says what a new value needs to take effect.
-[Reloading](../admin/configure.md#reloading) has the steps for each entry, and the exceptions.
+[Reloading](../admin/configure.md#reloading) has the steps for each entry.
 
 If the column *equal* says yes, the variable should have the same value on all members.
 `hadelect status` warns if the values differ.
@@ -53,12 +53,23 @@ def _heading(row: Variable) -> str:
     return f"\n## {HEADINGS[row.name]}\n\n{COLUMNS}" if row.name in HEADINGS else ""
 
 
+def _change(row: Variable) -> str:
+    text = row.change.value.replace("<X>", "`<X>`")
+    if row.change is Change.RESTART:
+        daemons = {UsedBy.HAD: "HAD", UsedBy.REPLICATION: "the replication daemon"}
+        text += f" of {daemons.get(row.used_by, 'both daemons')}"
+    if row.steps:
+        page, section = row.steps
+        text += f", with [these steps](../{page}#{section.lower().replace(' ', '-')})"
+    return text
+
+
 def _line(row: Variable) -> str:
     cells = (
         f"`{row.name}`",
         f"`{row.default}`" if row.default else "",
         row.allowed,
-        row.change.value.replace("<X>", "`<X>`"),
+        _change(row),
         "yes" if row.equal else "",
         row.help,
     )

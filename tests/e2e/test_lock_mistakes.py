@@ -158,3 +158,43 @@ def test_held_and_apart(build: Build, hold: str) -> None:
     typed(standby, "resume", "--lost", leader.name, code=1)
     assert lab.alone().pid == before.pid
     lab.never_two()
+
+
+def test_a_rolling_restart_with_a_copied_lock_gives_no_second_leader(build: Build) -> None:
+    """Every message names the manual's steps, and these steps work."""
+    lab, share, leader, standby = two_heads(build)
+    before, new = lab.ran(), share.path / "new.lock.d"
+    with leader.suspended():
+        shutil.copytree(share.lock, new)
+    for host in lab.hosts:
+        host.config.write_text(host.config.read_text().replace("had.lock", "new.lock"))
+    assert "Moving the lock" in typed(standby, "check", "config", code=1)
+    assert "Moving the lock" in typed(standby, "reload", code=1)
+    standby.end()
+    lab.net.cut(standby.number)
+    standby.start()
+    says(standby, "the lock is still there", "Moving the lock")
+    time.sleep(SILENCE + lab.lease)
+    assert lab.ran().pid == before.pid
+
+    lab.net.mend(standby.number)
+    shutil.rmtree(new)
+    says(standby, "is not there", "Moving the lock")
+    for host in (standby, leader):
+        host.end()
+    share.lock.rename(new)
+    lab.start()
+    lab.settled()
+    assert "Moving the lock" not in standby.cli("check", "config").stdout
+    lab.never_two()
+
+
+def test_another_path_to_the_same_lock_is_no_copy(build: Build) -> None:
+    lab, share, leader, standby = two_heads(build)
+    standby.end()
+    with standby.config.open("a") as file:
+        file.write(f"HAD_LOCK_FILE = {share.path}/had.lock\n")
+    standby.start()
+    assert lab.settled() is leader
+    lab.led_by(standby)
+    lab.never_two()

@@ -85,7 +85,7 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     rewrite(lab, leader, HAD_ARBITRATION=other)
     code, answer = reload(leader)
     assert (code, leader.metric(failed)) == (1, 1)
-    assert "must be equal on all members" in answer["problems"][0]
+    assert "Changing the mode" in answer["problems"][0]
     rewrite(lab, leader, HAD_LOG=leader.config / "log")  # Below what is no directory.
     code, answer = reload(leader)
     assert (code, answer["ok"]) == (1, False)

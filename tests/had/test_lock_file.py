@@ -250,4 +250,4 @@ def test_a_command_and_the_daemon_remember_a_new_lock_at_once(tmp_path, monkeypa
     monkeypatch.setattr(os, "fsync", daemon_is_faster)
     command.create("a new pool")
     assert daemon.known() == id_in(daemon.names()) != ""
-    assert len(list((tmp_path / "state").iterdir())) == 1
+    assert {path.name for path in (tmp_path / "state").iterdir()} == {"lock.id", "lock.place"}

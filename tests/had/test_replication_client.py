@@ -93,7 +93,9 @@ class Side:
         self.state = boot(RULES, None, same_boot=True, now=Millis(0)).state
         self.metrics = Metrics()
         listed = {A: "a:41450", B: "b:41451"}
-        beside = ClientDeps(lambda: RULES, socket, flush_seconds, lambda: self.state, listed)
+        beside = ClientDeps(
+            lambda: RULES, socket, lambda: flush_seconds, lambda: self.state, listed
+        )
         self.client = ReplicationClient(beside, self.events.put_nowait, self.metrics)
 
     async def next(self) -> Event:

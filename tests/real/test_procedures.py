@@ -60,8 +60,6 @@ def cluster(root, package, tmp_path_factory):
 def reload(members):
     for machine in members:
         machine.sh(manual.typed("members.md", "hadelect reload"))
-        if "active" in machine.sh("systemctl is-active hadelect-replication", code=None).split():
-            machine.sh(manual.typed("members.md", "systemctl reload hadelect-replication"))
 
 
 def trust(members, command):

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.files import blocks, disk, file_tree
-from hadelect.replication.files.catalog import Row
+from hadelect.replication.files.catalog import Row, why_unusable
 from hadelect.replication.files.disk import ParentReplacedError, StoreError
 from hadelect.replication.files.file_tree import signature
 from hadelect.replication.files.manifest import BLOCK, RUN
@@ -133,14 +133,24 @@ def test_a_former_leader_catches_up_in_pieces(
 
 @pytest.mark.parametrize("more", [False, True])
 def test_another_state_file(pair: tuple[Member, Member], more: bool) -> None:
-    """The way out depends on whether the members still talk to each other."""
     leader, _ = pair
     leader.store.close()
     roots = [leader.path / "elsewhere", leader.spool, *([leader.queue] if more else [])]
-    way = "stop the pool.*on all.*and .*replication.note" if more else "on one head node at a time"
-    with pytest.raises(StoreError, match=way):
+    catalog = leader.path / "replication/catalog.sqlite"
+    before = sorted(catalog.parent.iterdir())
+    foreseen = why_unusable(catalog, list(map(str, roots)))
+    assert sorted(catalog.parent.iterdir()) == before
+    with pytest.raises(StoreError, match="Moving the state to another directory") as refusal:
         Store.open(leader.path / "replication", roots, Options(leader.lock))
+    assert str(refusal.value) == foreseen
     leader.store = leader.open()
+
+
+def test_a_damaged_catalog_is_unusable_and_a_missing_one_is_not(tmp_path: Path) -> None:
+    catalog = tmp_path / "catalog.sqlite"
+    assert (why_unusable(catalog, []), catalog.exists()) == ("", False)
+    catalog.write_text("no database" * 100)
+    assert "cannot be used" in why_unusable(catalog, [])
 
 
 def test_a_write_that_ends_after_the_look_is_taken(

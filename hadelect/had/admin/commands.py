@@ -601,7 +601,7 @@ class Commands:
 
         If the reload has changed the file's lease, wait some seconds for the pool to agree on it.
         """
-        if not reply.ok or self._driver.state.record.config is None:
+        if not reply.taken_by_had or self._driver.state.record.config is None:
             return
         wanted = self._driver.own.lease_ms
         lease = next((item for item in reply.variables if item.name == LEASE), None)

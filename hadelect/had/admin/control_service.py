@@ -19,6 +19,7 @@ import grpc.aio
 from hadelect.core.texts.sentences import stranger
 from hadelect.had.admin.commands import Commands
 from hadelect.had.admin.watchers import TooManyWatchers, Watchers
+from hadelect.had.replication_reload import ANSWER_SECONDS
 from hadelect.history.history_file import HistoryBusy, HistoryReader
 from hadelect.net import transport
 from hadelect.pb.control_pb2 import (
@@ -43,9 +44,9 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
-from hadelect.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult, outcome, remedy
+from hadelect.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult
 
-RELOAD_SECONDS = PATIENCE_SECONDS + 1
+RELOAD_SECONDS = PATIENCE_SECONDS + ANSWER_SECONDS
 # At most this many history replies are being sent over TCP at a time: in all, and to one address.
 HISTORIES, OF_ONE_ADDRESS = 16, 4
 
@@ -202,14 +203,16 @@ def reply_of(reload: ReloadResult) -> ReloadReply:
             name=item.name,
             old=item.old,
             new=item.new,
-            outcome=outcome(item.change),
-            remedy=remedy(item.change).lstrip(": "),
+            outcome=item.outcome,
+            remedy=item.remedy.lstrip(": "),
         )
         for item in reload.differences
     ]
+    problems = list(filter(None, (*reload.problems, reload.replication_failure)))
     return ReloadReply(
-        ok=not reload.problems,
+        ok=not problems,
+        taken_by_had=not reload.problems,
         variables=variables,
-        problems=reload.problems,
+        problems=problems,
         warnings=reload.warnings,
     )

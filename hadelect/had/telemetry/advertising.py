@@ -41,6 +41,10 @@ class Advertising(Observer):
             self._leads = leads
             self._changed.set()
 
+    def send_soon(self) -> None:
+        """Send the ad without waiting for the end of the interval, and begin a new interval."""
+        self._changed.set()
+
     async def keep(self) -> None:
         """Send the ad now, every HAD_UPDATE_INTERVAL, and when this member starts or stops leading.
 

@@ -5,6 +5,7 @@ can run in one process, as they do in tests.
 """
 
 import asyncio
+import os
 import secrets
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -17,7 +18,8 @@ import grpc.aio
 
 from hadelect import __version__
 from hadelect.config.model import Address, Config, ControlleeSpec, ReplicationSpec
-from hadelect.config.schema import Change
+from hadelect.config.schema import UsedBy
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Emit, Matter
 from hadelect.core.replication.events import (
@@ -74,6 +76,7 @@ from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
+from hadelect.system.text import printable
 from hadelect.system.threads import in_a_thread
 from hadelect.web.server import HttpServer, HttpView
 
@@ -302,8 +305,8 @@ class Daemon:
         self.metrics, self.alone = Metrics(), not rules.peers
         self._is_member, self._reload_failed = True, False
         self.driver = Driver(rules, process.core, process.crashed)
-        self._reloads = Reloader(self, process.read)
-        ours = local_member_of(prepared)
+        self._reloads = Reloader(self, process.read, UsedBy.REPLICATION)
+        self._ours = ours = local_member_of(prepared)
         self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
         self.setup = SetupWatch(self._setup_deps(process))
         self.store.why_unsafe = self._why_unsafe
@@ -424,6 +427,7 @@ class Daemon:
             answered=self._answered,
             backups=self._backups,
             state_dir=self.config.state_dir,
+            reload=self._reload_for_had,
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
@@ -627,12 +631,30 @@ class Daemon:
         """Begin to reload the configuration in the background. `operator` says who has asked."""
         self._reloads.ask(operator)
 
+    async def _reload_for_had(self, operator: str) -> pb.ReloadDaemonReply:
+        await asyncio.shield(self._watching)  # The socket opens before the daemon has started.
+        result = await self._reloads.reload(operator)
+        changes = [
+            pb.DaemonChange(
+                name=one.name,
+                old=printable(one.old),
+                new=printable(one.new),
+                needs_restart=one.needs_restart_of(UsedBy.REPLICATION),
+            )
+            for one in result.differences
+        ]
+        values = {name: os.fsencode(text) for name, text in self.config.values}
+        problems = map(printable, result.problems)
+        return pb.ReloadDaemonReply(problems=problems, changes=changes, values=values)
+
     def reloading(self) -> None:
         self._systemd.reloading()
 
     def refuse_reload(self, outcome: ReloadResult) -> None:
         self._reload_failed = True
         self.note(outcome.text, warning=True)
+        text = printable(f"replication daemon: {outcome.text}")
+        self.driver.submit(Warned(FaultName.RELOAD_REFUSED, (text,)))
         self._systemd.ready("replicating")
 
     def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult:
@@ -650,9 +672,16 @@ class Daemon:
             rules_of(config), members=rules.members, term_offsets=rules.term_offsets
         )
         self.store.keep = self.spec.keep
+        self._ours.connection_timeout = config.connection_timeout
         self.driver.submit(Reloaded())
         self.setup.check_again()
-        waiting = tuple(str(one) for one in outcome.differences if one.change is Change.RESTART)
+        waiting = tuple(
+            printable(str(one))
+            for one in outcome.differences
+            if one.needs_restart_of(UsedBy.REPLICATION)
+        )
+        self.driver.submit(Warned(FaultName.RESTART_PENDING, waiting))
+        self.driver.submit(Warned(FaultName.RELOAD_REFUSED, ()))
         self.note(outcome.text, warning=bool(waiting))
         self._reload_failed = False
         self._systemd.ready("replicating")

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -64,6 +64,7 @@ class StateSources:
     answered: AnsweredAlarms
     backups: Backups
     state_dir: Path
+    reload: Callable[[str], Awaitable[pb.ReloadDaemonReply]]
 
 
 class StateView:
@@ -298,6 +299,7 @@ class StateService(StateServicer):
         self._local = sources.local
         self._state_dir = sources.state_dir
         self._log = log
+        self._reload = sources.reload
         self.finder = sources.finder
         self._answered = sources.answered
         self._backups = sources.backups
@@ -457,6 +459,12 @@ class StateService(StateServicer):
         self._log(text)
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=text)
+
+    async def Reload(  # noqa: N802
+        self, request: pb.ReloadDaemonRequest, context: Any
+    ) -> pb.ReloadDaemonReply:
+        await _require_socket(context)
+        return await self._reload(request.operator)
 
     async def Save(self, request: pb.SaveRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)

@@ -21,15 +21,15 @@ import sqlite3
 import time
 from array import array
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from hadelect.config.schema import MOVING_THE_STATE
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Break, Lineage, Origin, TermEnd, Version, break_cause
-from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
 from hadelect.replication.files.buckets import MOST_CHANGES, Buckets, Changes
@@ -49,6 +49,8 @@ from hadelect.replication.files.manifest import (
     version_digest,
 )
 from hadelect.replication.files.small_files import SmallFiles
+from hadelect.system.manual import manual
+from hadelect.system.paths import exists
 
 ALIVE = 1 << 62  # The value of `died` in a row that is still valid.
 DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
@@ -127,6 +129,60 @@ class VersionRow:
     size: int
 
 
+def why_unusable(path: Path, roots: list[str]) -> str:
+    """Return why a replication daemon would refuse the catalog at `path`, or "".
+
+    This changes no file, and may run beside a daemon. A catalog that cannot be read is not judged.
+    """
+    try:
+        # Without `immutable`, SQLite would create the missing files of its write-ahead log.
+        mode = "mode=ro" if exists(Path(f"{path}-wal")) else "mode=ro&immutable=1"
+        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True)) as db:
+            if _is_made(db):
+                _check_stored(db, path, roots)
+    except StoreError as error:
+        return str(error)
+    except (OSError, sqlite3.OperationalError):
+        return ""
+    except (sqlite3.Error, ValueError) as error:
+        return str(_damaged(path, str(error)))
+    return ""
+
+
+def _is_made(db: sqlite3.Connection) -> bool:
+    return bool(db.execute("SELECT 1 FROM sqlite_master WHERE name = 'state'").fetchone())
+
+
+def _check_stored(db: sqlite3.Connection, path: Path, roots: list[str]) -> None:
+    """Raise StoreError unless the database has this release's format, and was made for `roots`.
+
+    Call this before any other read or write.
+    """
+    row = db.execute("SELECT format FROM state").fetchone()
+    found = row[0] if row else None
+    if isinstance(found, int) and found > FORMAT:
+        raise NewerError(path, found)
+    if found != FORMAT:
+        raise StoreError(
+            f"{path} has an unknown format ({found}): remove {path.parent}; this"
+            " member then starts without stored versions or saved copies"
+        )
+    made_for = json.loads(db.execute("SELECT roots FROM state").fetchone()[0])
+    if made_for != roots:
+        raise StoreError(
+            f"STATE_FILE was {', '.join(made_for)} and is {', '.join(roots)}: set it back, or"
+            f" follow {manual(*MOVING_THE_STATE)}"
+        )
+
+
+def _damaged(path: Path, why: str) -> StoreError:
+    return StoreError(
+        f"{path} cannot be used ({why}): check that its disk is not full; if the file is"
+        f" damaged, remove {path.parent}:"
+        " this member then starts without stored versions or saved copies"
+    )
+
+
 class Catalog:
     def __init__(self, path: Path, roots: list[str]) -> None:
         """Open or create the database at `path`, for a STATE_FILE that lists `roots`.
@@ -145,7 +201,7 @@ class Catalog:
                 self.last_with_empty_file = self.head()
                 held.pop_all()
         except (sqlite3.Error, ValueError) as error:
-            raise self._damaged(str(error)) from error
+            raise _damaged(self.path, str(error)) from error
 
     def close(self) -> None:
         self.db.close()
@@ -155,13 +211,13 @@ class Catalog:
         self.db.execute("PRAGMA wal_autocheckpoint=4000")
 
     def _open(self, roots: list[str]) -> None:
-        exists = self.db.execute("SELECT 1 FROM sqlite_master WHERE name = 'state'").fetchone()
-        if exists:
-            self._check_format()
+        is_made = _is_made(self.db)
+        if is_made:
+            _check_stored(self.db, self.path, roots)
         for pragma in ("journal_mode=WAL", "synchronous=FULL", "temp_store=FILE"):
             self.db.execute(f"PRAGMA {pragma}")
         self.db.execute("PRAGMA cache_size=-16000")  # 16 MB
-        if not exists:
+        if not is_made:
             with self.transaction():
                 for statement in _SCHEMA.split(";"):
                     self.db.execute(statement)
@@ -169,60 +225,14 @@ class Catalog:
                     "INSERT INTO state VALUES (?, ?, 0, 0, 0, NULL, NULL, ?)",
                     (FORMAT, json.dumps(roots), secrets.randbits(63)),
                 )
-        made_for = self.get("roots")
         columns = [row[1] for row in self.db.execute("PRAGMA table_info(versions)")]
         # Earlier releases made the table without these columns, and ignore them. So the format
         # number stays the same.
         for column, default in (("store", "0"), ("last_break", "NULL"), ("origin", "NULL")):
             if column not in columns:
                 self.db.execute(f"ALTER TABLE versions ADD COLUMN {column} DEFAULT {default}")
-        if (old_roots := json.loads(made_for)) != roots:
-            raise self._roots_changed(old_roots, roots)
         if self.get("live") not in (0, 1):
             raise ValueError(f"its field `live` has the invalid value {self.get('live')!r}")
-
-    def _check_format(self) -> None:
-        """Raise StoreError unless the database has the format of this release.
-
-        Call this before any other read or write.
-        """
-        row = self.db.execute("SELECT format FROM state").fetchone()
-        found = row[0] if row else None
-        if isinstance(found, int) and found > FORMAT:
-            raise NewerError(self.path, found)
-        if found != FORMAT:
-            raise StoreError(
-                f"{self.path} has an unknown format ({found}): remove {self.path.parent}; this"
-                " member then starts without stored versions or saved copies"
-            )
-
-    def _roots_changed(self, old_roots: list[str], roots: list[str]) -> StoreError:
-        """Return the error that tells the operator what to do after STATE_FILE was changed.
-
-        If the number of paths has changed, the whole pool must be stopped, because head nodes with
-        different numbers of paths refuse each other.
-        """
-        store = self.path.parent
-        remedy = (
-            f"rename {store}, which has the saved copies, on one head node at a time; before the"
-            f" next one, wait until `{HADELECT} status` shows that this one has a copy again"
-        )
-        if len(old_roots) != len(roots):
-            remedy = (
-                f"stop the pool. Then, on all head nodes, rename {store}, which has the saved"
-                f" copies, and remove {store.parent}/replication.note. Start the last leader first"
-            )
-        listed = ", ".join(old_roots), ", ".join(roots)
-        return StoreError(
-            f"STATE_FILE was {listed[0]} and is {listed[1]}: set it back, or {remedy}"
-        )
-
-    def _damaged(self, why: str) -> StoreError:
-        return StoreError(
-            f"{self.path} cannot be used ({why}): check that its disk is not full; if the file is"
-            f" damaged, remove {self.path.parent}:"
-            " this member then starts without stored versions or saved copies"
-        )
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
@@ -235,7 +245,7 @@ class Catalog:
             yield
             self.commit()
         except sqlite3.Error as error:
-            raise self._damaged(str(error)) from error
+            raise _damaged(self.path, str(error)) from error
         finally:
             self.rollback()
 
