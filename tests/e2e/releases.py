@@ -11,6 +11,7 @@ RELEASED = "438c4c2"  # The release whose files and streams are understood for g
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 WITHOUT_STAND_IN = "cf9464f"  # The last one whose leader needs HAD to be stopped first.
 WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0. It also cannot read format 2 of job-ids.json.
+WITH_TWO_RELOADS = "4b4e9207"  # The last one whose HAD does not reload the replication daemon.
 LAST_RELEASE = "4b4e9207"  # Release 0.5.0.
 RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, WITHOUT_BACKUPS, LAST_RELEASE)
 ON_REAL_MACHINES = (WITHOUT_BACKUPS, LAST_RELEASE)  # tests/real upgrades from these, and goes back.
