@@ -15,8 +15,9 @@ from tests.real.machines import DOMAIN, on_all
 
 USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
 STATUS = f"{SCHEDD} status"
-CUT_OFF = """table inet cut { chain input { type filter hook input priority -1;
-    ip saddr 10.0.0.100 tcp dport 9618 reject with tcp reset; }; }"""
+# With this rule on a head node, a schedd there cannot reach the execute node.
+CUT_OFF = """table inet cut { chain output { type filter hook output priority -1;
+    ip saddr 10.0.0.100 ip daddr 10.0.0.3 tcp dport 9618 reject with tcp reset; }; }"""
 NEW_KEY = """
 cd /etc/condor; cp -a passwords.d tokens.d /root/; rm passwords.d/* tokens.d/*
 echo -n 'another password' | condor_store_cred add -c -i -
@@ -143,19 +144,19 @@ def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
 
 
 def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, cluster):
-    """The first run of the job is cut off from the schedd."""
-    login = cluster.login
+    """The first run of the job is cut off from the next schedd."""
+    login, (standby,) = cluster.login, cluster.controllers.standbys()
     script = "if [ -e /shared/once ]; then exit 44; fi; touch /shared/once; sleep 600"
     job = login.sh(cluster.alice(submit("again", script, is_held=False))).split()[-1]
     login.wait_for("test -e /shared/once")
     with judge.fault([], may_lose=False):
-        login.sh(f"nft -f - <<< '{CUT_OFF}'")
+        standby.sh(f"nft -f - <<< '{CUT_OFF}'")
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
         login.wait_for(f"{SCHEDD} status | grep '^degraded.* {job}[ )].*jobs_stuck'")
         (command,) = re.findall(r"`(\S+ condor_hold [^`]*)`", login.tried(STATUS).stdout)
         cluster.controllers.leader().sh(command)
         assert cluster.unfinished()[job].is_held
-        login.sh("nft delete table inet cut")
+        standby.sh("nft delete table inet cut")
     login.wait_for(
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
@@ -179,12 +180,12 @@ def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later
         standby.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
         login.sh(cluster.alice(f"condor_hold {held}; condor_rm {waiting} {running}"))
         leader.power_off()
-        login.sh(f"nft -f - <<< '{CUT_OFF}'")
+        standby.sh(f"nft -f - <<< '{CUT_OFF}'")
         standby.sh("systemctl kill --signal=CONT hadelect-replication@schedd")
         login.wait_for(f"{STATUS} | grep '^degraded.* {running}[ )].* lost`.*jobs_stuck'", 240)
         judge.type_advice()
         assert cluster.unfinished()[running].is_held
-        login.sh("nft delete table inet cut")
+        standby.sh("nft delete table inet cut")
         leader.boot()
     for job, state in ((running, "Removed"), (waiting, "Removed"), (held, "Held")):
         login.wait_for(f"{SCHEDD} lost | grep 'job {job}  state {state}'", 60)

@@ -107,3 +107,10 @@ def test_after_a_loss_status_points_to_lost_which_holds_jobs_before_it_frees_slo
     assert re.findall(r"condor_(hold|vacate)", "".join(survey.commands)) == ["hold", "vacate"]
     told = "".join(one.text for one in pool.leftovers.obstacles)
     assert re.findall("`(.*?)`", told) == ["hadelect lost"] * 2
+
+
+def test_the_slot_of_a_stuck_job_is_named_even_if_the_job_is_held_late(pool):
+    pool.has(queue=f"5.0 {START - 9} 3 a\n", cm2="a 5.0\n")
+    pool.look()
+    pool.has(queue="")
+    assert [pool.look(WATCHED_SECONDS + age) for age in (1, 2)] == [[], ["cm2 a"]]

@@ -112,7 +112,8 @@ class Leftovers:
             *_of_jobs(name, stuck, self._started_at),
             *_of_slots(lasting, self._started_at),
         ]
-        self._slots = slots if is_watched else slots & self._slots
+        # The slot of a stuck job may stay blocked when the job is held.
+        self._slots = slots if is_watched or self._jobs else slots & self._slots
         self._jobs = jobs if is_watched else jobs & self._jobs
 
     def _queue(self, tools: Tools, endpoint: str) -> Queue:
