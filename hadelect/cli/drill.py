@@ -27,8 +27,9 @@ from hadelect.cli.status import Text, console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
+from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.faults.health import HealthCode, judge_pool
+from hadelect.faults.health import Health, HealthCode, judge_pool
 from hadelect.faults.rows import RUNNING, is_held_back
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -134,6 +135,12 @@ async def _status(pool: PoolView) -> StatusReply:
     return view
 
 
+def _may_begin(health: Health) -> bool:
+    """Two members in mode majority survive no failure, but can make planned moves."""
+    names = {fault.name for fault in health.all if fault.degrades}
+    return health.code is HealthCode.OK or names == {FaultName.NEEDS_BOTH_MEMBERS}
+
+
 async def _healthy(pool: PoolView) -> StatusReply:
     """Wait until `hadelect status` would report no problem, and return the status of the pool.
 
@@ -141,7 +148,7 @@ async def _healthy(pool: PoolView) -> StatusReply:
     member answers here.
     """
     began, is_told = boottime(), False
-    while (health := judge_pool(view := await _status(pool))).code is not HealthCode.OK:
+    while not _may_begin(health := judge_pool(view := await _status(pool))):
         faults = "; ".join(health.faults or (health.line,))
         is_starting = any(row.mute or row.unready_because for row in view.members)
         if boottime() - began > (START_SECONDS if is_starting else SETTLE_SECONDS):

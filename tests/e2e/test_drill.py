@@ -66,6 +66,14 @@ def test_a_replicated_pool_passes(keyed: Callable[..., Replicas]) -> None:
     lab.never_two()
 
 
+def test_two_members_in_mode_majority_can_be_drilled(build: Build) -> None:
+    lab = build(Pool("majority", hosts=2, preset=""))
+    lab.start()
+    until(lambda: "[needs_both_members]" in lab[0].cli("status").stdout, STARTS, lab.story)
+    assert verdicts(drill(lab[0])) == ["passed", "passed"]
+    lab.never_two()
+
+
 def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
     """The primary waits for its turn. A state that is not replicated is archived."""
     (tmp_path / "jobs").write_text("1\n")
