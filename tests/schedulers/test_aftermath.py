@@ -390,3 +390,20 @@ def test_the_cancellation_of_a_heterogeneous_job_that_had_not_started_is_found()
     queue = "7 7+0 PENDING -60 None None\n8 7+1 PENDING -60 None None"
     slurm, fates = surveyed(f"{CANCELLED}\n8 8 CANCELLED -60 None -3", queue)
     assert (fates, slurm.commands) == (["7+0 undone", "7+1 undone"], ["scancel 7"])
+
+
+@pytest.mark.parametrize("state", ["CONFIGURING", "STOPPED", "REQUEUE_HOLD"])
+def test_a_task_in_a_passing_state_is_not_cancelled_with_its_sibling(state):
+    queue = f"8 7_1 CONFIGURING -60 4 999\n9 7_2 {state} -60 4 999"
+    assert surveyed("8 7_1 CANCELLED -60 None -3", queue)[0].commands == ["scancel 7_1"]
+
+
+@pytest.mark.parametrize(
+    ("record", "follows_crash"), [("CANCELLED -60 None -2", False), ("COMPLETED -60 -2 -1", True)]
+)
+def test_a_cancellation_that_would_start_an_ended_job_needs_a_decision(record, follows_crash):
+    queue = CHAIN.replace("afterok", "afterany").format("afternotok")
+    slurm, _ = surveyed(f"11 11 COMPLETED -60 -50 -3\n13 13 {record}", queue)
+    slurm.aftermath.follows_crash = follows_crash
+    slurm.survey()
+    assert re.fullmatch("# Only if the jobs that wait .*: scancel 11", *slurm.commands)

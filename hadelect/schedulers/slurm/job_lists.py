@@ -11,6 +11,8 @@ TOOL_SECONDS = 60.0
 SACCT = ("sacct", "--local", "--allusers", "--allocations", "--duplicates", "--noheader")
 SQUEUE = ("squeue", "--local", "--all", "--noheader", "--states=all")
 ACTIVE = ("PENDING", "RUNNING", "SUSPENDED")
+# `squeue` has many passing states, such as CONFIGURING. Only these say that a job is over.
+FINAL = ("BOOT_FAIL", "CANCELLED", "COMPLETED", "DEADLINE", "FAILED", "OUT_OF_MEMORY", "TIMEOUT")
 # A record in one of these states is about a run that Slurm itself has ended. The job may go on.
 REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")
 

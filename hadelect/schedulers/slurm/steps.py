@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from hadelect.schedulers.slurm.job_lists import ACTIVE, ListedJob, array_of
+from hadelect.schedulers.slurm.job_lists import FINAL, ListedJob, array_of
 
 IDS_PER_LINE = 300  # A terminal may cut a line after 4,095 characters.
 
@@ -20,6 +20,7 @@ class Step:
     states: str
     remark: str = ""
     only_if: str = ""  # What a person must decide. The whole line is then a comment.
+    otherwise: str = "Otherwise cancel them with scancel."
     pattern: str = ""  # For awk. It must match the job's reason or its dependency.
 
 
@@ -33,7 +34,7 @@ def commands_for(stuck: Sequence[Stuck], queue: Sequence[ListedJob]) -> Iterator
         groups[step, "+" in job.name].append(job)
     members = defaultdict[int, set[str]](set)
     for job in queue:
-        if job.state in ACTIVE:
+        if job.state not in FINAL:
             members[array_of(job.name)].add(job.name)
     for (step, has_parts), jobs in groups.items():
         names = {job.name for job in jobs}
@@ -60,5 +61,5 @@ def _line(step: Step, ids: Sequence[str], tests: Sequence[str]) -> str:
         f" | awk '{' && '.join(tests)} {{print $1}}' | {step.action}"
     )
     if step.only_if:
-        return f"# Only if {step.only_if}: {command}  # Otherwise cancel them with scancel."
+        return f"# Only if {step.only_if}: {command}  # {step.otherwise}"
     return f"{command}  # {step.remark}"

@@ -31,6 +31,8 @@ REQUEUE = Step(
     only_if="they may run again, because other jobs need their result",
 )
 IF_AGAIN = "they may run again, although they may have finished or been cancelled"
+IF_WAITING = "the jobs that wait for them may run, although those had finished or were cancelled"
+FIRST_THOSE = "Otherwise cancel the waiting jobs first."
 RELEASE = Step("xargs -r -n1 scontrol release", "PD", only_if=IF_AGAIN, pattern=HELD.pattern)
 
 
@@ -62,7 +64,7 @@ def stuck_jobs(
     """
     completed = {name for job in past.records if job.state == "COMPLETED" for name in _names(job)}
     # The result of a job that its owner has requeued is open again.
-    active = [job for job in queue if job.state in ACTIVE]
+    active = [job for job in queue if job.state in {*ACTIVE, "CONFIGURING"}]
     completed -= {name for job in active if job.name not in past.ends for name in _names(job)}
     pending = [job for job in queue if job.state == "PENDING"]
     needed = set(_needed_results(job for job in pending if job.name not in past.ends))
@@ -80,9 +82,19 @@ def stuck_jobs(
         elif broken := _broken(job, belied, causes):
             step = _update(job, broken, completed)
             yield job, replace(step, only_if=IF_AGAIN) if array_of(job.name) in begun else step
+    revived = (job for job in pending if job.name in past.ends and job.name not in ending)
+    triggers = set(_started_by_cancelling(revived))
     for step in (CANCEL_WAITING, CANCEL_AGAIN, REQUEUE, CANCEL):
-        alike = [one for one in last if one[1] is step]
-        yield from alike[:MOST_CANCELLED] if step is CANCEL_AGAIN else alike
+        alike = [job for job, one in last if one is step]
+        asking = step if step.only_if else replace(step, only_if=IF_WAITING, otherwise=FIRST_THOSE)
+        for job in alike[:MOST_CANCELLED] if step is CANCEL_AGAIN else alike:
+            yield job, asking if _is_needed(job, triggers) else step
+
+
+def _started_by_cancelling(pending: Iterable[ListedJob]) -> Iterator[str]:
+    """Yield the jobs whose cancellation could start one of the `pending` jobs."""
+    conditions = (one for job in pending for one in CONDITION.findall(job.dependency))
+    return (name for kind, name, _ in conditions if kind not in {"afterok", "aftercorr"})
 
 
 def _ending_step(job: ListedJob, past: Past, needed: set[str]) -> Step | None:
