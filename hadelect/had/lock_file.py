@@ -171,8 +171,18 @@ class LockDirectory:
         if not lock or not any(map(lock_state_in, self.names())):
             raise LockError(f"{self.path} exists, but is not a complete lock: remove it first")
         self._known.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
+        self.adopt(lock)
+
+    def adopt(self, lock: str) -> None:
+        """Store the lock's id and its place. Raises LockError if rule 4 forbids that."""
+        state_dir = self._known.parent
+        if (former := lock_place.read(state_dir)) != self._lock_file:
+            # A lock with a new id is no copy, and the former file server may be dead.
+            is_known = lock == self.known()
+            if former and is_known and self.is_copy_of(LockDirectory(former, state_dir)):
+                raise _moved(former, "the lock is still there, and two locks can have two leaders")
+            lock_place.write(state_dir, self._lock_file)
         self.remember(lock)
-        lock_place.write(self._known.parent, self._lock_file)
 
     def is_copy_of(self, other: "LockDirectory") -> bool:
         """Return whether `other` is another directory with the same lock."""
@@ -334,19 +344,8 @@ class LockFiles:
             raise LockError(
                 f"{self.directory} is not the pool's lock: mount the right file system. {remedy}"
             )
-        self._lock.remember(found)
-        self._check_place()
+        self._lock.adopt(found)
         return found
-
-    def _check_place(self) -> None:
-        """Store HAD_LOCK_FILE as the lock's place, or raise LockError if rule 4 forbids that."""
-        state_dir = self._config.state_dir
-        former = lock_place.read(state_dir)
-        if former == self._lock_file:
-            return
-        if former and self._lock.is_copy_of(LockDirectory(former, state_dir)):
-            raise _moved(former, "the lock is still there, and two locks can have two leaders")
-        lock_place.write(state_dir, self._lock_file)
 
     def _make(self) -> None:
         if mount := unmounted(self.directory):

@@ -251,3 +251,13 @@ def test_a_command_and_the_daemon_remember_a_new_lock_at_once(tmp_path, monkeypa
     command.create("a new pool")
     assert daemon.known() == id_in(daemon.names()) != ""
     assert {path.name for path in (tmp_path / "state").iterdir()} == {"lock.id", "lock.place"}
+
+
+def test_lock_create_takes_a_moved_lock_but_no_copy(tmp_path: Path) -> None:
+    old, new = (LockDirectory(tmp_path / name, tmp_path / "state") for name in ("old", "new"))
+    old.create("first")
+    shutil.copytree(old.path, new.path)
+    with pytest.raises(LockError, match="two leaders"):
+        new.create("copied")
+    shutil.rmtree(old.path)
+    new.create("moved")
