@@ -339,7 +339,7 @@ class Reloader:
         member: Reloadable,
         read: Callable[[], Config],
         daemon: UsedBy,
-        pass_on: Callable[[Config, ReloadResult], Awaitable[ReloadResult]] | None = None,
+        pass_on: Callable[[NewConfig, ReloadResult], Awaitable[ReloadResult]] | None = None,
     ) -> None:
         """`read` loads the configuration. It is called in a thread, and may raise ConfigError.
 
@@ -397,7 +397,7 @@ class Reloader:
         outcome = ReloadResult(found.differences, operator=operator)
         if self._pass_on is not None:
             try:
-                outcome = await self._pass_on(found.config, outcome)
+                outcome = await self._pass_on(found, outcome)
             except asyncio.CancelledError:
                 found.log.close()
                 raise

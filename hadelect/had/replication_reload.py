@@ -11,16 +11,14 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.pb.replication_pb2 import ReloadDaemonReply, ReloadDaemonRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.reload import Difference, ReloadResult, Untaken
+from hadelect.reload import Difference, NewConfig, ReloadResult, Untaken
 
 ANSWER_SECONDS = 8.0
 
 
-async def reload_replication(config: Config, result: ReloadResult) -> ReloadResult:
-    """Reload the replication daemon, and return HAD's `result` with what that daemon has done.
-
-    `config` is what HAD has just read from the files.
-    """
+async def reload_replication(found: NewConfig, result: ReloadResult) -> ReloadResult:
+    """Reload the replication daemon, and return HAD's `result` with what that daemon has done."""
+    config = found.merged  # The daemon runs as it was started, whatever the files say now.
     if config.replication is None:
         return replace(result, differences=tuple(map(_without_daemon, result.differences)))
     request = ReloadDaemonRequest(operator=result.operator)
@@ -34,7 +32,7 @@ async def reload_replication(config: Config, result: ReloadResult) -> ReloadResu
         why = "; ".join(reply.problems)
         failure = f"the replication daemon goes on with its old configuration: {why}"
         return replace(_unconfirmed(result), replication_failure=failure)
-    return replace(result, differences=_joined(config, result.differences, reply))
+    return replace(result, differences=_joined(found.config, result.differences, reply))
 
 
 def _without_daemon(item: Difference) -> Difference:
