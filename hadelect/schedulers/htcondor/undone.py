@@ -29,7 +29,8 @@ JobId = tuple[int, int]
 
 def stopped_in(log: str) -> dict[JobId, str]:
     """Return the JobStatus of each job that is removed, completed, or held by a user at the end."""
-    last = {(int(one), int(proc), name): value for one, proc, name, value in RECORD.findall(log)}
+    # `findall` would keep the interpreter's lock from the event loop for the whole log.
+    last = {(int(one[1]), int(one[2]), one[3]): one[4] for one in RECORD.finditer(log)}
     return {
         (cluster, proc): value
         for (cluster, proc, name), value in last.items()
