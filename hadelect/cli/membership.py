@@ -79,7 +79,10 @@ Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
 @click.group()
 def member() -> None:
-    """List or change the members of the pool. The scheduler goes on running."""
+    """List or change the members of the pool. The scheduler goes on running.
+
+    With HAD_USE_PRIMARY, a new first head node gets the scheduler by a planned move.
+    """
 
 
 # --- See ---
