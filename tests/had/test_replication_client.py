@@ -259,8 +259,12 @@ async def test_a_daemon_that_says_nothing_does_not_answer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A frozen one keeps its connections."""
-    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
+    monkeypatch.setattr(replication_client, "OVERDUE_SECONDS", 60)
+    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 60)
     async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.changed(lambda copy: copy.ready)
+        monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
         await daemon.say(pb.ToHad(replica=HELD))
         assert "does not answer" in (await side.changed(lambda copy: not copy.ready)).problem
 
