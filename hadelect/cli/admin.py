@@ -309,7 +309,7 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
     """Return the reply for a scheduler that has exited on `member`. `now` is the present leader."""
     name = now.controllee.name or "its scheduler"
     text = (
-        f"{member} has started {name}, but it ended again at once:"
+        f"{name} could not start on {member}, or it ended again at once:"
         f" `{HADELECT} history --member {member}` says why"
     )
     return CommandReply(ok=False, text=text, leader=now.member, late=True)

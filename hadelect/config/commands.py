@@ -87,7 +87,7 @@ def check_commands(settings: Settings, config: Config) -> None:
         settings.warn(
             "HAD_PRE_START",
             "no hook undoes its changes when this member stops leading",
-            "set HAD_POST_STOP, or have HAD_PRE_START change nothing",
+            "set HAD_POST_STOP; write /bin/true if there is nothing to undo",
         )
 
 

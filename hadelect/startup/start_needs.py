@@ -32,9 +32,9 @@ def unmet_start_needs(config: Config) -> Iterator[str]:
     for variable, argv in needed.items():
         if argv and (why := why_not_runnable(argv[0]) or _lacks_interpreter(argv[0])):
             yield f"{variable}: {argv[0]} {why}"
-    for point in () if "HAD_PRE_START" in needed else config.state_mounts:  # A hook may mount it.
+    for point in config.state_mounts:
         if not is_mounted(point):
-            yield f"HAD_STATE_MOUNTS: nothing is mounted at {point}; mount it, or correct the path"
+            yield f"HAD_STATE_MOUNTS: nothing is mounted at {point}; mount it, or correct the list"
     if other := scheduler.external:
         for suffix, argv in (("_START", other.start), ("_STATUS", other.status)):
             if argv and shutil.which(argv[0]) is None:

@@ -111,7 +111,7 @@ def test_a_controllee_that_ends_again(
     member.on_handover = member.on_restart = start
     answer = hadelect(command)
     assert (answer.code, answer.out) == (1, "")
-    assert answer.err.startswith(f"hadelect: {leader} has started NEGOTIATOR, but it ended again")
+    assert answer.err.startswith(f"hadelect: NEGOTIATOR could not start on {leader}, or it ended")
     assert f"`hadelect history --member {leader}` says why" in answer.err
 
 
@@ -143,7 +143,7 @@ def test_a_handover_that_came_back(pool: Pool, hadelect: Terminal) -> None:
     member.on_handover = move
     answer = hadelect("handover")
     assert answer.code == 1
-    assert f"{two} has started NEGOTIATOR, but it ended again" in answer.err
+    assert f"NEGOTIATOR could not start on {two}, or it ended" in answer.err
 
 
 def test_handover_refused(pool: Pool, hadelect: Terminal) -> None:

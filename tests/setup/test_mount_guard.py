@@ -39,6 +39,7 @@ def test_every_share_of_the_state_is_guarded(machine: Machine, share: Path, has_
         printed = machine.init(*SHARED, *mode, "--state", f"{share}/a,{second}/b").stdout
         assert may_start(machine)
     assert not may_start(machine)
+    machine.conf.write_text(f"{machine.conf.read_text()}HAD_PRE_START = /bin/true\n")
     assert f"nothing is mounted at {second}" in machine.warned()
     assert WARNING not in printed
 
