@@ -136,15 +136,24 @@ class SiteSettings:
         if left_out := [self._with_counterpart(one.name) for one in lacks if not one.place]:
             text += f" These cannot be copied, so decide about each: {', '.join(left_out)}."
         choosing = [one.name for one in lacks if self._may_choose_files(one)]
+        lacks = [one for one in lacks if one.name not in choosing]
         if choosing:
             text += (
                 f" Without {', '.join(choosing)}, the program may work on other files than now."
-                " Rule that out first, for example with a script that starts the program."
+                " A script that starts the program can set what hadelect cannot."
             )
+        if "ExecStart" in choosing:
+            text += f" The unit runs `{shlex.join(self._files.command_of(self._unit))}`."
+        if any(one.line.startswith("EnvironmentFile=") for one in lacks):
+            text += " Every head node needs the file in EnvironmentFile=."
         if any(one.line.startswith("Wants=") for one in lacks):
             text += " A unit in Wants= then also runs while this machine is a standby."
         text += " Type this here, and on each other head node that does not print this step:"
-        commands = (*self._for_conf(lacks, conf), *self._for_unit(lacks))
+        commands = (
+            *self._for_conf(lacks, conf),
+            *self._for_unit(lacks),
+            *map(self._waiver, choosing),
+        )
         is_required = bool(choosing) or any(one.is_required for one in lacks)
         yield Advice(Instruction(text, commands), is_required)
 
@@ -247,7 +256,7 @@ class SiteSettings:
 
     def _with_counterpart(self, name: str) -> str:
         variable = COUNTERPARTS.get(name.partition("=")[0], "").format(self._spec.name)
-        return f"{name} (hadelect has {variable})" if variable else name
+        return f"{name} (use {variable} for it)" if variable else name
 
     @property
     def _file_name(self) -> str:
@@ -268,14 +277,22 @@ class SiteSettings:
         setting = [one for one in directory.glob("[!.]*.conf") if sets.search(text_of(one))]
         yield from _appended(lines, max(setting, default=directory / self._file_name))
 
+    @property
+    def _drop_in(self) -> Path:
+        return self._files.local / f"{HAD_UNIT}.service.d" / self._file_name
+
+    def _waiver(self, name: str) -> str:
+        """Return a comment for a shell, so that pasting all lines decides nothing."""
+        commands = (*_appended([LEFT_OUT + name], self._drop_in), RELOAD)
+        return f"# Only if the program finds its files without {name}: {'; '.join(commands)}"
+
     def _for_unit(self, lacks: Sequence[Lack]) -> Iterator[str]:
         lines = [LEFT_OUT + one.name for one in lacks if not one.place]
         for section in ("[Unit]", "[Service]"):
             if settings := [one.line for one in lacks if one.place == section]:
                 lines += [section, *settings]
         if lines:
-            directory = self._files.local / f"{HAD_UNIT}.service.d"
-            yield from (*_appended(lines, directory / self._file_name), RELOAD)
+            yield from (*_appended(lines, self._drop_in), RELOAD)
 
 
 def _additions(unit: str, files: UnitFiles) -> list[Setting]:

@@ -147,7 +147,7 @@ def test_nothing_may_want_a_unit_that_cannot_be_masked(cluster):
     )
     printed = type_steps(second, "hadelect activate")
     assert re.search("second scheduler.*portal.service", printed)
-    assert "ExecStartPre (hadelect has HAD_PRE_START)." in printed
+    assert "ExecStartPre (use HAD_PRE_START for it)." in printed
 
 
 def test_the_cut_over_comes_too_early(cluster):

@@ -11,6 +11,7 @@ from tests.real import manual, packages
 from tests.real.machines import Machine, Site, on_all
 
 INIT = "hadelect init --scheduler /usr/bin/etcd --members cm1,cm2 --witness login --state /srv/etcd"
+DECIDED = "# Only if the program finds its files without Environment=ETCD_NAME: "
 # The site's file overrides the directory that the unit names.
 INSTALL = """
 DEBIAN_FRONTEND=noninteractive apt-get install -qq /shared/etcd/*.deb
@@ -35,7 +36,7 @@ def activate_as_advised(head: Machine) -> None:
     head.sh("hadelect activate", code=1)
     refusal = json.loads(head.sh("hadelect activate --unit etcd --format json", code=1))
     for step in refusal["steps"]:
-        head.sh("\n".join(step["commands"]))
+        head.sh("\n".join(line.removeprefix(DECIDED) for line in step["commands"]))
     print(head.sh("hadelect activate --unit etcd"))
 
 

@@ -44,11 +44,13 @@ class Host:
     def advice(self) -> list[Advice]:
         return advice_on_units(self.recipe, self.spec, self.conf, UnitFiles(self.root))
 
+    def type(self, commands) -> None:
+        assert all(map(str.isprintable, commands))
+        subprocess.run(["sh", "-ec", "\n".join(commands).replace(RELOAD, ":")], check=True)
+
     def obey(self) -> Advice:
         (advice,) = self.advice()
-        commands = [one for one in advice.step.commands if one != RELOAD]
-        assert all(map(str.isprintable, commands))
-        subprocess.run(["sh", "-ec", "\n".join(commands)], check=True)
+        self.type(advice.step.commands)
         assert not self.advice()
         return advice
 
@@ -201,7 +203,11 @@ def test_a_file_of_variables_still_overrides_the_units_default(host: Host):
 )
 def test_a_setting_that_may_choose_the_files_needs_a_decision(host: Host, line, is_required):
     unknown_program(host, line)
-    assert host.obey().is_required == is_required
+    (advice,) = host.advice()
+    host.type(advice.step.commands)
+    assert advice.is_required == bool(host.advice()) == is_required
+    host.type([one.partition(": ")[2] for one in advice.step.commands if one.startswith("# Only")])
+    assert not host.advice()
 
 
 def test_a_unit_with_only_the_same_command_needs_no_step(host: Host):
