@@ -80,6 +80,13 @@ class Difference:
         assert_never(self.change)
 
     @property
+    def remedy_alone(self) -> str:
+        """Return the remedy for a text in which it does not follow `outcome`."""
+        if self.change in {Change.NEXT_START, Change.RESTART} and not self.remark:
+            return f"the new value waits for a restart{self.remedy}"
+        return self.remedy.lstrip(": ")
+
+    @property
     def remedy(self) -> str:
         """Return what an operator must do so that the change takes effect, or "".
 

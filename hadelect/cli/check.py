@@ -196,8 +196,10 @@ def report_of(config: Config) -> ConfigReport:
     summary = (
         f"{config.me.name}{', a witness' if config.witness else ''} of pool {config.pool}, "
         f"mode {config.arbitration}, {_members(config)}; survives "
-        f"{_failures(survives(config))}; a silent leader is replaced within {bound:g} s"
+        f"{_failures(survives(config))}"
     )
+    if survives(config):
+        summary += f"; a silent leader is replaced within {bound:g} s"
     if config.warnings:
         summary = f"{counted(len(config.warnings), 'warning')}; {summary}"
     return ConfigReport(
@@ -280,6 +282,11 @@ def advice(config: Config) -> tuple[str, ...]:
         found.append(
             f"{voters} members survive no more failures than {voters - 1}; one more witness would"
             " help"
+        )
+    if config.replication and 0 < config.replication.max_lag < 2 * config.lease:
+        found.append(
+            "the lag grows by one lease during a failover, so the new leader may wait for your"
+            f" consent; raise REPLICATION_MAX_LAG to {2 * config.lease:g} or more"
         )
     if len(config.members) == 1:
         found.append("a single head node survives no failure; add head nodes to HAD_LIST")

@@ -53,7 +53,7 @@ from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace as changed
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.core.texts.sentences import stranger
 from hadelect.faults.finder import needs_both
 from hadelect.pb.control_pb2 import (
@@ -670,7 +670,7 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
     if result.survives is not None:
         print_line(f"failures that the pool survives: {_survives_in_words(result)}")
     if result.stop_on:
-        stop = f"systemctl disable --now {HAD_UNIT}"
+        stop = f"systemctl disable --now {HAD_UNIT} {REPLICATION_UNIT}"
         print_line(
             f"run `{stop}` on each machine that has left the pool: {' '.join(result.stop_on)}"
         )

@@ -105,6 +105,19 @@ def test_a_program_without_had_controllee_is_not_ignored_in_silence(good, name, 
     assert run("--config", str(good), "--set", f"HAD_CONTROLLEE={name}")[0] == 0
 
 
+@pytest.mark.parametrize(("seconds", "is_advised"), [(5, True), (6, False)])
+def test_a_lag_limit_below_two_leases_gets_advice(good: Path, seconds, is_advised) -> None:
+    lists = ("HAD_LIST=127.0.0.1:5001", "REPLICATION_LIST=127.0.0.1:4145")
+    sets = (
+        *lists,
+        "HAD_ALLOW_INSECURE=1",
+        "HAD_USE_REPLICATION=1",
+        f"REPLICATION_MAX_LAG={seconds}",
+    )
+    _, output = run("--config", str(good), *(word for text in sets for word in ("--set", text)))
+    assert ("raise REPLICATION_MAX_LAG to 6" in output) == is_advised
+
+
 def test_the_ports_of_replication_are_named_too(good: Path) -> None:
     """A firewall that opens only the members' ports would stop replication."""
     lists = (

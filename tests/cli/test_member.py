@@ -258,7 +258,8 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     assert answer.code == 0, answer.err
     assert answer.out.splitlines()[2:] == [
         (
-            "run `systemctl disable --now hadelect-had` on each machine that has left the pool:"
+            "run `systemctl disable --now hadelect-had hadelect-replication`"
+            " on each machine that has left the pool:"
             f" {three}"
         ),
         f"write this on {one} {two}, then type `hadelect reload` there:",

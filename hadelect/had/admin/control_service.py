@@ -204,7 +204,7 @@ def reply_of(reload: ReloadResult) -> ReloadReply:
             old=item.old,
             new=item.new,
             outcome=item.outcome,
-            remedy=item.remedy.lstrip(": "),
+            remedy=item.remedy_alone,
         )
         for item in reload.differences
     ]
