@@ -15,6 +15,7 @@ import pytest
 from hadelect import reload
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, LogSpec, TlsSpec
+from hadelect.config.schema import UsedBy
 from hadelect.core.frozen import replace
 from hadelect.net import transport
 from hadelect.net.tls import DAY, NEVER, admits, credentials, expiry_warning, read, watch_expiry
@@ -237,7 +238,7 @@ def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: 
     old = pair_of(tmp_path, certify(tmp_path, "IP:127.0.0.1"))
     new = replace(old, tls=certify(tmp_path, "IP:127.0.0.1", key=key))
     with pytest.raises(ConfigError, match="gRPC"):
-        reload.read_all(lambda: new, old, alone=False)
+        reload.read_all(lambda: new, old, UsedBy.HAD, alone=False)
 
 
 @pytest.mark.full
@@ -258,7 +259,7 @@ async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> N
         (said,) = [text for text in running.member.status().warnings if "gRPC" in text]
         assert "because it is the only one" in said
         assert not running.member.rules.others
-        found = reload.read_all(lambda: running.config, running.config, alone=True)
+        found = reload.read_all(lambda: running.config, running.config, UsedBy.HAD, alone=True)
         found.log.close()
         assert said in found.merged.warnings
 
@@ -299,7 +300,7 @@ def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool)
     member, daemon = prepare(config), replicates(config)
     member.udp.close()
     member.store.close(1.0)
-    found = reload.read_all(lambda: config, config, alone=False)
+    found = reload.read_all(lambda: config, config, UsedBy.HAD, alone=False)
     for opened in (member.log, member.history, daemon.log, found.log):
         opened.close()
     for judged in (member.config, daemon.config, found.merged):
