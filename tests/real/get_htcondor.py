@@ -254,7 +254,7 @@ class Schedd(Batch):
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
         is_held = 'RemoteScheddName == "ha-schedd@" && time() - EnteredCurrentActivity > 60'
-        slots = f"condor_status -constraint '{is_held}' -af Name"
+        slots = f"condor_status -constraint '{is_held}' -af Name State Activity JobId"
 
         def stuck() -> str:
             (self.judge or Judge(self)).recovers(may_lose=False)

@@ -13,15 +13,17 @@ from tests.schedulers.condor_tools import install
 START = 1_800_000_000
 # The file POOL has the old claims at that collector, and POOL-newer the slots that have changed.
 STATUS = 'case $4 in member*) cat "$HOME/$2-newer";; *) cat "$HOME/$2";; esac'
+CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/"'
+QUEUE = 'case $5 in JobStatus) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'
 
 
 class Pool:
     def __init__(self, home):
         self.home, self.leftovers = home, Leftovers(START)
         install(home, "condor_config_val", "echo ha@")
-        install(home, "condor_status", STATUS)
-        install(home, "condor_q", 'sed "s/$/ alice/" "$HOME/queue"')
-        self.has(queue="", cm1="", cm2="", cm1_newer="", cm2_newer="")
+        install(home, "condor_status", f"rows=$({STATUS}) || exit; {CLAIMED}")
+        install(home, "condor_q", QUEUE)
+        self.has(queue="", leaving="", cm1="", cm2="", cm1_newer="", cm2_newer="")
 
     def has(self, **files):
         for name, text in files.items():
@@ -49,6 +51,12 @@ def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_look(po
     assert pool.look() == ["cm2 again idle lost"]
     pool.has(cm2="")
     assert pool.look() == []
+
+
+def test_a_preempting_slot_is_named_unless_a_job_of_the_queue_may_be_saving_its_work(pool):
+    slots = "lost 9.0 Preempting\nevicted 5.0 Preempting\nheld 6.0 Preempting\n"
+    pool.has(cm2=slots, queue=f"5.0 {START - 9} undefined t\n", leaving="6.0 5\n")
+    assert [pool.look(), pool.look()] == [[], ["cm2 lost"]]
 
 
 def test_a_slot_is_not_named_if_another_collector_knows_better(pool):

@@ -3,6 +3,7 @@
 A claim reserves a slot of an execute node for one schedd. A schedd stores only the claims on which
 a job runs, so the next schedd does not know the other claims. The execute node keeps such a claim
 for 20 minutes. If the queue has lost a running job, the execute node keeps that job for 40 minutes.
+If the next schedd releases the claim of such a job, the slot stays Preempting for ten minutes.
 
 A stuck job may have finished, or its owner may have removed it. So the advice is to hold the job,
 and to let its owner decide. After a loss, `hadelect lost` has the commands. Otherwise `status` has.
@@ -33,7 +34,7 @@ MOST_COMPARED = 1_000  # The names of this many slots must fit into one argument
 # This variable lets root change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
 IS_RUNNING = "member(JobStatus, {2, 6, 7})"
-RUNNING = ("condor_q", "-allusers", "-constraint", IS_RUNNING)
+JOBS = ("condor_q", "-allusers", "-constraint")
 JOB_FIELDS = ("JobCurrentStartDate", "JobCurrentReconnectAttempt", "RemoteHost", "Owner")
 HOLD_REASON = "Stuck after a restart of the schedd. Release this job only if it must run again."
 INCOMPLETE = "only the old leader's files show which jobs were submitted, removed or held last"
@@ -47,6 +48,8 @@ class Queue:
     # The number of attempts to reconnect, for each job that an earlier schedd has started.
     attempts: dict[str, int]
     owners: dict[str, str]
+    # The removed and held jobs that an earlier schedd has started. They may be saving their work.
+    leaving: set[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,10 +120,13 @@ class Leftovers:
         self._jobs = jobs if is_watched else jobs & self._jobs
 
     def _queue(self, tools: Tools, endpoint: str) -> Queue:
-        rows = _rows(tools, (*RUNNING, "-af:j", *JOB_FIELDS), 5, SCHEDD_HOST=endpoint)
+        rows = _rows(tools, (*JOBS, IS_RUNNING, "-af:j", *JOB_FIELDS), 5, SCHEDD_HOST=endpoint)
         old = [row for row in rows if _number(row[1]) <= self._started_at]
         attempts = {row[0]: _number(row[2]) for row in old}
-        return Queue({row[3] for row in rows}, attempts, {row[0]: row[4] for row in old})
+        is_leaving = f"member(JobStatus, {{3, 5}}) && JobCurrentStartDate <= {self._started_at}"
+        leaving = _rows(tools, (*JOBS, is_leaving, "-af:j", "JobStatus"), 2, SCHEDD_HOST=endpoint)
+        owners = {row[0]: row[4] for row in old}
+        return Queue({row[3] for row in rows}, attempts, owners, {row[0] for row in leaving})
 
     def _blocked(
         self, tools: Tools, collectors: Sequence[str], name: str, queue: Queue
@@ -130,14 +136,20 @@ class Leftovers:
         After a fault of its head node, a collector may lack some slots, or have old ads of them.
         """
         is_old = (
-            f'State == "Claimed" && RemoteScheddName == {json.dumps(name)}'
-            f" && PartitionableSlot =!= true && EnteredCurrentActivity <= {self._started_at}"
+            f"RemoteScheddName == {json.dumps(name)} && PartitionableSlot =!= true"
+            f' && (State == "Claimed" && EnteredCurrentActivity <= {self._started_at}'
+            f' || State == "Preempting" && JobStart <= {self._started_at})'
         )
         found = {}
         for collector in collectors:
             with contextlib.suppress(OSError):
                 claims = _slots(tools, collector, is_old)
-                unknown = {slot for slot, job in claims if job not in queue.attempts}
+                unknown = {
+                    slot
+                    for slot, job, state in claims
+                    if job not in queue.attempts
+                    and (state == "Claimed" or job not in queue.leaving)
+                }
                 # If an execute node's clock is behind, a new claim looks old. So leave out the
                 # slots on which a job of the queue runs.
                 found[collector] = unknown - queue.slots
@@ -146,13 +158,13 @@ class Leftovers:
         agreed = set(names)
         for collector in found if names else ():
             with contextlib.suppress(OSError):
-                agreed -= {slot for slot, _ in _slots(tools, collector, is_other)}
+                agreed -= {slot for slot, *_ in _slots(tools, collector, is_other)}
         return {collector: slots & agreed for collector, slots in found.items()}
 
 
 def _slots(tools: Tools, collector: str, constraint: str) -> list[list[str]]:
     words = ("condor_status", "-pool", collector, "-constraint", constraint)
-    return _rows(tools, (*words, "-af", "Name", "JobId"), 2)
+    return _rows(tools, (*words, "-af", "Name", "JobId", "State"), 3)
 
 
 def _rows(tools: Tools, words: Sequence[str], count: int, **settings: str) -> list[list[str]]:
@@ -178,7 +190,8 @@ def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Repair
         # HTCondor 23.9 finds only whole machines. With -addr, it would vacate all slots there.
         command = (
             f"condor_status {pool} {_first(slots)} -constraint 'EnteredCurrentActivity <="
-            f" {started_at}' -af MyAddress Name | xargs -rn2 condor_vacate -fast -pool"
+            f" {started_at} || JobStart <= {started_at}' -af MyAddress Name"
+            " | xargs -rn2 condor_vacate -fast -pool"
         )
         named = _fitting(slots)
         freed = "them" if named == len(slots) else f"{named} of them; then ask for the status again"
