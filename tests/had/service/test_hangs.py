@@ -66,7 +66,8 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
 
     async with pool_of(home, count, with_module) as pool:
         leader = await led(pool)
-        await until(lambda: leader.member._service._hangs._threads._healthy)
+        # The sample for the last answer may already show the hang, so others must outweigh it.
+        await until(lambda: len(leader.member._service._hangs._threads._healthy) > 2)
         starts.clear()
         yield pool, leader, starts
 
