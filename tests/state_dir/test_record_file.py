@@ -164,12 +164,13 @@ def test_a_refusal_keeps_nothing_open(tmp_path: Path) -> None:
 
 def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None:
     """HAD_STATE_DIR was changed and changed back: what it promised meanwhile is elsewhere."""
+    key = str(tmp_path)  # It names a file in /dev/shm, which all runs on this machine share.
     for number, name in enumerate(("a", "b", "a")):
-        store = RecordFile(tmp_path / name, VOTERS, "cm1 majority")
+        store = RecordFile(tmp_path / name, VOTERS, key)
         assert not store.current
         write(store, replace(RECORD, term=Term(number)))
         store.close(60)
-    store = RecordFile(tmp_path / "a", VOTERS, "cm1 majority")
+    store = RecordFile(tmp_path / "a", VOTERS, key)
     assert store.current
     store.close(60)
 
