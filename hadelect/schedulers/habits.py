@@ -13,9 +13,9 @@ class Habits:
     # other file mentions the job, and never changes them. It ignores the files of a job that no
     # other file mentions.
     job_directories: tuple[str, ...] = ()
-    # The scheduler writes a file's next content under its name with this suffix. Nothing reads such
-    # a draft while the file itself exists.
-    draft_suffix: str = ""
+    # Files such as job_state.new, which hold the next content of the file without the last suffix.
+    # Nothing reads a draft while that file exists.
+    drafts: tuple[str, ...] = ()
 
 
 NO_HABITS = Habits()

@@ -144,6 +144,14 @@ def test_a_draft_is_copied_only_if_a_start_would_need_it(leader, slurm, target):
     assert same(leader, target)
 
 
+@pytest.mark.usefixtures("slurm")
+def test_a_file_of_the_administrator_is_never_taken_for_a_draft(leader, target):
+    for name in ("jwt_hs256.key", "jwt_hs256.key.new", "my_state", "my_state.new"):
+        (leader.spool / name).write_text(name)
+    follow(leader, target)
+    assert same(leader, target)
+
+
 def test_a_draft_that_a_stopped_scheduler_has_left_is_copied(leader, target, monkeypatch):
     monkeypatch.setattr(watches, "FEW", 0)
     leader.spool.mkdir()

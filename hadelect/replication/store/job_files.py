@@ -19,7 +19,7 @@ class JobFiles:
 
     def __init__(self, habits: Habits) -> None:
         self.directories = frozenset(map(os.fsencode, habits.job_directories))
-        self._suffix = os.fsencode(habits.draft_suffix)
+        self._draft_names = frozenset(map(os.fsencode, habits.drafts))
         self.postponed: Paths = set()
         self.drafts: set[EntryPath] = set()
 
@@ -40,9 +40,9 @@ class JobFiles:
 
         So a large file is not copied under two names. Other entries are returned unchanged.
         """
-        if found.stat is None or not self._suffix or not found.path.endswith(self._suffix):
+        if found.stat is None or found.path.rpartition(b"/")[2] not in self._draft_names:
             return found
-        if tree.stat(found.path.removesuffix(self._suffix)) is None:
+        if tree.stat(found.path.rpartition(b".")[0]) is None:
             return found
         self.drafts.add((found.root, found.path))
         return ScannedEntry(found.root, found.path, None, found.row)
