@@ -14,7 +14,10 @@ import grpc.aio
 
 from hadelect.cli.client import reason_of
 from hadelect.cli.output import Exit, Failure
+from hadelect.config.state_links import link_warning
+from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
+from hadelect.faults.rows import named
 from hadelect.had.admin.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
@@ -74,7 +77,21 @@ async def write(daemon: StateStub, path: Path) -> pb.BackupResult:
                 file.write(last.content)
             if not last.result.ok:
                 raise Failure(f"{NOT_WRITTEN}: {last.result.text}", Exit.REFUSED)
+    last.result.warnings.extend(_omissions(own))
     return last.result
+
+
+def _omissions(own: pb.StateReply) -> Iterator[str]:
+    """Yield the warnings about files that no version has, besides the daemon's own warnings."""
+    # Only a leader's daemon searches for links.
+    links = own.replica.link_warning if own.leader else link_warning(list(map(Path, own.roots)))
+    if links:
+        yield links
+    for peer in own.peers:
+        warned = named(peer.replica.warnings, peer.replica.warning_names)
+        unread = (text for name, _, text in warned if name == FaultName.FILES_UNREADABLE)
+        for text in filter(None, (*unread, peer.replica.link_warning)):
+            yield f"on {peer.member}: {text}"
 
 
 def _check_place(path: Path, roots: Iterable[Path]) -> None:
