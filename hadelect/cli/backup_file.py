@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import re
 import secrets
 import stat
 from collections.abc import Iterable, Iterator
@@ -28,12 +29,19 @@ from hadelect.system.paths import real_path
 SECONDS = 3600.0
 REQUEST_BYTES = 120 << 10  # Must stay below MAX_REQUEST of the replication daemon.
 NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
+# The names that `status` may advise. A file in the working directory must not take their place.
+COPY_NAME = re.compile(r"(\d+\.\d+|earlier-files|none-written)(-files|-written)?(-\d+)?")
 
 
 def is_backup(name: str) -> bool:
     """Return whether the NAME of `state restore` means a file, and not a version or saved copy."""
     is_saved_copy = Path(name).parent.parts[-2:] == ("replication", "aside")
-    return not is_saved_copy and ("/" in name.rstrip("/") or name.endswith(".tar"))
+    is_file = is_file_here(name) and not COPY_NAME.fullmatch(name)
+    return not is_saved_copy and ("/" in name.rstrip("/") or name.endswith(".tar") or is_file)
+
+
+def is_file_here(name: str) -> bool:
+    return os.path.isfile(name)  # noqa: PTH113 - Unlike Path.is_file, this never raises.
 
 
 @contextlib.contextmanager

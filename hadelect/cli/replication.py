@@ -203,8 +203,8 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     """Make a saved copy, a version or a backup the state again.
 
     NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
-    member. If NAME has a / or ends in .tar, it is a file from `hadelect state backup`. Then run the
-    command on a head node. If the file cannot be read there, the exit code is 66.
+    member. NAME may also be a file from `hadelect state backup`. Then run the command on a head
+    node. If the file cannot be read there, the exit code is 66.
 
     The leader fetches and verifies the copy, stops the scheduler, replaces the state, and starts
     the scheduler again. The files that are replaced become a saved copy. In a pause, the scheduler
@@ -231,6 +231,9 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     )
     if backup_file.is_backup(name):
         return await _restore_backup(source, pool, request, Path(name))
+    if backup_file.is_file_here(name):
+        text = f"{request.name} means a version or saved copy; for the file, type ./{request.name}"
+        print_line(f"hadelect: warning: {text}", err=True)
     return await _restore(source, pool, request)
 
 

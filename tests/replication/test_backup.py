@@ -114,10 +114,28 @@ def only(*items: Item) -> bytes:
     return backup_of([TOP, *items, b"abc"])
 
 
-def test_nothing_but_a_path_or_a_tar_is_taken_for_a_file() -> None:
+def test_a_path_or_a_tar_means_a_file_even_if_it_is_missing() -> None:
     copies = ["", "64.42", "64.42/", "none", "/var/lib/hadelect/replication/aside/64.42/"]
     files = ["state.tar", "./64.42", "/backup/monday", "/dev/fd/63"]
     assert list(filter(is_backup, copies + files)) == files
+
+
+@pytest.mark.parametrize("name", ["monday.bak", "backup-1", "1.1.2027"])
+async def test_a_backup_is_restored_by_the_name_that_it_was_given(one, file, monkeypatch, name):
+    monkeypatch.chdir(file.parent)
+    await typed(one, "backup", name)
+    (one.root / "job").write_bytes(b"later")
+    await done(one, "restore", name)
+    assert one.content() == {"job": b"present"}
+
+
+async def test_a_file_does_not_hide_the_version_of_its_name(one, file, monkeypatch):
+    monkeypatch.chdir(file.parent)
+    name = str(one.store.held.version)
+    Path(name).write_bytes(backup_of(ITEMS))
+    answer = await typed(one, "restore", name, "--reason", "a test")
+    assert (answer.exit_code, f"./{name}" in answer.stderr) == (0, True), answer.output
+    assert one.content() == {"job": b"present"}
 
 
 @pytest.mark.ci
