@@ -88,8 +88,14 @@ def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
         for damaged in (data[:at], data[:at] + bytes([data[at] ^ 0x11]) + data[at + 1 :]):
             with pytest.raises(InvalidFromPeer):
                 read(damaged)
-    with pytest.raises(InvalidFromPeer):
-        read(data + b"\0")
+
+
+def test_only_zeros_may_follow_the_end():
+    data = backup_of(ITEMS)
+    assert read(data + bytes(10_000)) == read(data)
+    for rest in (data, bytes(10_000) + b"x"):
+        with pytest.raises(InvalidFromPeer):
+            read(data + rest)
 
 
 def test_a_later_format_is_named() -> None:

@@ -174,6 +174,10 @@ class _Input:
             raise InvalidFromPeer(DAMAGED)
         return data
 
+    def has_only_zeros(self) -> bool:
+        """Read the rest, which a tape or `dd conv=sync` may have filled up with zeros."""
+        return not any(self._waiting) and not any(map(any, iter(self._more, b"")))
+
     def seek(self, _position: int) -> None:
         # tarfile seeks only to skip unread bytes, and we read every byte of an intact archive.
         raise InvalidFromPeer(DAMAGED)
@@ -226,7 +230,7 @@ class Backup:
         expected, last = _line(self._input.checksum), self._next_header()
         if last.name != CHECKSUM or self._input.padded(last.size) != expected:
             raise InvalidFromPeer(DAMAGED)
-        if self._input.read(len(END)) != END or self._input.has(1):
+        if self._input.read(len(END)) != END or not self._input.has_only_zeros():
             raise InvalidFromPeer(DAMAGED)
 
 
