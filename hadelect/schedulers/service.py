@@ -172,7 +172,10 @@ class Service(ABC):
 
     advice_after_loss = ""  # Whole sentences, which `hadelect lost` prints for the last loss.
     # `hadelect state restore` shows this text when it asks for confirmation, and in its result.
-    harm_of_restore = "jobs that have ended since that copy may run again"
+    harm_of_restore = (
+        "jobs that are newer than that copy are lost, even if they are running; jobs that have"
+        " ended since that copy may run again"
+    )
 
     def __init__(self, config: Callable[[], Config]) -> None:
         """Remember `config`, which returns the configuration in force. A reload may change that.

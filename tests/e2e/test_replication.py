@@ -64,7 +64,7 @@ def goes_back(pool: Replicas, *members: Host) -> None:
     for host in (standby, leader):
         assert host.end() == 0
     assert leader.cli("state", "show", version).returncode == 0
-    assert "undoes this" in typed(standby, *wanted)
+    assert "brings those files back" in typed(standby, *wanted)
     pool.lab.start(*members)
     pool.lab.moved(before, pool.lab.pool.bound)
     # The scheduler may have been frozen between a job and its number in `last`.

@@ -165,7 +165,7 @@ def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
     pool.lose_live(leader)
     advice = warning(leader, "the state is missing", "state restore")
     answer = typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
-    assert "undoes" not in answer  # There was nothing to replace.
+    assert "brings those files back" not in answer  # There was nothing to replace.
     pool.have_scripts(SCRIPTS)
     status_ok(pool.lab.hosts)
 

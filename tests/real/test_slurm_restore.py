@@ -208,6 +208,23 @@ def test_backups_under_a_stream_of_jobs_are_restored(cluster: Cluster) -> None:
         all_ok(cluster.login)
 
 
+def test_the_question_warns_that_a_newer_running_job_is_killed(cluster):
+    login, leader = cluster.login, cluster.controllers.leader()
+    saved_queue(cluster)
+    leader.sh(f"cd {STATE}; echo old > site.key; echo new > site.key.new; chown slurm: site.key*")
+    leader.wait_for("cd; hadelect state backup monday.bak && tar -tf monday.bak | grep key.new")
+    login.sh("sbatch -o /dev/null --wrap 'exec sleep 4242'")
+    runs = "pgrep -fx 'sleep 4242'"
+    login.wait_for(runs)
+    restore = "cd; hadelect state restore monday.bak --reason trial"
+    assert "Slurm kills those that are running" in leader.sh(restore, code=1)
+    login.sh(runs)
+    leader.sh(f"{restore} --yes")
+    login.wait_for(f"! {runs}")
+    assert leader.sh(f"cat {STATE}/site.key.new; rm {STATE}/site.key*") == "new\n"
+    all_ok(login)
+
+
 def test_a_standby_that_is_cut_off_makes_no_backup(cluster: Cluster) -> None:
     """A paused leader whose scheduler has ended makes one, however long that lasts."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()

@@ -160,7 +160,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         for content in (b"first", b"second"):
             answer = await done(one, "restore", name)
             assert one.content() == {"job": content}
-            (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` undoes", answer)
+            (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` brings", answer)
         saved = (await listed(one))["asides"]
         assert [copy["concern"] for copy in saved] == ["kept", "kept"]
         await done(one, "restore", saved[0]["path"])

@@ -118,7 +118,7 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     # If the saved copy is the restored one itself, there is nothing to undo.
     if event.saved and event.saved[0].name != str(asked.source):
         undo = f"`{HADELECT} state restore {event.saved[0].name} --reason WHY`"
-        words += f"; what it replaced is saved, and {undo} undoes this"
+        words += f"; what it replaced is saved, and {undo} brings those files back"
     state.warn(Matter.OPERATOR, words, version)
     state.do(Answer(asked.id, ok=True, text=words))
     state.restoring, state.received = None, None

@@ -84,7 +84,8 @@ class ScheddService(CondorService):
         " owner must check it with `condor_q`, and stop it with `condor_rm` or `condor_hold`."
     )
     harm_of_restore = (
-        "jobs and DAGs that have ended since that copy may run again, even twice at once; see"
+        "jobs that are newer than that copy are lost, even if they are running; jobs and DAGs that"
+        " have ended since that copy may run again, even twice at once; see"
         f" {manual('admin/restore.md')}"
     )
     compared: ClassVar = {

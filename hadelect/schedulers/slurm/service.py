@@ -95,6 +95,10 @@ class SlurmService(Service):
         ' not listed here. See "Removing a finished job that is still shown as RUNNING" in the'
         " manual's page on Slurm."
     )
+    harm_of_restore = (
+        "jobs that are newer than that copy are lost, and Slurm kills those that are running; jobs"
+        " that have started or ended since that copy may run again"
+    )
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)

@@ -813,7 +813,7 @@ def test_restore_where_it_was_written() -> None:
     text = restored(pool, B, old)
     assert text == (
         f"{old} is restored, as {SECOND}.2: it was better (ann); what it replaced is saved,"
-        " and `hadelect state restore copy-1 --reason WHY` undoes this"
+        " and `hadelect state restore copy-1 --reason WHY` brings those files back"
     )
     assert text in warned(pool.daemons[B])
     assert [pool.live(name) for name in ALL] == [[1]] * 3

@@ -144,7 +144,7 @@ def test_adopted_files_are_the_state_and_the_answer_says_how_to_undo_it(name: Na
 
 def test_a_restore_of_the_same_content_saves_nothing() -> None:
     pool = stopped()
-    assert "undoes" not in pool.restore(B, pool.daemons[B].state.version).text
+    assert "brings those files back" not in pool.restore(B, pool.daemons[B].state.version).text
     assert nothing_is_saved(pool)
 
 
