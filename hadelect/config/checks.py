@@ -6,6 +6,7 @@ all errors are reported at once.
 
 import os
 import re
+import shlex
 from collections import Counter
 from pathlib import Path
 
@@ -219,7 +220,7 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
         settings.absence_error(name, "this program does not exist", remedy)
     elif why := commands.why_not_runnable(program):
-        settings.error(name, f"this program {why}", f"chmod +x {program}")
+        settings.error(name, f"this program {why}", f"chmod +x {shlex.quote(str(program))}")
     elif meant:
         settings.warn(name, f"hadelect runs this program, although {meant} names another", choose)
     _check_fence(settings, config)

@@ -5,6 +5,7 @@ A command that cannot be run is reported when hadelect starts, and not only at t
 
 import os
 import pwd
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -102,7 +103,7 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
             spec.name, f"{program} does not exist", "correct the path, or install it"
         )
     elif why := why_not_runnable(program):
-        settings.error(spec.name, f"{program} {why}", f"chmod +x {program}")
+        settings.error(spec.name, f"{program} {why}", f"chmod +x {shlex.quote(str(program))}")
 
 
 def why_not_runnable(program: str) -> str:

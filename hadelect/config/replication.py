@@ -5,6 +5,7 @@ head node. In replication, too, a head node's name is its entry in HAD_LIST.
 """
 
 import os
+import shlex
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -157,7 +158,9 @@ def _check_key(settings: Settings, path: Path | None) -> None:
             KEY, f"must be a file of at least {SHORTEST_KEY} bytes", "openssl rand -hex 32"
         )
     if found.st_mode & 0o077:
-        settings.error(KEY, "other users than its owner may read it", f"chmod 600 {path}")
+        settings.error(
+            KEY, "other users than its owner may read it", f"chmod 600 {shlex.quote(str(path))}"
+        )
 
 
 # --- The checks of STATE_FILE ---

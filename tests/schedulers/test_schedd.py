@@ -3,6 +3,7 @@
 import ipaddress
 import math
 import os
+import shlex
 import shutil
 import socket
 import subprocess
@@ -291,7 +292,10 @@ def test_without_any_collector_the_advice_is_condor_on(serving):
 def test_a_journal_that_its_daemon_could_not_open(head, leads, severity):
     shutil.chown(head.home, "nobody")
     (found,) = journal_obstacles(head.queue, leads=leads)
-    assert (found.severity, f"`chown nobody: {head.queue}`" in found.text) == (severity, True)
+    assert (found.severity, f"`chown nobody: {shlex.quote(str(head.queue))}`" in found.text) == (
+        severity,
+        True,
+    )
     shutil.chown(head.queue, "nobody")
     assert not journal_obstacles(head.queue, leads=leads)
 

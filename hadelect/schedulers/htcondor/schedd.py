@@ -218,7 +218,8 @@ class ScheddService(CondorService):
         except OSError as error:
             return [Obstacle(grave, str(error), FaultName.SCHEDULER_MISCONFIGURED)]
         if not is_dir(log.parent):
-            remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
+            spool = shlex.quote(str(log.parent))
+            remedy = f"run `install -d -o condor -g condor {spool}`, or mount it"
             return [
                 Obstacle(
                     grave,
@@ -249,7 +250,8 @@ class ScheddService(CondorService):
                 Obstacle(grave, f"{text}; correct SCHEDD_ENVIRONMENT", FaultName.STATE_ELSEWHERE)
             )
         if closed := closed_directory("condor", [log.parent]):
-            remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"
+            command = "chown condor:" if closed == log.parent else "chmod o+x"
+            remedy = f"{command} {shlex.quote(str(closed))}"
             text = f"the schedd cannot save its queue, because {closed} is not accessible to condor"
             found.append(Obstacle(grave, f"{text}; run `{remedy}`", FaultName.STATE_NOT_WRITABLE))
         return found

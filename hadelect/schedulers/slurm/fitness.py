@@ -4,6 +4,7 @@ import contextlib
 import glob
 import os
 import re
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -63,10 +64,11 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
     user = conf.values.get("slurmuser", "root")
     directories = [state, *_job_directories(state)]
     if closed := closed_directory(user, directories):
+        quoted = shlex.quote(str(state))
         remedy = (
-            f"run `chown -R {user}: {state}; chmod -R u+rwX {state}` on the leader"
+            f"run `chown -R {user}: {quoted}; chmod -R u+rwX {quoted}` on the leader"
             if closed in directories
-            else f"run `chmod o+x {closed}`"
+            else f"run `chmod o+x {shlex.quote(str(closed))}`"
         )
         yield (
             "slurmctld cannot save its state,"
