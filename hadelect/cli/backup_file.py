@@ -18,7 +18,7 @@ from hadelect.cli.output import Exit, Failure
 from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
-from hadelect.faults.rows import named
+from hadelect.faults.fault import Fault
 from hadelect.had.admin.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
@@ -74,7 +74,7 @@ def path_of(name: str) -> Path:
     return Path(name)
 
 
-async def write(daemon: StateStub, path: Path) -> pb.BackupResult:
+async def write(daemon: StateStub, path: Path, faults: Iterable[Fault]) -> pb.BackupResult:
     """Write a backup to `path`. After a Failure, whatever was at `path` is still there."""
     with _failures(path, NOT_WRITTEN, Exit.CANNOT_WRITE):
         own = await daemon.List(pb.StateRequest(), timeout=SECONDS)
@@ -85,21 +85,19 @@ async def write(daemon: StateStub, path: Path) -> pb.BackupResult:
                 file.write(last.content)
             if not last.result.ok:
                 raise Failure(f"{NOT_WRITTEN}: {last.result.text}", Exit.REFUSED)
-    last.result.warnings.extend(_omissions(own))
+    last.result.warnings.extend(_omissions(own, faults))
     return last.result
 
 
-def _omissions(own: pb.StateReply) -> Iterator[str]:
+def _omissions(own: pb.StateReply, faults: Iterable[Fault]) -> Iterator[str]:
     """Yield the warnings about files that no version has, besides the daemon's own warnings."""
-    # Only a leader's daemon searches for links.
-    links = own.replica.link_warning if own.leader else link_warning(list(map(Path, own.roots)))
-    if links:
+    for fault in faults:
+        is_unread = fault.name == FaultName.FILES_UNREADABLE and fault.member != own.member
+        if is_unread or fault.name == FaultName.STATE_LINK:
+            yield fault.text
+    # Only a leader searches for links by itself.
+    if not own.leader and (links := link_warning(list(map(Path, own.roots)))):
         yield links
-    for peer in own.peers:
-        warned = named(peer.replica.warnings, peer.replica.warning_names)
-        unread = (text for name, _, text in warned if name == FaultName.FILES_UNREADABLE)
-        for text in filter(None, (*unread, peer.replica.link_warning)):
-            yield f"on {peer.member}: {text}"
 
 
 def _check_place(path: Path, roots: Iterable[Path]) -> None:

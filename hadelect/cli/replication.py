@@ -51,6 +51,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.faults.copies import copy_faults
+from hadelect.faults.finder import faults_of
 from hadelect.had.admin.restore import is_unknown_call
 from hadelect.had.admin.restored_ids import NEW_POOL, OPTION
 from hadelect.pb import replication_pb2 as pb
@@ -144,10 +145,12 @@ def backup(source: ConfigSource, file: str, form: str) -> None:
 async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
     pool = pool_of(source)
     _require_copy(pool)
+    faults = []
     if isinstance(view := await ask_here(pool, StatusRequest()), StatusReply):
         require_watched_files(view)
+        faults = faults_of(view)
     async with daemon_of(source) as daemon:
-        return await backup_file.write(daemon, file)
+        return await backup_file.write(daemon, file, faults)
 
 
 def require_watched_files(view: StatusReply) -> None:

@@ -91,6 +91,21 @@ def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
     assert not [copy for copy in pool.saved(leader) if "mine" in copy.name]
 
 
+def test_a_backup_on_any_head_node_names_what_the_leader_does_not_copy(keyed):
+    pool = keyed("majority")
+    leader = pool.running(scripts=SCRIPTS)
+    (leader.home / "elsewhere").mkdir()
+    (pool.state(leader) / "moved").symlink_to(leader.home / "elsewhere")
+    with (pool.state(leader) / "huge").open("wb") as huge:
+        huge.truncate(2 << 40)
+    omitted = ("moved ->", "huge is not replicated")
+    for host in (leader, pool.lab.peers(leader)[0]):
+        for words in omitted:
+            says(host, words)
+        said = typed(host, "state", "backup", str(host.home / "state.tar"))
+        assert [said.count(words) for words in omitted] == [1, 1]
+
+
 def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
     """The leader fetches it. Nothing of it is left, whether the operator agrees or not."""
     pool = keyed("majority")

@@ -347,31 +347,3 @@ async def test_a_backup_of_a_stopped_pool_names_a_link_out_of_the_state(one, fil
     (one.root / "jobs").symlink_to(file.parent)
     answer = await typed(one, "backup", str(file))
     assert (answer.exit_code, "jobs -> " in answer.stderr) == (0, True), answer.output
-
-
-@pytest.mark.full
-async def test_a_backup_on_any_head_node_names_what_the_leader_does_not_copy(tmp_path, file):
-    members, daemons = addresses(2), addresses(2)
-    first, second = (config(members, place, daemons, tmp_path) for place in range(2))
-    async with (
-        running(first, policy) as leader,
-        running(second, policy) as standby,
-        Had(leader.daemon) as leaders_had,
-        Had(standby.daemon) as standbys_had,
-    ):
-        (leader.root / "job").write_bytes(b"job")
-        (leader.root / "jobs").symlink_to(file.parent)
-        with (leader.root / "sparse").open("wb") as sparse:
-            sparse.truncate(2 << 40)
-        await leaders_had.leads(64)
-        await standbys_had.say(told=pb.Told(leader=members[0].name, term=64))
-
-        async def names_both(daemon):
-            answer = await typed(daemon, "backup", str(file))
-            return (
-                not answer.exit_code and "jobs -> " in answer.stderr and "sparse" in answer.stderr
-            )
-
-        async with asyncio.timeout(60):
-            while not (await names_both(leader) and await names_both(standby)):
-                pass
