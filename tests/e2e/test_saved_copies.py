@@ -117,6 +117,42 @@ def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: 
     pool.lab.never_two()
 
 
+@proves("state_edited")
+def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, mode: str) -> None:
+    """The last leader of a stopped pool loses both its copies, and gets them from a standby."""
+    pool = keyed(mode)
+    leader = pool.running(scripts=10)
+    pool.stop_hads()
+    pool.stop(leader)
+    state = pool.state(leader)
+    for directory in (state, state.with_name(f".{state.name}.hadelect")):
+        shutil.rmtree(directory)
+    pool.start(leader)
+    pool.have_scripts(10)
+    (state / "scripts" / "9").unlink()
+    pool.have_scripts(9)
+    pool.lab.start()
+    for host in pool.lab.peers(leader):
+        alarm_of(host)
+        assert [scripts_in(copy.files) for copy in pool.alarms(host)] == [10]
+    pool.lab.never_two()
+
+
+@proves("state_edited")
+def test_an_edit_under_a_frozen_standby_is_saved(keyed: Replicated, mode: str) -> None:
+    """Most of its files are deleted, and one is new. The pool's state stays as it is."""
+    pool = keyed(mode)
+    standby = pool.lab.peers(pool.running(scripts=10))[0]
+    with pool.frozen(standby):
+        delete_content(pool.state(standby) / "scripts")
+        (pool.state(standby) / "notes").write_text("only here")
+        pool.grown()
+    alarm_of(standby)
+    pool.have_scripts(10)
+    assert any((copy.files / "notes").exists() for copy in pool.alarms(standby))
+    pool.lab.never_two()
+
+
 def backed_up(pool: Replicas) -> tuple[Host, Path]:
     """The leader has 20 scripts, and a backup of the time when it had 10."""
     leader = pool.running(scripts=10)

@@ -118,6 +118,17 @@ def test_without_it_nothing_more_is_saved(source: Member, target: Member, work) 
     assert not target.store.just_lost
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("write", [new_file, changed_again, replaced_directory])
+def test_an_earlier_write_that_the_policy_has_missed_is_saved(source, target, write) -> None:
+    """A daemon that was frozen may begin an installation before it hears of the write."""
+    write(target)
+    install(source, target)
+    assert same(source, target)
+    [copy] = with_late_write(target)
+    assert copy.alarms
+
+
 def test_a_file_that_was_only_touched_is_not_saved(source, target, monkeypatch) -> None:
     just_before_the_switch(monkeypatch, (target.spool / "job").touch)
     install(source, target)

@@ -24,6 +24,8 @@ class Disk:
         self._newest = True  # Nothing was written after it.
         self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Of each write.
         self._free_at = 0
+        self.begun = 0  # The number of the last write that it was given.
+        self.last_written: dict[Daemon | None, int] = {}  # The number of each daemon's last write.
         self.full = False
         self.has_refused = False  # Its last write has failed.
         self.lock = ""  # Which one it takes for the pool's.
@@ -69,9 +71,10 @@ class Disk:
             length += dice.randint(*faults.disk_stall_ms)
             world.counters["slow writes"] += 1
         self._free_at = max(self._free_at, world.now) + length
-        world.at(self._free_at, self._ends, self._machine.boot, daemon, effect)
+        self.begun += 1
+        world.at(self._free_at, self._ends, self._machine.boot, daemon, effect, self.begun)
 
-    def _ends(self, boot: int, daemon: "Daemon", effect: Persist) -> None:
+    def _ends(self, boot: int, daemon: "Daemon", effect: Persist, number: int) -> None:
         machine = self._machine
         if boot != machine.boot or not machine.up:
             return
@@ -82,6 +85,7 @@ class Disk:
             daemon.run(daemon.written, effect, "No space left on device")
             return
         self._record = effect.record
+        self.last_written[daemon] = number
         self._written_in = boot
         self._newest = True
         self._copies.append((effect.record, boot))

@@ -24,10 +24,19 @@ class Exemption(Enum):
     EDITED = "Somebody changed the files of the last leader, and the scheduler starts on them."
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."
     DESTROYED = "An accident destroyed the last writes before any version had them."
+    FRAGMENT = "The lost writes went into a deleted state, and are in a saved copy with an alarm."
+    STOP_FORGOTTEN = (
+        "The leader's disk lost the note of a planned stop, and the last writes are in a saved copy"
+        " without an alarm."
+    )
     TRANSFER_FAILED = "The member tried to get the newer copy for this start, and that failed."
     HOLDER_JUST_LOST = "The member that confirmed a flush lost its disk less than 3.5 s ago."
     ACCEPTED_UNSAVED = "An operator allowed one replacement without a saved copy."
     NUMBER_FORGOTTEN = "A member lost its disk, and then used the number of a version again."
+    VERDICT_AFTER_FREEZE = "The HAD that said OK had just been frozen. Another one knew better."
+    VERDICT_BEHIND_CUT = (
+        "The HAD that said OK had just lost one direction of a link. Another one knew better."
+    )
 
     @property
     def counter(self) -> str:

@@ -6,6 +6,7 @@ The history judges nothing. The referees compare what the product does and says 
 from typing import TYPE_CHECKING
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import Name, Term
 from tests.simulator.contents import NOTHING, Content, Contents
 from tests.simulator.exemptions import Exemption, excuse
@@ -35,6 +36,7 @@ class Leadership:
         self.until = 0  # Its scheduler could write until this time.
         self.said_ms = 0  # Its member reported this lag before the leadership began.
         self.is_succeeded = False  # A scheduler started after its end, and could know of it.
+        self.before_deletion: Content = NOTHING  # The last version of a state deleted under it.
         self.ended_as_planned = False
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
 
@@ -92,6 +94,7 @@ class History:
             leadership.has_begun, leadership.began_at, leadership.first = True, now, content
             self.begun.append(leadership)
         leadership.content, leadership.until, leadership.tree = content, now, tree
+        leadership.before_deletion = NOTHING
         self._owners[leadership.name] = now
         if tree is not None:
             leadership.has_run = True
@@ -143,8 +146,11 @@ class History:
     def after_accident(self, name: Name, before: Content) -> None:
         """Old writes that come back under a running scheduler are in the state only from now on."""
         live, now = self._pool.stores[name].live, self._world.now
-        if any(one.name == name and one.tree is not None for one in self.begun):
-            self._contents.brought_back(live, before, now)
+        for one in self.begun:
+            if one.name == name and one.tree is not None:
+                self._contents.brought_back(live, before, now)
+                if live == NOTHING:
+                    one.before_deletion = self._pool.stores[name].content
         self._changed_at[name] = now
         self.edited(name, live)
 
@@ -152,6 +158,18 @@ class History:
         """Note files that no scheduler wrote. They may be the state, unless they are a copy."""
         if name in self._owners:
             self.replacements.append(Replacement(content, self._owners[name], by_operator=False))
+
+    def lacks_only_fragment(self, live: Content, last: Leadership) -> bool:
+        """Return whether `live` lacks only what `last` wrote into a deleted state.
+
+        These writes must be in a saved copy with an alarm, and in no version.
+        """
+        contains, catalog = self._contents.contains, self._pool.stores[last.name].catalog
+        if last.before_deletion == NOTHING or not contains(live, last.before_deletion):
+            return False
+        first = self._contents.first_missing(live, last.content)
+        is_version = any(contains(one.content, first) for one in catalog.versions)
+        return not is_version and Concern.ALARM in self._pool.stores[last.name].saved(last.content)
 
     def is_just_changed(self, name: Name) -> bool:
         return self._world.now - self._changed_at.get(name, -UNSEEN_MS) < UNSEEN_MS

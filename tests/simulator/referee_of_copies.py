@@ -73,11 +73,10 @@ class RefereeOfCopies:
             self._check_saved(name, old, store.content)
 
     def _check_saved(self, name: Name, old: Content, new: Content) -> None:
-        catalog, contents = self._pool.stores[name].catalog, self._contents
+        contents = self._contents
         if contents.contains(new, old) or contents.is_empty(old):
             return
-        copies = zip(catalog.asides, catalog.concerns, strict=True)
-        concerns = [concern for content, concern in copies if contents.contains(content, old)]
+        concerns = self._pool.stores[name].saved(old)
         if not concerns:
             self._excuse_unsaved(name, old)
             return
@@ -94,7 +93,7 @@ class RefereeOfCopies:
             self.may_drop[name], self._dropped_at = False, now
             self.dropped.append(old)
             excuse(self._world.counters, Exemption.ACCEPTED_UNSAVED)
-        elif old != self._judged and self._history.is_just_changed(name):
+        elif store.no_room_to_save and old != self._judged and self._history.is_just_changed(name):
             excuse(self._world.counters, Exemption.JUST_CHANGED)
         else:
             self._world.referees.broken(f"{name}: content {old} is overwritten, and kept nowhere")

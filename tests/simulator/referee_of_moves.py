@@ -16,9 +16,25 @@ from tests.simulator.exemptions import Exemption, excuse
 from tests.simulator.history import History, Leadership
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool
+    from tests.simulator.replication import Pool, Side
 
 SILENT_MS = 3_500  # A daemon believes the last word of a lost machine for so long.
+
+
+class Stop:
+    """Whether the leader's machine can remember a planned stop."""
+
+    def __init__(self, side: "Side") -> None:
+        self._side = side
+        self._life = side.lives  # Of the replication daemon that may have heard of the stop.
+        self._write = side.machine.disk.begun  # From this write on, HAD's record has the stop.
+        self._had = side.machine.daemon
+        self.is_overwritten = False  # By a backup.
+
+    @property
+    def is_forgotten(self) -> bool:
+        is_written = self._side.machine.disk.last_written.get(self._had, 0) >= self._write
+        return self._side.lives != self._life and (self.is_overwritten or not is_written)
 
 
 class RefereeOfMoves:
@@ -31,6 +47,7 @@ class RefereeOfMoves:
         self._contents = contents
         self._dropped = dropped
         self._owed: list[Leadership] = []  # A later scheduler lacks the last writes of these.
+        self._stops: dict[Leadership, Stop] = {}
 
     # -- flushes ---------------------------------------------------------------------------------
 
@@ -76,6 +93,14 @@ class RefereeOfMoves:
 
     # -- writes that a planned stop did not hand over --------------------------------------------
 
+    def stops_as_planned(self, leadership: Leadership) -> None:
+        leadership.ended_as_planned = leadership.has_run
+        self._stops.setdefault(leadership, Stop(self._pool.sides[leadership.name]))
+
+    def record_replaced(self, name: Name) -> None:
+        for leadership, stop in self._stops.items():
+            stop.is_overwritten |= leadership.name == name
+
     def scheduler_starts(self, live: Content) -> None:
         for one in self._history.begun:
             if one.ended_as_planned and one.tree is None and one not in self._owed:
@@ -104,14 +129,14 @@ class RefereeOfMoves:
             return
         if contains(leadership.first, last):
             return  # This scheduler wrote nothing.
-        for store in self._pool.stores.values():
-            for content, concern in zip(store.catalog.asides, store.catalog.concerns, strict=True):
-                if concern is Concern.ALARM and contains(content, last):
-                    self._world.counters["planned stops whose last writes raised an alarm"] += 1
-                    return
+        if any(Concern.ALARM in store.saved(last) for store in self._pool.stores.values()):
+            self._world.counters["planned stops whose last writes raised an alarm"] += 1
+            return
         name = leadership.name
         if self._is_replaced_by_operator(leadership):
             excuse(self._world.counters, Exemption.RESTORED)
+        elif self._stops[leadership].is_forgotten and self._pool.stores[name].saved(last):
+            excuse(self._world.counters, Exemption.STOP_FORGOTTEN)
         elif not any(contains(content, last) for content in self._dropped):
             fault = f"{name} stopped as planned, and its last writes ({last}) raise no alarm"
             self._world.referees.broken(fault)

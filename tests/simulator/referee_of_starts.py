@@ -143,6 +143,8 @@ class RefereeOfStarts:
             return Exemption.ACCEPTED_LOSS
         if self._history.is_just_changed(name):
             return Exemption.JUST_CHANGED
+        if self._history.lacks_only_fragment(live, last):
+            return Exemption.FRAGMENT
         if exemption := self._exemption_after(mine, live, last):
             return exemption
         for rival in self._rivals(name, last):

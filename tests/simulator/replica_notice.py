@@ -25,14 +25,17 @@ class Notice:
         self._not_before = 0
         self._timer = 0  # When it rings; 0: it is not set.
         self._checking = False
-        self.resting = False  # While we switch the live files ourselves.
+        self.unseen = 0  # The number of writes that the daemon has yet to notice.
 
     def written(self) -> None:
-        self._daemon.later(self._daemon.world.dice.randint(*SEEN_MS), self.seen)
+        self.unseen += 1
+        self._daemon.later(self._daemon.world.dice.randint(*SEEN_MS), self._arrived)
+
+    def _arrived(self) -> None:
+        self.unseen -= 1
+        self.seen()
 
     def seen(self) -> None:
-        if self.resting:
-            return
         self._last_at = self._daemon.world.now
         if self._first_at is None:
             self._first_at = self._last_at
@@ -63,16 +66,11 @@ class Notice:
         )
 
     def take(self) -> None:
-        """A look or a snapshot begins: the next write is told at once."""
+        """A look, a snapshot or a switch begins: the next write is told at once."""
         self._told = False
 
     def cost(self, length_ms: int) -> None:
         self._not_before = self._daemon.world.now + COST * length_ms
-
-    def rested(self) -> None:
-        """Our own switch is over: nothing of it was anybody's writing."""
-        self.resting = self._told = False
-        self._first_at, self._timer = None, 0
 
     def _arm(self) -> None:
         assert self._first_at is not None

@@ -57,7 +57,8 @@ class ReplicaReferees:
         store = self.pool.stores[name]
         self.copies.held_replaced(name, new)
         if new == store.catalog.received:
-            self.history.became_a_copy(name)
+            if new != store.catalog.held:  # Otherwise this is only a repair.
+                self.history.became_a_copy(name)
         elif not self.contents.contains(new.content, store.content):
             if not self.starts.next[name].has_consent:
                 self.copies.check_repaired(name, new)
@@ -83,6 +84,7 @@ class ReplicaReferees:
         """Note that HAD's state directory is empty or a backup now."""
         self.history.terms_forgotten(name)
         self.evidence.disk_replaced(name)
+        self.moves.record_replaced(name)
 
     def store_wiped(self, name: Name) -> None:
         self.history.wiped(name)
@@ -107,8 +109,7 @@ class ReplicaReferees:
             self.left_as_planned(name, run.term)
 
     def left_as_planned(self, name: Name, term: Term) -> None:
-        leadership = self.history.leadership(name, term)
-        leadership.ended_as_planned = leadership.has_run
+        self.moves.stops_as_planned(self.history.leadership(name, term))
 
     def action_done(self, daemon: "ReplicationDaemon", done: ActionDone) -> None:
         run = daemon.side.client.asked(done.id)

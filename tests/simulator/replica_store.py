@@ -16,7 +16,7 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
 from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
 from hadelect.core.replication.records import Provenance
-from hadelect.core.replication.saving import before_break
+from hadelect.core.replication.saving import WRITTEN_LATE, before_break
 from hadelect.core.replication.versions import BreakCause, Lineage, Version, continues, newer
 from tests.simulator.contents import NOTHING, Content, digest_of
 
@@ -129,6 +129,11 @@ class ReplicaStore:
         """What the next start finds, or waits for."""
         return self.content if self.lacks_state else self.live
 
+    def saved(self, content: Content) -> list[Concern]:
+        """Return the concern of each saved copy that has all writes of `content`."""
+        copies = zip(self.catalog.asides, self.catalog.concerns, strict=True)
+        return [concern for one, concern in copies if self._contents.contains(one, content)]
+
     def find(self, version: Version) -> Kept | None:
         return next((one for one in self.catalog.versions if one.lineage.version == version), None)
 
@@ -212,8 +217,8 @@ class ReplicaStore:
         self.catalog.received = kept
         self._keep(kept)
 
-    def install(self, effect: effects.Install) -> Copies:
-        """Raises Trouble."""
+    def install(self, effect: effects.Install, *, is_late: bool = False) -> Copies:
+        """Raises Trouble. `is_late` means that the policy had not heard of the last write."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
         lineage, held, received = effect.lineage, self.catalog.held, self.catalog.received
@@ -230,6 +235,8 @@ class ReplicaStore:
         stay = (wanted.content, self.content if held_stays else NOTHING)
         if not any(self._contents.contains(content, self.live) for content in stay):
             saved = self._save(self.live, effect.save_live, unsaved=effect.unsaved) + saved
+            if is_late and effect.save_live is None:  # As store/late_writes.py.
+                saved = self._save(self.live, WRITTEN_LATE, unsaved=True) + saved
         self._switch(wanted)
         return saved
 

@@ -52,7 +52,8 @@ class Files:
             case effects.Fetch():
                 self._fetch(effect)
             case effects.Install():
-                self._switch(effect, lambda: self._install(effect))
+                is_late = self._daemon.notice.unseen > 0
+                self._switch(effect, lambda: self._install(effect, is_late=is_late))
             case effects.Restore():
                 self._switch(effect, lambda: self._restore(effect))
 
@@ -171,19 +172,17 @@ class Files:
         if self._store.locked:
             self._does(effect, 1, lambda: _fail(Failure.LOCKED, "a scheduler runs"))
             return
-        self._side.switching = self._daemon.notice.resting = True
+        self._side.switching = True
+        self._daemon.notice.take()
 
         def switched() -> events.Event:
             self._side.switching = False
-            try:
-                return finish()
-            finally:
-                self._daemon.notice.rested()
+            return finish()
 
         self._does(effect, self._draw(self._side.faults.switch_ms), switched)
 
-    def _install(self, effect: effects.Install) -> events.Event:
-        return events.Installed(effect.id, self._store.install(effect))
+    def _install(self, effect: effects.Install, *, is_late: bool) -> events.Event:
+        return events.Installed(effect.id, self._store.install(effect, is_late=is_late))
 
     def _restore(self, effect: effects.Restore) -> events.Event:
         lineage, saved = self._store.restore(effect, self._next(effect))

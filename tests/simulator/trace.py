@@ -32,6 +32,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, Name
 from tests.simulator import accidents
 from tests.simulator.configuring import UnknownCommand, configured, millis
+from tests.simulator.exemptions import Exemption
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import Mount
 from tests.simulator.machine import Machine
@@ -41,6 +42,7 @@ from tests.simulator.replication import replicate
 from tests.simulator.swarm import views
 from tests.simulator.terminal import Operator
 from tests.simulator.twin import Twin
+from tests.simulator.verdict_day import VerdictDay
 from tests.simulator.world import World, pool_of
 
 RULE = "----"
@@ -117,6 +119,16 @@ class Script:
     def status(self, _: list[str]) -> None:
         for view in views(self.world).split("; "):
             self.world.say("", view)
+
+    def trial(self, words: list[str]) -> None:
+        """`trial MEMBER`: if `status` is OK there, the leader loses power (verdict_day.py)."""
+        VerdictDay(self.world, self.world.dice).try_on(self.machine(words[0]).name)
+
+    def excused(self, _: list[str]) -> None:
+        """Show which exemptions the referees have used so far."""
+        for exemption in Exemption:
+            if count := self.world.counters[exemption.counter]:
+                self.world.say("", f"{count} x {exemption.name}")
 
     # -- machines and processes ------------------------------------------------------------------
 
@@ -228,12 +240,19 @@ class Script:
             self.machine(name).replication.set(said)
 
     def state(self, words: list[str]) -> None:
-        """`state MEMBER kill-daemon|disk-full|disk-works|show|ACCIDENT` (accidents.py)."""
+        """`state MEMBER kill-daemon|pause-daemon|resume-daemon|disk-full|disk-works|show|ACCIDENT`.
+
+        accidents.py has the accidents.
+        """
         assert self.world.replicas is not None, "only in a pool with `copies`"
         side, what = self.world.replicas.sides[Name(words[0])], words[1]
         store = side.store
         if what == "kill-daemon":
             side.kill()
+        elif what == "pause-daemon" and side.daemon:
+            side.daemon.sigstop()
+        elif what == "resume-daemon" and side.daemon:
+            side.daemon.sigcont()
         elif what in {"disk-full", "disk-works"}:
             store.full = what == "disk-full"
         elif what == "show":
@@ -284,9 +303,12 @@ class Script:
         self.world.cut([(one, other), (other, one)])
 
     def one_way(self, words: list[str]) -> None:
-        """`one-way A B`: nothing that A says reaches B; B still reaches A."""
-        source, to = (self.machine(name).name for name in words)
-        self.world.faults = replace(self.world.faults, one_way_streams=True)
+        """`one-way A B [breaks]`: nothing that A says reaches B; B still reaches A.
+
+        With `breaks`, B reaches A only until their stream times out.
+        """
+        source, to = (self.machine(name).name for name in words[:2])
+        self.world.faults = replace(self.world.faults, one_way_streams="breaks" not in words)
         self.world.cut([(source, to)])
 
     def heal(self, _: list[str]) -> None:
@@ -427,6 +449,8 @@ COMMANDS: dict[str, Callable[[Script, list[str]], None]] = {
         Script.pool,
         Script.run,
         Script.status,
+        Script.trial,
+        Script.excused,
         Script.power_on,
         Script.power_off,
         Script.kill,

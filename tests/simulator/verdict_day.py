@@ -9,6 +9,9 @@ No verdict can know everything, so there are three allowances:
 1. Nobody reads `status` for `notice_ms` after a fault. So long, silence proves nothing.
 2. The loss may exceed the shown lag by `stale_ms`, because the lag's report may be on its way.
 3. A full HAD_STATE_DIR gets room at the trial if it has not refused a write yet.
+
+A member may need longer to notice a fault if it was frozen, or if a link is cut in one direction.
+exemptions.py has these two cases.
 """
 
 from random import Random
@@ -25,6 +28,7 @@ from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.contents import NOTHING, Content
 from tests.simulator.drawing import TIMINGS, draw_harmless, with_actions, with_timings
+from tests.simulator.exemptions import Exemption, excuse
 from tests.simulator.faults import EVENTS, Faults
 from tests.simulator.replica_chaos import ReplicaChaos
 from tests.simulator.replica_faults import REPLICA_EVENTS, ReplicaFaults, draw_replica_faults
@@ -168,7 +172,11 @@ class VerdictDay:
         if view := self.await_ok(longest_ms):
             self.world.counters[TURNED_OK] += not self._was_ok
             self.world.counters[UNREPAIRED] += self._is_unrepaired
-            self._try(view)
+            self.make_trial(view)
+
+    def try_on(self, name: Name) -> None:
+        if view := self._ok_on(name):
+            self.make_trial(view)
 
     def settle(self) -> None:
         """Wait for the new pool's first good verdict, and a little longer."""
@@ -185,7 +193,7 @@ class VerdictDay:
                 lag_ms = 1000 * max([row.replica.lag_seconds for row in view.members])
                 if lag_ms + 2 * LOOK_MS > limit or not self._ok_on(at, ahead_ms=2 * LOOK_MS):
                     world.counters[NEAR_LIMIT] += 1
-                    self._try(view)
+                    self.make_trial(view)
                     return
             world.run_for(LOOK_MS)
 
@@ -198,7 +206,7 @@ class VerdictDay:
 
     # -- the trial -------------------------------------------------------------------------------
 
-    def _try(self, view: StatusReply) -> None:
+    def make_trial(self, view: StatusReply) -> None:
         world, leader = self.world, Name(leaders(view)[0].member)
         self.is_over = True
         world.counters[TRIALS] += 1
@@ -206,10 +214,32 @@ class VerdictDay:
         world.say(view.answered_by, f"status is OK: {leader} leads; the lags in ms are {shown}")
         self._spare_unnoticed_disks()
         left, lost_at = self.pool.stores[leader].live, world.now
+        exemption = self._why_outdated(Name(view.answered_by))
         world.machines[leader].destroy()
         tree = self._await_start(lost_at)
+        if tree is None:
+            if exemption is None:
+                world.referees.broken("status was OK, but no scheduler starts without the leader")
+            excuse(world.counters, exemption)
+            return
         self._note_worst("wait after a trial, worst ms", tree.since - lost_at)
         self._judge_loss(tree.name, left, lost_at, shown.get(tree.name, 0))
+
+    def _why_outdated(self, name: Name) -> Exemption | None:
+        """Return why this member cannot know yet of a fault that another member shows."""
+        world, daemon = self.world, self.world.machines[name].daemon
+        awake = [one for one in world.machines.values() if one.daemon and not one.is_frozen]
+        if daemon is None or all(self._ok_on(one.name) for one in awake):
+            return None
+        wait_ms, cuts = notice_ms(world.referees.slowest, world.faults), world.network.cuts
+        if daemon.went_on_at > max(0, world.now - wait_ms):
+            return Exemption.VERDICT_AFTER_FREEZE
+        # The peer needs one wait to miss this member. If their stream breaks before the peer has
+        # said so, this member needs another wait to miss the peer.
+        for (source, to), since in cuts.items():
+            if source == name and (to, source) not in cuts and since > world.now - 2 * wait_ms:
+                return Exemption.VERDICT_BEHIND_CUT
+        return None
 
     def _spare_unnoticed_disks(self) -> None:
         for machine in self.world.machines.values():
@@ -217,7 +247,7 @@ class VerdictDay:
                 self.world.counters["full disks spared at a trial"] += 1
                 machine.disk.recover()
 
-    def _await_start(self, since: int) -> "Init":
+    def _await_start(self, since: int) -> "Init | None":
         world = self.world
         rules = replace(world.referees.slowest, replicates=True)
         until = since + bound_ms(rules, world.faults)
@@ -226,7 +256,7 @@ class VerdictDay:
             for tree in world.referees.running:
                 if tree.since > since:
                     return tree
-        return world.referees.broken("status was OK, but no scheduler starts without the leader")
+        return None
 
     def _judge_loss(self, name: Name, left: Content, lost_at: int, shown_ms: int) -> None:
         """Compare the files that the lost leader has `left` with those of the new scheduler."""
