@@ -37,7 +37,7 @@ from hadelect.cli.tables import Table
 from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
-from hadelect.core.queries.copies import UNKNOWN_LAG_SECONDS
+from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
 from hadelect.faults.fault import FaultSeverity
@@ -483,7 +483,7 @@ def _copy(row: MemberStatus) -> Text:
     if not row.reachable:
         return Text(f"was {text}")
     if row.replica.version and lag >= 1:
-        text += " (lag unknown)" if lag >= UNKNOWN_LAG_SECONDS else f" (-{age(lag)})"
+        text += " (lag unknown)" if lag_limits.is_unknown(lag * 1000) else f" (-{age(lag)})"
     if row.replica.HasField("fetched_percent"):
         text += f", copying {row.replica.fetched_percent}%"
     return Text(text, style="red" if row.replica.problem else "")

@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import chain, combinations, repeat
 
 from hadelect.core.fault_names import FaultName
-from hadelect.core.queries.copies import CRASH_LAG_MS, UNKNOWN_LAG_SECONDS
+from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.rows import could_lead, is_held_back, leaders, named
@@ -45,9 +45,10 @@ def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
     ]
     wanted = [row for row in able if not row.unready_because and (must_go or row.primary)]
     best = min(wanted, key=lambda row: row.replica.lag_seconds, default=None)
-    if best is None or (lag := best.replica.lag_seconds) * 1000 <= CRASH_LAG_MS:
+    if best is None or not lag_limits.is_worse_than_crash(best.replica.lag_seconds * 1000):
         return
-    lost = "all" if lag >= UNKNOWN_LAG_SECONDS else f"the last {lag:.0f} s"
+    lag = best.replica.lag_seconds
+    lost = "all" if lag_limits.is_unknown(lag * 1000) else f"the last {lag:.0f} s"
     text = (
         f"the scheduler stays on {leader.member}, because a move to {best.member} could lose {lost}"
         " of its changes; let that copy catch up, or accept the loss:"
@@ -102,9 +103,8 @@ def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
         return row.replica.needs_consent
     # An earlier release sends no `needs_consent`. So look for a missing copy or an unknown lag.
     is_elsewhere = any(one.replica.version for one in view.members)
-    return (
-        is_elsewhere and not row.replica.version
-    ) or row.replica.lag_seconds >= UNKNOWN_LAG_SECONDS
+    is_missing = is_elsewhere and not row.replica.version
+    return is_missing or lag_limits.is_unknown(row.replica.lag_seconds * 1000)
 
 
 def _unusable(row: MemberStatus) -> Fault:
@@ -117,7 +117,7 @@ def _unusable(row: MemberStatus) -> Fault:
         )
     if not row.replica.version:
         why = f"{name} has no copy of the state"
-    elif lag >= UNKNOWN_LAG_SECONDS:
+    elif lag_limits.is_unknown(lag * 1000):
         why = f"the lag of {name}'s copy is unknown"
     text = (
         f"{why}, so it could not take over; if no transfer is under way, see"

@@ -17,7 +17,7 @@ from enum import Enum
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.queries.copies import UNKNOWN_LAG_SECONDS
+from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Effect, Fault
@@ -450,7 +450,8 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
     told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
-        if allowed < lag < UNKNOWN_LAG_SECONDS and member not in told:
+        is_behind = lag_limits.is_too_long(lag * 1000, allowed * 1000)
+        if is_behind and not lag_limits.is_unknown(lag * 1000) and member not in told:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 

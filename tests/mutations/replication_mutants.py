@@ -8,8 +8,8 @@ REPLICATION = (
     Mutant(
         "the verdict forgets that the lag grows during a failover",
         "core/scheduler/start_gate.py",
-        " + growth_ms(missed_ms) >",
-        " >",
+        "after_ms=growth_ms(missed_ms)",
+        "after_ms=0",
         "status is OK, and then the start waits for a consent",
         tried(60, 100),
     ),

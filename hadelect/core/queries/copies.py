@@ -1,6 +1,7 @@
 """Says how old the copies of the state are now."""
 
 from hadelect.core.frozen import replace
+from hadelect.core.replication import lag_limits
 from hadelect.core.replication.versions import Replica
 from hadelect.core.state import PeerView, State
 from hadelect.core.vocabulary import (
@@ -16,10 +17,6 @@ from hadelect.core.vocabulary import (
 # when that ends, so 0 stays 0 as long as such a report would reach us.
 # Example with a lease of 10 s: a peer reports 2 s at 20.0, so at 23.0 we show 5 s. Had it reported
 # 0, we would show 0 until 25.0 (half a lease), and 6 s at 26.0.
-
-# A healthy standby is at most so far behind. An automatic move must not risk a greater loss.
-CRASH_LAG_MS = 5_000
-UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknown".
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:
@@ -70,6 +67,6 @@ def with_current_lag(
 
 def lag_in_words(lag_seconds: float, length: str = "") -> str:
     """Return a text such as `3.1 s behind`. If `length` is given, it replaces the `3.1 s`."""
-    if lag_seconds >= UNKNOWN_LAG_SECONDS:
+    if lag_limits.is_unknown(lag_seconds * 1000):
         return "lag unknown"
     return f"{length or f'{lag_seconds:.1f} s'} behind"

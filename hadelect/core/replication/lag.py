@@ -21,7 +21,7 @@ leader's message. And it is 0 for up to FRESH_MS after an idle leader has checke
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import hearsay, lineages, provenance, terms
+from hadelect.core.replication import hearsay, lag_limits, lineages, provenance, terms
 from hadelect.core.replication.effects import Fetch, Install
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Found
 from hadelect.core.replication.records import (
@@ -83,7 +83,8 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
     # Unlike `lag_ms`, this ignores that a silent head node may have led after us. In mode majority
     # the voters would have reported such a leader, and mode none never waits for a silent member.
     is_own = wrote_newest(state) and not is_other_state(state)
-    return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
+    lost_ms = state.lag.cut_ms if is_own else lag_ms(rules, state)
+    return lag_limits.is_too_long(lost_ms, rules.max_lag_ms)
 
 
 def growth_ms(missed_ms: Millis) -> Millis:

@@ -9,7 +9,7 @@ with the leader since their own start.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lineages
+from hadelect.core.replication import lag, lag_limits, lineages
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.records import LONG_AGO
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
@@ -30,7 +30,8 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
         return None
     # A head node that saw the last term end has had the chance to get its last writes.
     settled = state.writer.end_seen or state.consent.loss or state.shares_with or state.writes
-    is_getting_old = lag.lag_ms(rules, state) + rules.silent_ms > rules.max_lag_ms
+    lag_ms = lag.lag_ms(rules, state)
+    is_getting_old = lag_limits.is_too_long(lag_ms, rules.max_lag_ms, after_ms=rules.silent_ms)
     over = state.now >= state.began + rules.flush_ms or is_getting_old
     return None if settled or over else last.name
 

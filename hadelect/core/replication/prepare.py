@@ -16,7 +16,7 @@ REPLICATION_MAX_LAG.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lineages, provenance, terms, work
+from hadelect.core.replication import lag, lag_limits, lineages, provenance, terms, work
 from hadelect.core.replication.effects import ActionDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import LONG_AGO, Phase, Provenance
@@ -263,7 +263,7 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
 
 def loss_in_words(rules: ReplicationRules, state: State) -> str:
     length = lag.lag_ms(rules, state) if state.held else UNKNOWN_MS
-    if length >= UNKNOWN_MS:
+    if lag_limits.is_unknown(length):
         return "the changes of an unknown length of time"
     return f"at most the changes of {length / 1000:.1f} s"
 

@@ -24,11 +24,12 @@ from collections.abc import Iterator
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
-from hadelect.core.queries.copies import CRASH_LAG_MS, copy_of, lag_in_words, reported_copy
+from hadelect.core.queries.copies import copy_of, lag_in_words, reported_copy
 from hadelect.core.queries.leases import is_proven_over, leader_lives, longest_lease
 from hadelect.core.queries.peers import electors_heard, reaches
 from hadelect.core.queries.ranking import best_successor, candidates, turn_of
 from hadelect.core.queries.terms import credible, last_led, term_known_to
+from hadelect.core.replication import lag_limits
 from hadelect.core.replication.events import LeaderUpdate, Prepare
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
@@ -381,7 +382,7 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
     if copy.version is None:
         known = (state.replica, *(theirs for _, theirs in replicas(rules, state)))
         return any(one.version is not None for one in known)
-    return copy.lag_ms > rules.max_lag_ms
+    return lag_limits.is_too_long(copy.lag_ms, rules.max_lag_ms)
 
 
 def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
@@ -390,7 +391,7 @@ def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
     # A standby reads the lock only when it sends a Report. So it may see the leader's last renewal
     # up to `report_ms` late.
     missed_ms = Millis(promise_length(lease_ms) + (rules.report_ms if rules.uses_lock else 0))
-    runs_out = copy.lag_ms + growth_ms(missed_ms) > rules.max_lag_ms
+    runs_out = lag_limits.is_too_long(copy.lag_ms, rules.max_lag_ms, after_ms=growth_ms(missed_ms))
     if copy.needs_consent is None:  # Releases before 0.5.0 do not say.
         return runs_out or too_old(rules, state, copy)
     if copy.version is None:  # The first leader of a new pool needs no copy.
@@ -475,7 +476,9 @@ def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:
     scheduler has saved nothing in the last `unsaved_ms`, so the copy lacks nothing from that time.
     """
     theirs = copy_of(state, state.peer(to), state.now) if to is not None else None
-    if theirs is None or theirs.version is None or theirs.lag_ms <= CRASH_LAG_MS + unsaved_ms:
+    if theirs is None or theirs.version is None:
+        return ""
+    if not lag_limits.is_worse_than_crash(theirs.lag_ms - unsaved_ms):
         return ""
     return f"{to} has {age(theirs)}, so a move could lose more than a crash"
 

@@ -16,7 +16,7 @@ import grpc.aio
 from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
@@ -74,8 +74,10 @@ class Backups:
         lag_ms = replica.lag_ms
         if (leads and self.local.update.started) or replica.unreachable:
             lag_ms = max(lag_ms, self.driver.age_ms)
-        if lag_ms > self.driver.rules.max_lag_ms:
-            behind = "an unknown time" if lag_ms >= UNKNOWN_MS else f"{lag_ms / 1000:.0f} s"
+        if lag_limits.is_too_long(lag_ms, self.driver.rules.max_lag_ms):
+            behind = (
+                "an unknown time" if lag_limits.is_unknown(lag_ms) else f"{lag_ms / 1000:.0f} s"
+            )
             raise NoBackup(
                 f"the copy of {self.driver.rules.me} is stale: it may lack the changes of {behind},"
                 f" and REPLICATION_MAX_LAG allows {self.driver.rules.max_lag_ms / 1000:g} s; see"
