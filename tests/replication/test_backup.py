@@ -286,7 +286,9 @@ async def test_a_standby_is_stale_once_it_has_lost_the_leader(tmp_path: Path, fi
                     pass
         await its.say(told=pb.Told(term=64))
         await until(lambda: standby.daemon.driver.age_ms > 5000, 60)
-        assert "is stale" in await refused(standby, file)
+        refusal = await refused(standby, file)
+        assert "is stale" in refusal
+        assert members[0].name in refusal
 
 
 @pytest.mark.full

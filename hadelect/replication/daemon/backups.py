@@ -75,14 +75,7 @@ class Backups:
         if (leads and self.local.update.started) or replica.unreachable:
             lag_ms = max(lag_ms, self.driver.age_ms)
         if lag_limits.is_too_long(lag_ms, self.driver.rules.max_lag_ms):
-            behind = (
-                "an unknown time" if lag_limits.is_unknown(lag_ms) else f"{lag_ms / 1000:.0f} s"
-            )
-            raise NoBackup(
-                f"the copy of {self.driver.rules.me} is stale: it may lack the changes of {behind},"
-                f" and REPLICATION_MAX_LAG allows {self.driver.rules.max_lag_ms / 1000:g} s; see"
-                f" `{HADELECT} status`, or make the backup on another head node"
-            )
+            raise NoBackup(self._why_stale(lag_ms, [name for name, _ in replica.unreachable]))
         # The lag is checked first, because the `problem` of an old copy has advice for a start of
         # the scheduler, which does not help with a backup.
         if replica.problem:
@@ -92,6 +85,21 @@ class Backups:
         if leads and replica.hindrance in replica.warnings:
             raise NoBackup(replica.hindrance)
         return lag_ms
+
+    def _why_stale(self, lag_ms: Millis, away: list[Name]) -> str:
+        rules = self.driver.rules
+        behind = "an unknown time" if lag_limits.is_unknown(lag_ms) else f"{lag_ms / 1000:.0f} s"
+        stale = (
+            f"the copy of {rules.me} is stale: it may lack the changes of {behind}, and"
+            f" REPLICATION_MAX_LAG allows {rules.max_lag_ms / 1000:g} s"
+        )
+        if not away or self.local.update.leader is not None:
+            return f"{stale}; see `{HADELECT} status`, or make the backup on another head node"
+        return (
+            f"{stale}. A scheduler may have run on {' or '.join(away)}, whose replication daemon"
+            " does not answer. Start that daemon, or make the backup when the pool has a leader"
+            " again. While no scheduler runs here, you can also copy STATE_FILE with `cp -a`"
+        )
 
     async def _newest(self) -> KeptVersion:
         versions = await self.deps.worker.do(self.deps.store.versions)
