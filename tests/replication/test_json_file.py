@@ -1,6 +1,12 @@
 """The small files that the replication daemon writes in the background."""
 
+import pytest
+
+from hadelect.core.replication.effects import Note
+from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.store.json_files import JsonFile
+from tests.replication.daemons import running
+from tests.replication.test_state import alone
 
 
 async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
@@ -10,3 +16,17 @@ async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
     file.close()
     await file._writing
     assert not warnings
+
+
+@pytest.mark.ci
+async def test_a_clean_stop_writes_the_note_that_still_waits(tmp_path, monkeypatch):
+    async with running(alone(tmp_path)) as one:
+        notes, server = one.daemon.note_file, one.daemon._port_server
+        stop = server.stop
+
+        async def stop_with_a_last_note(grace):
+            await stop(grace)
+            notes.keep(Note(None, Millis(0), Term(64)))
+
+        monkeypatch.setattr(server, "stop", stop_with_a_last_note)
+    assert notes.read().highest_foreign == 64

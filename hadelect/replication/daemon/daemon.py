@@ -513,6 +513,7 @@ class Daemon:
         await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
         if self._http is not None:
             await in_a_thread(self._http.close)
+        await asyncio.gather(self.note_file.flush(), self.unsent.flush())
         self.note_file.close()
         self.unsent.close()
         self.setup.close()

@@ -38,6 +38,7 @@ from hadelect.system.files import write_whole
 # The format of both files. A file without the key `format` has format 1. A file of a later format
 # must be a JSON object with that key. New keys need no new number, as readers ignore unknown keys.
 FORMAT = 1
+FLUSH_SECONDS = 2.0
 
 T = TypeVar("T")
 
@@ -86,6 +87,11 @@ class JsonFile:
                 self._warn(failure)
             self._failure = failure
 
+    async def flush(self) -> None:
+        """Wait until all content is written, but not for a disk that hangs."""
+        if self._writing is not None:
+            await asyncio.wait([self._writing], timeout=FLUSH_SECONDS)
+
     def close(self) -> None:
         """Drop a write that has not begun, as a crash would."""
         self._waiting = []
@@ -129,6 +135,9 @@ class NoteFile:
 
     def keep(self, note: Note) -> None:
         self._file.write(put_note(note))
+
+    async def flush(self) -> None:
+        await self._file.flush()
 
     def close(self) -> None:
         self._file.close()
@@ -211,6 +220,9 @@ class UnsentMessages:
             self._messages.clear()
             self._file.write([])
         return messages
+
+    async def flush(self) -> None:
+        await self._file.flush()
 
     def close(self) -> None:
         self._file.close()
