@@ -228,8 +228,8 @@ REPLICATION = (
     Mutant(
         "who led last is written down when there is time",
         "core/replication/reports.py",
-        "    led = foreign != sent.note[1]",
-        "    led = False",
+        "    is_urgent = facts[1:] != sent.note[1:]",
+        "    is_urgent = False",
         "after a power failure, an old leader believes that it wrote last",
         test("core/replication/test_lag.py::test_a_later_leadership_is_stored_at_once"),
     ),

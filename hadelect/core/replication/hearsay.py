@@ -53,5 +53,10 @@ def adopt_end_of_leadership(
     if max(advert.leads, *known) < state.terms.last_start:
         return  # The peer reports the end of an earlier term.
     at = Millis(state.now - advert.idle_ms - late_ms)
+    # A peer that was cut off has lost the leader earlier than we have.
+    if terms.foreign_term(state) and state.lag.confirmed.at > at + rules.slow_beat_ms:
+        return
+    if ours.lost_at > state.began:
+        at = max(at, ours.lost_at)
     if not ours.end_seen or at > ours.lost_at + rules.slow_beat_ms:
         state.writer = replace(ours, lost_at=at, end_seen=advert.idle_ms > 0)

@@ -89,6 +89,8 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     record = found.provenance or from_catalog(rules, found.held, found.store)
     if found.held is not None and record.term < found.held.version.term:
         record = Provenance()  # The last run installed a version, but did not update the record.
+    if is_cloned(rules, found.lag or LagRecord(), record.term):
+        record = Provenance()
     if record.phase is Phase.COPY or found.rebooted:
         return record
     missed_end = record.phase is Phase.RUNNING and not found.in_use
@@ -96,6 +98,16 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     if missed_end or missed_start:
         return Provenance(record.term, Phase.RUNNING, record.gap or BreakCause.UNWATCHED)
     return record
+
+
+def is_cloned(rules: ReplicationRules, lag: LagRecord, term: Term) -> bool:
+    """Return whether our disk is a copy of the disk of the peer that led `term`.
+
+    The provenance is then that peer's, and the peer's scheduler may still be writing. The lag
+    record shows this, because it has the name of each leader.
+    """
+    is_peers = any(lag.match(peer).led == term for peer in rules.peers)
+    return is_peers and lag.match(rules.me).led < term
 
 
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:

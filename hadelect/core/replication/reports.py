@@ -168,10 +168,10 @@ def note(rules: ReplicationRules, state: Draft) -> None:
     sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None
     facts = (lacking, foreign, age < UNKNOWN_MS)
-    # A start elsewhere is rare, and is stored at once: the next run must not think that we led
-    # last.
-    led = foreign != sent.note[1]
-    news = led or (facts != sent.note and state.now >= sent.note_due)
+    # Two rare changes are stored at once. After a start elsewhere, the next run must not think that
+    # we led last. After our first copy, the next run must know the age of that copy.
+    is_urgent = facts[1:] != sent.note[1:]
+    news = is_urgent or (facts != sent.note and state.now >= sent.note_due)
     # The next run adds the note's age to its lag, so a low REPLICATION_MAX_LAG needs fresh notes.
     if news or state.now >= sent.note_due + min(rules.note_ms, rules.max_lag_ms // 4):
         state.sent = replace(sent, note=facts, note_due=Millis(state.now + rules.slow_beat_ms))

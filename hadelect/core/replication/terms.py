@@ -96,6 +96,16 @@ def update_writer(rules: ReplicationRules, state: Draft) -> None:
         state.writer = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
+def on_late_version(rules: ReplicationRules, state: Draft) -> None:
+    """Let the lag run until now, because a version has turned up long after we lost the leader.
+
+    A leader that needs no majority may have been cut off, and may have gone on writing. Its
+    replication daemon would say until when, but only its HAD has answered.
+    """
+    if is_abandoned(rules, state) and not state.had.update.is_certain:
+        state.writer = replace(state.writer, lost_at=state.now)
+
+
 def ended_at(state: State) -> Millis:
     """Return the latest time at which any scheduler of the pool may have written."""
     writer = state.writer

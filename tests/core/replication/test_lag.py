@@ -1,5 +1,7 @@
 """How old a copy may be: never younger than what is said."""
 
+from copy import deepcopy
+
 import pytest
 
 from hadelect.core.frozen import replace
@@ -1081,3 +1083,88 @@ def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
     standby.do_work()
     assert pool.live(B) == [1, 2]
     assert lag(pool, B) < 10_000
+
+
+def test_the_age_of_the_first_copy_is_stored_at_once() -> None:
+    pool = Pool()
+    pool.start()
+    pool.lead(A, FIRST)
+    pool.write(A, 1)
+    pool.stop(B)
+    pool.start(B, connect=False)
+    assert lag(pool, B) < FRESH_MS
+
+
+def test_a_standby_that_was_cut_off_does_not_end_the_lag_of_one_that_was_rebooted() -> None:
+    pool = leading()
+    pool.cut(A, C)
+    pool.cut(B, C)
+    pool.daemons[C].feed(events.LeaderUpdate(None))
+    pool.wait(30_000)
+    pool.stop(B)
+    pool.wait(1_000)
+    pool.write(A, 2)
+    pool.wait(20_000)
+    crashed(pool).start(B)
+    assert lag(pool, B) >= 20_000
+
+
+def test_the_lag_does_not_end_before_the_leader_was_last_heard_here() -> None:
+    pool = leading()
+    pool.daemons[A].blind = True
+    pool.cut(A, C)
+    pool.cut(B, C)
+    pool.daemons[C].feed(events.LeaderUpdate(None))
+    pool.wait(20_000)
+    pool.daemons[B].feed(events.HadGone())
+    crashed(pool).connect(B, C)
+    pool.wait(5_000)
+    assert lag(pool, B) == 20_000
+
+
+@pytest.mark.parametrize(("after_ms", "expected_ms"), [(1_000, 0), (20_000, 20_000)])
+def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_ms: int) -> None:
+    pool = crashed(leading())
+    pool.wait(after_ms)
+    pool.prepare(B, SECOND, Version(FIRST, 9, "unseen"))
+    assert lag(pool, B) == expected_ms
+
+
+# --- A head node whose disk is a copy of another head node's disk ---
+
+
+def with_clone(of: Name, *, is_writing: bool) -> Pool:
+    """Return a pool in which C has booted from a copy of that disk, and has no connection yet."""
+    pool = leading()
+    pool.stop(C)
+    if is_writing:
+        pool.daemons[A].write(2, settled=False)
+    pool.disks[C] = deepcopy(pool.disks[of])
+    pool.start(C, connect=False)
+    pool.tell(A, FIRST)
+    return pool
+
+
+@pytest.mark.parametrize("of", [A, B])
+@pytest.mark.parametrize("is_writing", [False, True])
+def test_a_clone_becomes_a_standby(of: Name, is_writing: bool) -> None:
+    pool = with_clone(of, is_writing=is_writing)
+    pool.connect(A, C)
+    pool.wait(6_000)
+    assert (lag(pool, C), pool.daemons[C].replica.ready) == (0, True)
+    assert pool.disks[C].held == pool.disks[A].held
+
+
+def test_a_clone_of_the_leader_takes_no_version_in_the_leaders_term() -> None:
+    pool = with_clone(A, is_writing=True)
+    pool.wait(6_000, settled=False)
+    assert pool.version(C) == pool.version(A)
+
+
+def test_a_clone_of_the_leader_does_not_shorten_the_lag_of_a_standby() -> None:
+    pool = with_clone(A, is_writing=False)
+    pool.connect(B, C)
+    pool.cut(A, B)
+    pool.write(A, 2)
+    pool.wait(8_000)
+    assert lag(pool, B) == 8_000

@@ -309,10 +309,11 @@ def test_who_led_last_and_lost_its_disk_says_nothing_of_what_is_missing() -> Non
 
 
 def test_who_slept_through_it_knows_nothing_of_its_age() -> None:
-    """HAD's peers name a version that this daemon never heard of."""
+    """HAD's peers name a version that this daemon never heard of. Its note is lost."""
     pool = leading()
     for name in (B, C):
         pool.stop(name)
+    pool.disks[B].note = Disk().note
     crashed(pool)
     pool.start(B)
     pool.tell(B, SECOND, started=False)
