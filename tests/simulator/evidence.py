@@ -64,7 +64,7 @@ class Evidence:
     def delivered(self, had: "Daemon", sender: Name, message: Message) -> None:
         if isinstance(message, (Alive, Leader)):
             leadership = self._history.leadership(sender, message.term)
-            self._remember(had, leadership).until = self._world.now
+            self._remember(had, leadership).until = leadership.heard_at = self._world.now
         elif isinstance(message, Report):
             self._contact(had, sender).last_at = self._world.now
         elif isinstance(message, Vote):
@@ -110,14 +110,16 @@ class Evidence:
 
     # -- what a member can know ------------------------------------------------------------------
 
-    def known_until(self, name: Name, leadership: Leadership) -> int:
+    def known_until(self, name: Name, leadership: Leadership, but: Name | None = None) -> int:
         """Return until when the records in the member's reach show that leader alive.
 
-        The result is NO_RECORD if no record of the leadership is in reach.
+        The result is NO_RECORD if no record of the leadership is in reach. The HAD of `but` is not
+        asked.
         """
         if leadership in self._in_lock and self._holds_lock(name):
             return NEVER
-        times = [self._remembered(name, other, leadership) for other in self._world.names]
+        asked = [other for other in self._world.names if other != but]
+        times = [self._remembered(name, other, leadership) for other in asked]
         times += [self._last_write(one, leadership) for one in self._contents_in_reach(name)]
         return max(times)
 

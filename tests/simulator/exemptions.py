@@ -20,6 +20,22 @@ class Exemption(Enum):
         "In mode none, two schedulers ran without knowing of each other, and the start continues"
         " one of them."
     )
+    LEADER_STAYED = (
+        "In mode none, the start continues a member that still led, without a scheduler, when the"
+        " other leader's scheduler last ran."
+    )
+    END_UNTOLD = (
+        "In mode none, the leader made the lost writes after the others last heard it, and its HAD"
+        " is in reach again, but its replication daemon is not."
+    )
+    OLDER_BRANCH = (
+        "In mode none, the loss is within the lag, and only a version with a lower number has some"
+        " of the lost writes."
+    )
+    IDLE_BEFORE_POWER_CUT = (
+        "The old leader starts after a power cut, its lag lasts until its last write, and it has"
+        " saved the lost writes."
+    )
     RESTORED = "The scheduler starts on the files that an operator has restored or adopted."
     EDITED = "Somebody changed the files of the last leader, and the scheduler starts on them."
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."

@@ -34,6 +34,8 @@ class Leadership:
         self.first: Content = NOTHING  # The leadership began on this content.
         self.content: Content = NOTHING  # Its scheduler left this content.
         self.until = 0  # Its scheduler could write until this time.
+        self.boot = 0  # Its machine's boot.
+        self.heard_at = -1  # Another member last received one of its heartbeats at this time.
         self.said_ms = 0  # Its member reported this lag before the leadership began.
         self.is_succeeded = False  # A scheduler started after its end, and could know of it.
         self.before_deletion: Content = NOTHING  # The last version of a state deleted under it.
@@ -92,6 +94,7 @@ class History:
         now = self._world.now
         if not leadership.has_begun:
             leadership.has_begun, leadership.began_at, leadership.first = True, now, content
+            leadership.boot = self._world.machines[leadership.name].boot
             self.begun.append(leadership)
         leadership.content, leadership.until, leadership.tree = content, now, tree
         leadership.before_deletion = NOTHING

@@ -152,21 +152,60 @@ class RefereeOfStarts:
                 return Exemption.TWO_HISTORIES
             if self._exemption_after(mine, live, rival):
                 return Exemption.TWO_HISTORIES
+        for stayed in self._stayed_beside(name, last):
+            if not self._fault(mine, live, stayed):
+                return Exemption.LEADER_STAYED
         return None
 
     def _exemption_after(
         self, mine: Leadership, live: Content, last: Leadership
     ) -> Exemption | None:
         """Return the exemption for a start that continues `last`, but lacks some of its writes."""
-        failed = self.next[mine.name].failed_sources
-        if self._certain_loss(mine, live, last) or self._copy_ignored(mine, live, last, failed):
+        name, failed = mine.name, self.next[mine.name].failed_sources
+        if self._certain_loss(mine, live, last):
             return None
-        if not self._lag_fault(mine, live, last, last.until):
+        is_within_lag = not self._lag_fault(mine, live, last, last.until)
+        if self._copy_ignored(mine, live, last, failed):
+            is_ignored = self._copy_ignored(mine, live, last, failed + self._older(name, live))
+            return Exemption.OLDER_BRANCH if is_within_lag and not is_ignored else None
+        if is_within_lag:
             return Exemption.TRANSFER_FAILED
-        heard_until = min(last.until, self._evidence.known_until(mine.name, last))
-        if self._may_split(mine.name) and not self._lag_fault(mine, live, last, heard_until):
-            return Exemption.BEYOND_A_SPLIT
+        for exemption, until in self._earlier_ends(name, last):
+            if not self._lag_fault(mine, live, last, min(last.until, until)):
+                return exemption
         return None
+
+    def _earlier_ends(self, name: Name, last: Leadership) -> list[tuple[Exemption, int]]:
+        """Return until when the lag must last, if the member cannot know when `last` has ended."""
+        evidence, contents = self._evidence, self._contents
+        ends: list[tuple[Exemption, int]] = []
+        if self._may_split(name):
+            ends.append((Exemption.BEYOND_A_SPLIT, evidence.known_until(name, last)))
+            heard_until = evidence.known_until(name, last, but=last.name)
+            is_silent = name != last.name and not evidence.can_fetch(name, last.name)
+            if is_silent and heard_until != NO_RECORD:
+                ends.append((Exemption.END_UNTOLD, heard_until))
+        if name == last.name and self._world.machines[name].boot != last.boot:
+            saved = self._pool.stores[name].catalog.asides
+            if any(contents.contains(one, last.content) for one in saved):
+                ends.append((Exemption.IDLE_BEFORE_POWER_CUT, contents.written_at(last.content)))
+        return ends
+
+    def _older(self, name: Name, live: Content) -> list[Name]:
+        """Return the members with a lower version than the one on which `name` starts."""
+        stores = self._pool.stores
+        held = stores[name].held
+        if held is None or stores[name].content != live or not self._may_split(name):
+            return []
+        return [
+            it for it, one in stores.items() if one.held and newer(held.version, one.held.version)
+        ]
+
+    def _stayed_beside(self, name: Name, last: Leadership) -> list[Leadership]:
+        """Return the leaderships without a scheduler that were still heard when `last` ended."""
+        since = max(last.began_at, last.until - self._evidence.grace_ms)
+        others = [one for one in self._history.begun if one.name != last.name and one.tree is None]
+        return [one for one in others if one.heard_at >= since and self._may_split(name)]
 
     def _rivals(self, name: Name, last: Leadership) -> list[Leadership]:
         """Return the other leaderships whose scheduler ran, and from which nobody took over."""

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.core.effects import Run
-from hadelect.core.events import Shutdown
+from hadelect.core.events import Drain, Shutdown
 from hadelect.core.replication.effects import Concern, Fetch
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
@@ -223,6 +223,73 @@ def test_after_a_split_a_start_must_have_all_of_one_side() -> None:
     pool.referees.history.begun[0].is_succeeded = True
     with pytest.raises(BrokenPromise, match="loses .* of cm2"):
         start(pool, CM3, before)
+
+
+def test_a_leader_without_a_scheduler_is_continued_only_while_it_is_heard() -> None:
+    pool = pool_with(mode=Arbitration.NONE)
+    history, copy = pool.referees.history, pool.stores[CM2].live
+    stayed = history.leadership(CM3, Term(66))
+    history.starts(stayed, copy, None)
+    pool.world.run_for(4_000)
+    stayed.heard_at = pool.world.now
+    with excused(pool, Exemption.LEADER_STAYED):
+        start(pool, CM2, copy)
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM2, pool.referees.contents.older(copy, 8))
+    pool.world.run_for(2_000)
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM2, copy)
+
+
+def test_the_old_leaders_replication_daemon_can_tell_the_end_of_its_term() -> None:
+    pool = pool_with(size=2, mode=Arbitration.NONE)
+    world = pool.world
+    world.machines[CM2].command(Drain(1, True, "maintenance"))
+    isolate(pool, CM1)
+    copy = behind(pool)
+    world.machines[CM1].command(Drain(2, True, "maintenance", force=True))
+    while world.leaders():
+        world.run_for(500)
+    world.heal()
+    world.run_for(5_000)
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM2, copy)
+    freeze_replication(pool, CM1)
+    with excused(pool, Exemption.END_UNTOLD):
+        start(pool, CM2, copy)
+
+
+@pytest.mark.parametrize("term", [1, 65])
+def test_only_a_lower_version_may_be_passed_over_and_only_within_the_lag(term: int) -> None:
+    pool = pool_with(mode=Arbitration.NONE)
+    pool.quiet = True
+    pool.world.run_for(3_000)
+    copy, said = pool.referees.contents.before(pool.stores[CM1].live), Replica(lag_ms=Millis(9_000))
+    pool.stores[CM2].catalog.held = Kept(Lineage(Version(Term(term), 1, digest_of(copy))), copy)
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM2, copy)
+    ignored = pytest.raises(BrokenPromise, match="within its reach has")
+    with ignored if term == 1 else excused(pool, Exemption.OLDER_BRANCH):
+        start(pool, CM2, copy, said)
+
+
+def test_after_a_power_cut_the_lag_must_last_until_the_last_write_and_that_must_be_saved() -> None:
+    pool = pool_with()
+    store, machine = pool.stores[CM1], pool.world.machines[CM1]
+    copy, said = behind(pool), Replica(lag_ms=Millis(4_000))
+    pool.quiet = True
+    pool.world.run_for(4_000)
+    machine.power_off()
+    machine.power_on()
+    with pytest.raises(BrokenPromise, match="it said lag 4000 ms"):
+        start(pool, CM1, copy, said)
+    store.catalog.asides.append(store.live)
+    with excused(pool, Exemption.IDLE_BEFORE_POWER_CUT):
+        start(pool, CM1, copy, said)
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM1, copy)
+    with pytest.raises(BrokenPromise, match="it said lag 4000 ms"):
+        start(pool, CM2, copy, said)
 
 
 def test_a_restore_excuses_only_the_start_on_the_restored_files() -> None:
