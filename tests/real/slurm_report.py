@@ -57,7 +57,10 @@ class Report:
             lost, finished = ({job["name"]: job for job in now[k]} for k in ("jobs", "finished"))
             doubted = {name for name, job in lost.items() if job["state"] == "UNKNOWN"}
             assert now["incomplete"] or not doubted
-            named = {name: lost if void[name] in ACTIVE else finished for name in void}
+            # A record may reach slurmdbd only when the old leader's cable is back. The job is then
+            # named from that leader's disk, where an array has only its plain id.
+            arrays = {name for name in void if "_[" in name and name.partition("_")[0] in lost}
+            named = {name: {*lost, *arrays} if void[name] in ACTIVE else finished for name in void}
             return {name: void[name] for name in void.keys() - doubted if name not in named[name]}
 
         until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
