@@ -188,6 +188,7 @@ def power_loss_of_both(judge, leader, standby):
     power_cut([leader, standby])
     leader.boot()
     standby.boot()
+    judge.matches.recovers(may_lose=False)  # Its advice must not wait for the schedd's verdict.
 
 
 @fault(may_lose=True, within=FAILOVER_SECONDS)
