@@ -81,10 +81,12 @@ async def write(daemon: StateStub, path: Path, faults: Iterable[Fault]) -> pb.Ba
         _check_place(path, map(Path, own.roots))
         with _replacing(path) as file:
             last = pb.BackupReply()
-            async for last in daemon.Backup(pb.BackupRequest(), timeout=SECONDS):
+            request = pb.BackupRequest(device=os.fstat(file.fileno()).st_dev)
+            async for last in daemon.Backup(request, timeout=SECONDS):
                 file.write(last.content)
             if not last.result.ok:
-                raise Failure(f"{NOT_WRITTEN}: {last.result.text}", Exit.REFUSED)
+                code = Exit.CANNOT_WRITE if last.result.lacks_room else Exit.REFUSED
+                raise Failure(f"{NOT_WRITTEN}: {last.result.text}", code)
     last.result.warnings.extend(_omissions(own, faults))
     return last.result
 

@@ -190,6 +190,11 @@ def _require_copy(pool: PoolView) -> None:
     metavar="ID",
     help="Give new jobs no id below ID. A pool that was set up anew since the backup needs this.",
 )
+@click.option(
+    "--accept-unsaved",
+    is_flag=True,
+    help="Go on even if the leader has no room for a saved copy of the present state.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore that is not finished.")
 @reason_option(required=True)
@@ -199,6 +204,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     name: str,
     member: str,
     next_job_id: int | None,
+    accept_unsaved: bool,
     yes: bool,
     cancel: bool,
     reason: str,
@@ -228,6 +234,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
         name=printable(name),  # A file's name need not be UTF-8.
         member=member,
         may_stop=yes,
+        unsaved=accept_unsaved,
         cancel=cancel,
         reason=reason,
         next_job_id=next_job_id,
@@ -316,13 +323,16 @@ def _confirm(what: str) -> None:
         raise Declined(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
     # asyncio's own handler would delay Ctrl-C until the question is answered.
-    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A lost terminal means no, too, so that the caller can clean up.
+    endings = signal.SIGINT, signal.SIGHUP, signal.SIGTERM
+    handlers = {one: signal.signal(one, signal.default_int_handler) for one in endings}
     try:
         agrees = click.confirm("Go on?", err=True)
-    except click.Abort:
+    except (click.Abort, KeyboardInterrupt, OSError):
         agrees = False
     finally:
-        signal.signal(signal.SIGINT, handler)
+        for one, handler in handlers.items():
+            signal.signal(one, handler)
     if not agrees:
         raise Declined("nothing was done", Exit.REFUSED)
 
@@ -339,7 +349,9 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
             f" head node where {REPLICATION_UNIT} runs",
             Exit.NO_ANSWER,
         )
-    wanted = pb.FetchCopyRequest(name=name, member=request.member, prefer_own=True)
+    wanted = pb.FetchCopyRequest(
+        name=name, member=request.member, prefer_own=True, unsaved=request.unsaved
+    )
     try:
         async with daemon_of(source) as daemon:
             fetched = await call(daemon, wanted, COMMAND_SECONDS)

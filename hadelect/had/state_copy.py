@@ -1,18 +1,19 @@
 """Saves a copy of the scheduler's state on the leader, before a drill or an upgrade."""
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
 import grpc.aio
 
 from hadelect.config.model import Config
+from hadelect.core.replication.room import Amount, lacking_for_copy
 from hadelect.net.transport import reason
 from hadelect.pb.control_pb2 import CommandReply
 from hadelect.pb.replication_pb2 import SaveRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.system.commands import run_command
+from hadelect.system.disks import disk_of
 from hadelect.system.files import sync_directory, sync_file
 from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
@@ -20,8 +21,6 @@ from hadelect.system.threads import in_a_daemon_thread
 # These files in HAD_STATE_DIR are the copies of a state that is not replicated.
 DRILL_ARCHIVE, UPGRADE_ARCHIVE = "drill.tar", "upgrade.tar"
 UPGRADE_SECONDS = 300.0  # After this time, the scheduler starts without a copy.
-# This many bytes must stay free, because the member stores its votes on the same disk.
-RESERVE = 16 << 20
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
 # `du` uses the same code if a file has vanished, which is harmless, and if a file cannot be read.
 # An unreadable file still fails the copy, because tar then exits with 2.
@@ -73,9 +72,9 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
     paths = [os.path.realpath(root, strict=True) for root in roots]
     sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()
     # The size is doubled, because tar pads each file.
-    needed = int(sizes[-1].split()[0]) * 2 + RESERVE
-    if needed > shutil.disk_usage(archive.parent).free:
-        raise OSError(f"{needed >> 20} MB must be free in {archive.parent}")
+    needed = Amount(int(sizes[-1].split()[0]) * 2, 1)
+    if lacking := lacking_for_copy(disk_of(archive.parent), needed):
+        raise OSError(f"{lacking} more must be free in {archive.parent}")
     new = archive.with_suffix(".new")
     try:
         new.touch(mode=0o600)

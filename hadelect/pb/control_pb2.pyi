@@ -376,7 +376,7 @@ class RestartRequest(_message.Message):
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class RestoreStateRequest(_message.Message):
-    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id")
+    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id", "unsaved")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     MAY_STOP_FIELD_NUMBER: _ClassVar[int]
@@ -385,6 +385,7 @@ class RestoreStateRequest(_message.Message):
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
     IS_BACKUP_FIELD_NUMBER: _ClassVar[int]
     NEXT_JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    UNSAVED_FIELD_NUMBER: _ClassVar[int]
     name: str
     member: str
     may_stop: bool
@@ -393,7 +394,8 @@ class RestoreStateRequest(_message.Message):
     operator: str
     is_backup: bool
     next_job_id: int
-    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., is_backup: _Optional[bool] = ..., next_job_id: _Optional[int] = ...) -> None: ...
+    unsaved: bool
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., is_backup: _Optional[bool] = ..., next_job_id: _Optional[int] = ..., unsaved: _Optional[bool] = ...) -> None: ...
 
 class DrillRequest(_message.Message):
     __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator", "failed")

@@ -521,8 +521,10 @@ class OrderReply(_message.Message):
     def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ...) -> None: ...
 
 class BackupRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("device",)
+    DEVICE_FIELD_NUMBER: _ClassVar[int]
+    device: int
+    def __init__(self, device: _Optional[int] = ...) -> None: ...
 
 class BackupReply(_message.Message):
     __slots__ = ("content", "result")
@@ -533,18 +535,20 @@ class BackupReply(_message.Message):
     def __init__(self, content: _Optional[bytes] = ..., result: _Optional[_Union[BackupResult, _Mapping]] = ...) -> None: ...
 
 class BackupResult(_message.Message):
-    __slots__ = ("ok", "text", "version", "lag_ms", "warnings")
+    __slots__ = ("ok", "text", "version", "lag_ms", "warnings", "lacks_room")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LAG_MS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_ROOM_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     version: str
     lag_ms: int
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., lag_ms: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    lacks_room: bool
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., lag_ms: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., lacks_room: _Optional[bool] = ...) -> None: ...
 
 class LoadBackupRequest(_message.Message):
     __slots__ = ("content",)
@@ -781,26 +785,32 @@ class BlocksPart(_message.Message):
     def __init__(self, pieces: _Optional[_Iterable[bytes]] = ..., packed: _Optional[bytes] = ..., sizes: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FetchCopyRequest(_message.Message):
-    __slots__ = ("name", "member", "dry_run", "prefer_own")
+    __slots__ = ("name", "member", "dry_run", "prefer_own", "release", "unsaved")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     PREFER_OWN_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    UNSAVED_FIELD_NUMBER: _ClassVar[int]
     name: str
     member: str
     dry_run: bool
     prefer_own: bool
-    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., dry_run: _Optional[bool] = ..., prefer_own: _Optional[bool] = ...) -> None: ...
+    release: bool
+    unsaved: bool
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., dry_run: _Optional[bool] = ..., prefer_own: _Optional[bool] = ..., release: _Optional[bool] = ..., unsaved: _Optional[bool] = ...) -> None: ...
 
 class FetchCopyReply(_message.Message):
-    __slots__ = ("ok", "text", "name")
+    __slots__ = ("ok", "text", "name", "warning")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     name: str
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    warning: str
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., name: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...
 
 class CopyRequest(_message.Message):
     __slots__ = ("asker", "name")

@@ -14,22 +14,16 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.core.fault_names import FaultName
+from hadelect.core.replication import room
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
 from hadelect.system.accounts import rights_of
 from hadelect.system.commands import run_command, start_process
+from hadelect.system.disks import disk_of
 from hadelect.system.paths import exists, real_path
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
-# A disk counts as full unless it has room for one save of the scheduler, and a margin with which a
-# planned move can finish. The margin is the size of another save, but within these bounds. The
-# replication daemon's catalog alone may take 4 MB of it.
-LEAST_MARGIN, MOST_MARGIN = 16 * MB, 32 * MB
-LEAST_FILES = 200
-# A warning comes if less than AMPLE_ROOM would be left after three saves, or if fewer than
-# AMPLE_FILES inodes are free.
-AMPLE_ROOM, AMPLE_FILES = 256 * MB, 1600
 UNITS = Path("/etc/systemd/system")
 SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
@@ -119,28 +113,22 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
 
     `bytes_to_save` is the size of one save of the scheduler.
     """
-    disk = os.statvfs(state)
-    # The blocks that are reserved for root are not counted, because a scheduler has its own user.
-    free = disk.f_bavail * disk.f_frsize
-    needed = bytes_to_save + min(max(bytes_to_save, LEAST_MARGIN), MOST_MARGIN)
-    # btrfs and CephFS have no limit on the number of files.
-    has_limit = disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
-    files = disk.f_favail if has_limit else AMPLE_FILES
-    if disk.f_flag & os.ST_RDONLY:
+    if os.statvfs(state).f_flag & os.ST_RDONLY:
         yield Obstacle(
             Severity.CANNOT_SAVE,
             f"the disk of {state} is read-only; see `dmesg`",
             FaultName.DISK_READ_ONLY,
         )
         return
-    # The texts give the limit instead of the free room, so that they do not change at every write.
-    ample = AMPLE_ROOM + 3 * bytes_to_save
-    for room, inodes, severity, what, name in (
-        (needed, LEAST_FILES, Severity.CANNOT_SAVE, "is full", FaultName.DISK_FULL),
-        (ample, AMPLE_FILES, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
+    disk = disk_of(state)
+    full, filling = room.full_below(bytes_to_save), room.filling_below(bytes_to_save)
+    for limit, severity, what, name in (
+        (full, Severity.CANNOT_SAVE, "is full", FaultName.DISK_FULL),
+        (filling, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
     ):
-        if free < room or files < inodes:
-            left = f"{room // MB} MB" if free < room else f"{inodes} inodes"
+        if lacking := disk.lacks(limit):
+            # The text gives the limit and not the free room, which changes at every write.
+            left = f"{limit.size // MB} MB" if lacking.size else f"{limit.entries} inodes"
             yield Obstacle(
                 severity, f"the disk of {state} {what}: less than {left} are free; make room", name
             )

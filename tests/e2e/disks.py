@@ -39,9 +39,9 @@ class Failure(Enum):
 
 
 class Disk:
-    def __init__(self, kind: str = "ext4") -> None:
+    def __init__(self, kind: str = "ext4", megabytes: int = 0) -> None:
         """Mounted at `path`, empty."""
-        self._kind = kind
+        self._kind, self._megabytes = kind, megabytes or KINDS[kind][0]
         self.path = RUN / f"{PREFIX}-{owner()}-disk{next(_count)}"
         self._image = image_of(self.path)
         self.path.mkdir()
@@ -69,6 +69,13 @@ class Disk:
         with contextlib.suppress(OSError):
             (self.path / "filler").unlink()
 
+    def leave_free(self, size: int) -> None:
+        """Let another program take all but `size` bytes, until `repair`."""
+        with (self.path / "filler").open("ab") as filler, contextlib.suppress(OSError):
+            wanted = max(1, filler.tell() + shutil.disk_usage(self.path).free - size)
+            filler.truncate(wanted)
+            os.posix_fallocate(filler.fileno(), 0, wanted)
+
     def unmount(self) -> None:
         """`path` is an empty directory then. Nobody may have a file of the disk open."""
         run("umount", str(self.path))
@@ -88,9 +95,9 @@ class Disk:
         _discard(self.path)
 
     def _make(self) -> None:
-        megabytes, made, _ = KINDS[self._kind]
+        _, made, _ = KINDS[self._kind]
         with self._image.open("wb") as image:
-            image.truncate(megabytes << 20)
+            image.truncate(self._megabytes << 20)
         run(f"mkfs.{self._kind}", *made, str(self._image))
         self.mount()
 

@@ -79,9 +79,9 @@ class Lab:
     def __getitem__(self, index: int) -> Host:
         return self.hosts[index]
 
-    def disk(self) -> Disk:
+    def disk(self, megabytes: int = 0) -> Disk:
         """A disk that fails on demand; a host gets it as part of its configuration."""
-        self._disks.append(Disk())
+        self._disks.append(Disk(megabytes=megabytes))
         return self._disks[-1]
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
 """`hadelect state restore` in a running pool: one command, on any member."""
 
+import fcntl
 import os
-import shutil
 import signal
 import subprocess
 from collections.abc import Callable
@@ -128,14 +128,37 @@ def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
 
 
 def failed_restore(pool: Replicas) -> tuple[Host, str]:
-    """A copy without any file passes the check, but is refused once the scheduler has ended."""
+    """Another process has the scheduler's lock, which shows only once the scheduler has ended."""
     leader, restore = after_rm_rf(pool)
-    hollow = leader.home / "state/replication/aside/hollow"
-    (hollow / "0.state").mkdir(parents=True)
-    (hollow / "why.json").write_text('{"because": "a trial", "taken_at": 0}')
-    said = typed(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
-    assert UNFINISHED in one_line(said)
+    with (leader.home / "state/state.lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        assert UNFINISHED in one_line(typed(leader, *restore, "--yes", code=1))
     return leader, restore[2]
+
+
+def test_a_copy_without_files_is_refused_before_the_stop(keyed: Replicated) -> None:
+    pool = keyed("majority")
+    leader, before = pool.running(), pool.lab.ran()
+    (pool.lab.peers(leader)[0].home / "state/replication/aside/hollow/0.state").mkdir(parents=True)
+    said = typed(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
+    assert "nothing to restore" in one_line(said)
+    pool.grown()
+    assert (pool.lab.ran().pid, is_paused(leader), pool.saved(leader)) == (before.pid, False, [])
+
+
+def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(keyed: Replicated) -> None:
+    pool = keyed("majority")
+    leader = pool.running(scripts=SCRIPTS)
+    typed(leader, "state", "backup", file := str(leader.home / "backup.tar"))
+    keyboard, terminal = os.openpty()
+    command, shown = leader.command("state", "restore", file, "--reason", "trial"), b""
+    with subprocess.Popen(command, stdin=terminal, stderr=terminal, env=environment()) as asking:
+        os.close(terminal)
+        while b"Go on?" not in shown:
+            shown += os.read(keyboard, 1000)
+        asking.send_signal(signal.SIGHUP)
+    os.close(keyboard)
+    assert not pool.saved(leader)
 
 
 def test_after_a_failure_nothing_starts_until_it_is_repeated(keyed: Replicated, mode: str) -> None:
@@ -151,9 +174,7 @@ def test_after_a_failure_nothing_starts_until_it_is_repeated(keyed: Replicated, 
     advice = says(standby, UNFINISHED, "NEGOTIATOR stopped")
     assert "hadelect restart" not in advice
     assert len(pool.ledger.began()) == starts
-    aside = leader.home / "state/replication/aside"
-    shutil.copytree(aside / good / "0.state", aside / "hollow/0.state", dirs_exist_ok=True)
-    assert "runs again" in typed(standby, *command_in(advice, "state restore hollow"))
+    assert "runs again" in typed(standby, *command_in(advice, f"state restore {good}"))
     pool.have_scripts(SCRIPTS)
     assert not is_paused(leader)
     pool.lab.never_two()

@@ -556,6 +556,17 @@ REPLICATION = (
         ),
     ),
     Mutant(
+        "a copy may take the room of the scheduler's next save",
+        "core/replication/room.py",
+        "max(self.floor, full.size)",
+        "max(self.floor, LEAST_MARGIN)",
+        "a loaded backup makes the disk full for a healthy scheduler",
+        test(
+            "core/replication/test_room_and_accidents.py"
+            "::test_a_copy_that_is_admitted_sets_off_no_other_rule"
+        ),
+    ),
+    Mutant(
         "consent to save nothing lasts for ever",
         "core/replication/results.py",
         "    if state.consent.unsaved:\n",

@@ -6,6 +6,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import effects as do
 from hadelect.core.replication import events as ev
 from hadelect.core.replication.events import Advert
+from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Lineage, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
@@ -35,6 +36,10 @@ class Decision:
 
 def boot(rules: ReplicationRules, found: ev.Found, now: Millis) -> Decision:
     return Decision(State(found.held), (do.Report(Replica()),))
+
+
+def outlook(state: State) -> Outlook:
+    return Outlook()
 
 
 def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:

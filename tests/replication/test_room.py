@@ -132,7 +132,7 @@ def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: boo
         _, small = with_versions_and_copies(place)
         before = files_of(small)
         small.queue.write_bytes(b"edited")
-        leave_free(small, 29 * MIB // 2 if enough else 13 * MIB)
+        leave_free(small, 31 * MIB // 2 if enough else 13 * MIB)
         if enough:
             small.store.snapshot(small.lineage_of(2), gap=BreakCause.EDITED)
             assert concerns(small) == {"1.1": "alarm", "1.3": "alarm"}
@@ -154,7 +154,7 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
         name = "1.2" if source == "copy" else "1.1"
         wanted = name if source == "copy" else small.store.versions()[-1].lineage.version
         files = saved_files(small, name)
-        leave_free(small, 29 * MIB // 2)
+        leave_free(small, 31 * MIB // 2)
         with pytest.raises(NoRoomToSaveError):
             small.store.restore(wanted, small.lineage_of(2))
         leave_free(small, RESERVE)

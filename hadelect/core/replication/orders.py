@@ -1,7 +1,7 @@
 """Handles the operator's commands `hadelect state accept`, `state restore` and `state adopt`."""
 
-from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, verdict
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication import lag, provenance, verdict
 from hadelect.core.replication.effects import Answer, Matter, Restore
 from hadelect.core.replication.events import Accept, AskRestore, Restored
 from hadelect.core.replication.records import Phase, Provenance
@@ -54,6 +54,27 @@ def on_accept(state: Draft, asked: Accept) -> None:
 
 
 # --- `state restore` and `state adopt` ---
+
+
+@frozen_struct
+class Outlook:
+    """What decides how much a restore will have to save. It always saves the held version."""
+
+    is_written: bool = False  # The scheduler runs here.
+    awaits_version: bool = False  # The live files have changes that will soon be a version.
+    saves_files: bool = False  # The live files have other changes, so they are saved too.
+    unsaved: bool = False  # An operator has allowed it to go on without a saved copy.
+
+
+def outlook(state: State) -> Outlook:
+    is_stuck = state.job.failures or state.live.missing or state.provenance.gap
+    takes_versions = state.writes and provenance.may_become_version(state) and not is_stuck
+    return Outlook(
+        is_written=state.activity is Activity.WRITING,
+        awaits_version=takes_versions and not state.clean,
+        saves_files=not takes_versions and not state.clean,
+        unsaved=bool(state.consent.unsaved),
+    )
 
 
 def on_ask_restore(state: Draft, asked: AskRestore) -> None:

@@ -364,6 +364,10 @@ def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
     return lag.lag_ms(rules, replace(state, now=now))
 
 
+def outlook(state: State) -> orders.Outlook:
+    return orders.outlook(state)
+
+
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
     """Return when `step` must be called with a Tick, even if no other event comes."""
     sent, had = state.sent, state.had

@@ -1,6 +1,7 @@
 """Carries out `hadelect state restore` on the leader, wherever the command was typed.
 
-1. The replication daemon fetches and verifies the copy. A failure up to here changes nothing.
+1. The replication daemon fetches and verifies the copy, and checks that it can restore the copy. A
+   failure up to here changes nothing.
 2. The restore is noted on disk (unfinished_restore.py), so no scheduler starts on this member.
 3. The pool is paused, so no scheduler starts on another member.
 4. The scheduler is stopped, and the replication daemon replaces its files.
@@ -43,6 +44,7 @@ from hadelect.system.threads import in_a_daemon_thread
 
 # The time limit of each call to the replication daemon, which may copy a whole state.
 DAEMON_SECONDS = 900.0
+RELEASE_SECONDS = 10.0
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
 
@@ -169,10 +171,15 @@ class Restorer:
                 f"this stops {self._scheduler} on {rules.me}, replaces its state by {copy.text},"
                 " and starts it again"
             )
-            text = _joined(text, self._harm, order.ids.before_start())
+            text = _joined(text, self._harm, copy.warning, order.ids.before_start())
             return RestoreResult(False, text, needs_consent=True)
-        noted = await self._keep_others_out(order)
-        await self._stop(order)
+        try:
+            await self._wait(may_stop, f"{self._scheduler} has not finished its start or stop")
+            noted = await self._keep_others_out(order)
+            await self._stop(order)
+        except StepFailed:
+            await self._release()
+            raise
         order.ids.record()
         wanted = RestoreRequest(
             version=copy.name, reason=request.reason, operator=request.operator, after_stop=True
@@ -180,11 +187,12 @@ class Restorer:
         restored = await self._ask_daemon(lambda daemon: daemon.Restore, wanted)
         if not restored.ok:
             raise StepFailed(f"{request.name} is not restored: {restored.text}")
-        return await self._go_on(order, noted, _joined(restored.text, self._harm))
+        return await self._go_on(order, noted, _joined(restored.text, copy.warning, self._harm))
 
     async def _cancel(self, order: Order) -> RestoreResult:
         if self._noted is None:
             raise StepFailed("no restore is unfinished")
+        await self._release()
         return await self._go_on(order, self._noted, "the restore is cancelled")
 
     def _serves(self) -> bool:
@@ -194,11 +202,20 @@ class Restorer:
     # --- The steps, each of which may raise StepFailed ---
 
     async def _fetch(self, request: RestoreStateRequest, *, dry_run: bool) -> FetchCopyReply:
-        wanted = FetchCopyRequest(name=request.name, member=request.member, dry_run=dry_run)
+        wanted = FetchCopyRequest(
+            name=request.name, member=request.member, dry_run=dry_run, unsaved=request.unsaved
+        )
         copy: FetchCopyReply = await self._ask_daemon(lambda daemon: daemon.FetchCopy, wanted)
         if not copy.ok:
             raise StepFailed(copy.text)
         return copy
+
+    async def _release(self) -> None:
+        """Let the replication daemon free what it has fetched, if that daemon answers."""
+        with contextlib.suppress(StepFailed, TimeoutError):
+            async with asyncio.timeout(RELEASE_SECONDS):
+                request = FetchCopyRequest(release=True)
+                await self._ask_daemon(lambda daemon: daemon.FetchCopy, request)
 
     async def _keep_others_out(self, order: Order) -> UnfinishedRestore:
         """Note the restore on disk and pause the pool, so that no member starts a scheduler."""

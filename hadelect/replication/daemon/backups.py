@@ -23,7 +23,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.local_had import LocalHad
-from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.files.manifest import InvalidFromPeer
 from hadelect.replication.network import root_order
 from hadelect.replication.network.accounts import account_faults, own_accounts
@@ -31,12 +31,14 @@ from hadelect.replication.network.transfer import OPEN_COST, TransferDeps, next_
 from hadelect.replication.network.wire import PART_BYTES, Account
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.backup_file import Backup, Manifest, archive
-from hadelect.replication.store.named_copy import Delivery
+from hadelect.replication.store.named_copy import Content, Delivery
+from hadelect.replication.store.saved_copies import LOADED
 from hadelect.replication.store.version_store import KeptVersion
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
 
 IDLE_SECONDS = 120.0  # A command that sends nothing for this long no longer blocks other restores.
+TAR_BYTES = 1024  # An entry's header and padding take about so much of a backup.
 
 
 class NoBackup(Exception):
@@ -53,14 +55,17 @@ class Backups:
 
     # --- Making a backup ---
 
-    async def send(self, context: Any) -> None:
+    async def send(self, request: pb.BackupRequest, context: Any) -> None:
         """Answer the gRPC call Backup with the bytes of a backup file, and then with the result."""
         try:
             lag_ms = self._require_fresh_copy()
-            result = await self._send(await self._newest(), context)
+            newest = await self._newest()
+            await self._require_room(newest, request.device)
+            result = await self._send(newest, context)
             result.lag_ms = lag_ms
         except (NoBackup, StoreError) as error:
-            result = pb.BackupResult(ok=False, text=str(error))
+            lacks_room = isinstance(error, NoRoomToSaveError)
+            result = pb.BackupResult(ok=False, text=str(error), lacks_room=lacks_room)
         await context.write(pb.BackupReply(result=result))
 
     def _require_fresh_copy(self) -> Millis:
@@ -108,6 +113,10 @@ class Backups:
             raise NoBackup("the state is empty")
         return newest
 
+    async def _require_room(self, kept: KeptVersion, device: int) -> None:
+        size, check = kept.size + kept.entries * TAR_BYTES, self.deps.store.restore_check
+        await self.deps.worker.do(lambda: check.admit_backup(size, device))
+
     async def _send(self, kept: KeptVersion, context: Any) -> pb.BackupResult:
         version = kept.lineage.version
         async with self.finder.exchange.opened(version) as items:
@@ -146,8 +155,11 @@ class Backups:
         def more() -> bytes:
             return asyncio.run_coroutine_threadsafe(_ask_for_more(context), loop).result()
 
+        def admit(content: Content) -> None:
+            asyncio.run_coroutine_threadsafe(self.finder.admit(content), loop).result()
+
         async with self.finder.one_at_a_time:
-            loading = in_a_daemon_thread("backup", lambda: self._load(more))
+            loading = in_a_daemon_thread("backup", lambda: self._load(more, admit))
             try:
                 return await asyncio.shield(loading)
             except (InvalidFromPeer, StoreError) as error:
@@ -155,13 +167,14 @@ class Backups:
             finally:  # The thread must have cleaned up before the next copy arrives.
                 await asyncio.gather(loading, return_exceptions=True)
 
-    def _load(self, more: Callable[[], bytes]) -> pb.LoadedBackup:
+    def _load(self, more: Callable[[], bytes], admit: Callable[[Content], None]) -> pb.LoadedBackup:
         config, backup = self.config(), Backup(more)
         manifest = backup.manifest
         if why := next(_misfits(manifest, config), ""):
             raise InvalidFromPeer(why)
+        admit(manifest.content)
         # Another command may be restoring the same file, so each gets a copy of its own.
-        name = f"backup-{manifest.version}-{secrets.token_hex(2)}"
+        name = f"{LOADED}{manifest.version}-{secrets.token_hex(2)}"
         because = "it was read from a backup for a restore"
         wanted = Delivery(name, because, manifest.content, manifest.made_at)
         named_copy.receive(self.deps.store, config.state_paths, wanted, backup.items())

@@ -7,17 +7,18 @@ head node. So all reachable head nodes are asked. If their copies differ, the op
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable
 from datetime import UTC, datetime
 
-from hadelect.core.replication.state import ReplicationRules
+from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.files.disk import GoneError, StoreError
+from hadelect.replication.daemon.driver import Driver
+from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError
 from hadelect.replication.network.copy_exchange import CopyExchange, Description
 from hadelect.replication.network.transfer import PeerError, TransferDeps
-from hadelect.replication.store.named_copy import Delivery
+from hadelect.replication.store.named_copy import Content, Delivery
+from hadelect.replication.store.saved_copies import FETCHED
 from hadelect.state_dir.unfinished_restore import restore_command
 from hadelect.system.text import printable
 
@@ -34,12 +35,10 @@ def utc_text(seconds: float) -> str:
 
 
 class CopyFinder:
-    def __init__(
-        self, exchange: CopyExchange, deps: TransferDeps, rules: Callable[[], ReplicationRules]
-    ) -> None:
+    def __init__(self, exchange: CopyExchange, deps: TransferDeps, driver: Driver) -> None:
         self.exchange = exchange
         self._deps = deps
-        self._rules = rules
+        self._driver = driver
         # Only one copy may arrive at a time, because all are received into the same directory.
         self.one_at_a_time = asyncio.Lock()
         self._pins: list[int] = []  # They protect the version to be restored from pruning.
@@ -51,30 +50,69 @@ class CopyFinder:
         return self._fetched_as if source == self._fetched else str(source)
 
     async def fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
-        """Find the requested copy and bring it here. A failure is returned in the reply."""
+        """Find the requested copy, bring it here, and check that it can be restored.
+
+        A failure is returned in the reply, and leaves nothing behind.
+        """
+        async with self.one_at_a_time:
+            if request.release:
+                await self.release()
+                return pb.FetchCopyReply(ok=True)
+            try:
+                return await self._fetch(request)
+            except (NoCopy, StoreError) as error:
+                if not request.dry_run:
+                    await self.release()
+                return pb.FetchCopyReply(ok=False, text=str(error))
+
+    async def _fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
+        copies = await self._find(request)
+        first, name = copies[0], ""
+        if request.dry_run:
+            is_here = first.member == self._driver.rules.me
+            warning = await self._check(request, request.name if is_here else "", first.content)
+        else:
+            name = await self._bring(request.name, copies)
+            warning = await self._check(request, name, first.content)
+        text = f"{printable(request.name)} of {utc_text(first.taken_at)}"
+        return pb.FetchCopyReply(ok=True, text=text, name=name, warning=warning)
+
+    async def _check(self, request: pb.FetchCopyRequest, name: str, content: Content) -> str:
+        """Return a warning or "", or raise NoCopy. `name` is "" if the copy is not here yet."""
+        check, outlook = self._deps.store.restore_check, self._driver.outlook
+        outlook = replace(outlook, unsaved=outlook.unsaved or request.unsaved)
+        source = await self.exchange.source_named(name) if name else None
         try:
-            async with self.one_at_a_time:
-                copies = await self._find(request)
-                name = "" if request.dry_run else await self._bring(request.name, copies)
-        except (NoCopy, StoreError) as error:
-            return pb.FetchCopyReply(ok=False, text=str(error))
-        text = f"{printable(request.name)} of {utc_text(copies[0].taken_at)}"
-        return pb.FetchCopyReply(ok=True, text=text, name=name)
+            return await self._deps.worker.do(
+                lambda: check.run(source, content.room, outlook, claims=not request.dry_run)
+            )
+        except StoreError as error:
+            raise NoCopy(f"on {self._driver.rules.me}, {error}") from None
+
+    async def admit(self, content: Content) -> None:
+        """Raise StoreError unless there is room for a temporary copy with this content."""
+        await self._deps.worker.do(lambda: self._deps.store.restore_check.admit(content.room))
 
     async def release(self) -> None:
         """Free what `fetch` has kept on this head node for a restore.
 
         A downloaded copy is deleted, because the head node that sent it still has it.
         """
-        store, fetched, self._fetched = self._deps.store, self._fetched, ""
+        fetched, self._fetched = self._fetched, ""
+        self.end_protection()
+        if fetched:
+            await self._forget(fetched)
+
+    def end_protection(self) -> None:
+        """Let the source of a restore be deleted again if room is short."""
+        store = self._deps.store
 
         def unpin() -> None:
             while self._pins:
                 store.read_only.unpin(self._pins.pop())
 
-        await self._deps.upload_worker.do(unpin)
-        if fetched:
-            await self._forget(fetched)
+        self._deps.upload_worker.begin(unpin)
+        self._deps.worker.begin(store.restore_check.release)
 
     async def _forget(self, name: str) -> None:
         with contextlib.suppress(StoreError):  # The copy may not exist.
@@ -88,7 +126,7 @@ class CopyFinder:
         Raise NoCopy if no head node has the copy, or if the copies differ. Also raise NoCopy if a
         copy is damaged or was edited, unless the operator has chosen its head node.
         """
-        rules, name = self._rules(), request.name
+        rules, name = self._driver.rules, request.name
         if request.member and request.member not in rules.members:
             listed = ", ".join(rules.members)
             raise NoCopy(f"{printable(request.member[:255])} has no copies; name one of {listed}")
@@ -118,7 +156,7 @@ class CopyFinder:
     async def _ask(self, member: Name, name: str) -> Description | str:
         """Return a description of the copy on `member`, or a sentence that says why none came."""
         try:
-            if member == self._rules().me:
+            if member == self._driver.rules.me:
                 return await self.exchange.describe_own(await self.exchange.source_named(name))
             copy = await self.exchange.describe(member, name)
         except StoreError as error:
@@ -139,9 +177,11 @@ class CopyFinder:
         failures = []
         for copy in copies:
             try:
-                if copy.member == self._rules().me:
+                if copy.member == self._driver.rules.me:
                     return await self._verify_own(name)
                 return await self._download(name, copy)
+            except NoRoomToSaveError as error:
+                raise NoCopy(f"on {self._driver.rules.me}, {error}") from None
             except (PeerError, StoreError) as error:
                 failures.append(f"{printable(name)} cannot be fetched from {copy.member}: {error}")
         raise NoCopy("; ".join(failures))
@@ -160,8 +200,9 @@ class CopyFinder:
 
     async def _download(self, name: str, copy: Description) -> str:
         plain = ODD_CHARACTERS.sub("-", name.rstrip("/").rpartition("/")[2])[:100]
-        here = f"fetched-{plain}"
+        here = f"{FETCHED}{plain}"
         await self._forget(here)  # An earlier run may have left a copy of this name.
+        await self.admit(copy.content)
         wanted = Delivery(here, f"it was fetched from {copy.member} for a restore", copy.content)
         await self.exchange.download(copy.member, name, wanted)
         self._fetched, self._fetched_as = here, name.rstrip("/").rpartition("/")[2]

@@ -26,6 +26,7 @@ from hadelect.core.replication.events import (
     Advert,
     Event,
     Found,
+    HadGone,
     Heard,
     PeerDown,
     PeerUp,
@@ -314,7 +315,7 @@ class Daemon:
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
         exchange = CopyExchange(ours, self.peers, deps, self.book.host, self.spec.roots)
-        self._finder = CopyFinder(exchange, deps, lambda: self.driver.rules)
+        self._finder = CopyFinder(exchange, deps, self.driver)
         self._answered = AnsweredAlarms(self.peers.restores, exchange, deps, self._on_alarm_ended)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
@@ -360,6 +361,8 @@ class Daemon:
         return self.setup.why_unsafe(replaces) or self.view.why_unsafe(replaces)
 
     def _on_had_event(self, event: Event) -> None:
+        if isinstance(event, HadGone):  # A restore that it had begun does not go on.
+            self._finder.end_protection()
         self.view.on_had_event()
         self.driver.submit(event)
 

@@ -16,6 +16,7 @@ from hadelect.core.replication.events import (
     Found,
     Tick,
 )
+from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Millis
@@ -38,6 +39,7 @@ class Core(Protocol):
         self, rules: ReplicationRules, state: Any, event: Event, now: Millis, /
     ) -> Decided: ...
     def wake_at(self, rules: ReplicationRules, state: Any, /) -> Millis: ...
+    def outlook(self, state: Any, /) -> Outlook: ...
     def lag_at(self, rules: ReplicationRules, state: Any, now: Millis, /) -> Millis: ...
 
 
@@ -90,6 +92,10 @@ class Driver:
     def age_ms(self) -> Millis:
         """Return how long ago the local copy was last known to have all writes of the pool."""
         return lag.age_ms(replace(self._state, now=boottime_ms()))
+
+    @property
+    def outlook(self) -> Outlook:
+        return Outlook(saves_files=True) if self._state is None else self._core.outlook(self._state)
 
     # --- Events ---
 

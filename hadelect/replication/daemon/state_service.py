@@ -282,6 +282,7 @@ FOLLOW_SECONDS = 1.0  # Follow waits at most this long for a change before it re
 REST_SECONDS = 0.2  # The shortest time between two replies of Follow.
 # A restore waits this long for HAD's news that the scheduler has ended, and checks this often.
 TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01
+LAST_VERSION_SECONDS = 300.0
 PAGE_BYTES = 256 * 1024
 VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
 
@@ -346,7 +347,7 @@ class StateService(StateServicer):
 
     async def Backup(self, request: pb.BackupRequest, context: Any) -> None:  # noqa: N802
         await _require_socket(context)
-        await self._backups.send(context)
+        await self._backups.send(request, context)
 
     # --- Commands ---
 
@@ -370,10 +371,12 @@ class StateService(StateServicer):
             return pb.OrderReply(ok=False, text="give a reason with --reason")
         if request.after_stop:
             await self._hear_of_stop()
+            await self._await_last_version()
         try:
             source = await self._worker.do(lambda: self._store.source_named(request.version))
             digest, position = await self._answered.before_restore(source)
         except StoreError as error:
+            await self.finder.release()
             return pb.OrderReply(ok=False, text=str(error))
         name = self.finder.name_in_pool(source)
         reply = await self._restore(source, reason(request.reason, request.operator))
@@ -394,6 +397,16 @@ class StateService(StateServicer):
             async with asyncio.timeout(TOLD_SECONDS):
                 while self._local.controllee_may_run and not self._local.update.stopped:  # noqa: ASYNC110 - LocalHad has no event for it.
                     await asyncio.sleep(TOLD_POLL_SECONDS)
+
+    async def _await_last_version(self) -> None:
+        """If room is short, wait until the scheduler's last writes are a version.
+
+        Otherwise the restore would need room to save both the held version and the live files.
+        """
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LAST_VERSION_SECONDS):
+                while self._store.restore_check.is_tight and self._driver.outlook.awaits_version:
+                    await self._view.change(REST_SECONDS)
 
     def adopt_if_ordered(self) -> None:
         """Begin to adopt the live files, if `hadelect activate` has left that order on disk.
@@ -420,6 +433,7 @@ class StateService(StateServicer):
             # If this fails, `status` goes on reporting an unfinished restore.
             with contextlib.suppress(OSError):
                 await self._worker.do(lambda: unfinished_restore.remove(self._state_dir))
+        if answer.ok or source is not None:
             await self.finder.release()
         await self._view.refreshed()
         text = answer.text

@@ -13,7 +13,7 @@ from tempfile import TemporaryFile
 from xxhash import xxh3_128_digest
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replication.room import MOST_RESERVE
+from hadelect.core.replication.room import may_cache
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Catalog, Row, Rows
 from hadelect.replication.files.disk import GoneError
@@ -39,6 +39,7 @@ from hadelect.replication.files.manifest import (
     digest_of,
     length_of,
 )
+from hadelect.system.disks import disk_of
 
 # --- Hash files block by block ---
 #
@@ -610,8 +611,7 @@ class BlockCache:
             if self._fd < 0:
                 with TemporaryFile(dir=self._directory) as file:
                     self._fd = os.dup(file.fileno())
-            room = os.fstatvfs(self._fd)
-            if room.f_bavail * room.f_frsize < self._written + MOST_RESERVE:
+            if not may_cache(disk_of(self._fd), self._written):
                 return False
             written = os.pwrite(self._fd, self._tail, self._written)
         except OSError:
@@ -669,8 +669,7 @@ class EarlyCopies:
             or root.shadow.stat(path) is not None
         ):
             return None
-        room = os.fstatvfs(root.parent)
-        if room.f_bavail * room.f_frsize < 2 * size + self._needed + MOST_RESERVE:
+        if not may_cache(disk_of(root.parent), 2 * size + self._needed):
             return None
         try:
             copy = self._copies[entry] = Copy(disk.create_nameless(root.parent))

@@ -11,7 +11,6 @@ import contextlib
 import errno
 import itertools
 import os
-import shutil
 from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 
@@ -19,9 +18,11 @@ from blake3 import blake3
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.room import Amount
 from hadelect.core.replication.versions import Version
 from hadelect.replication.files import disk
-from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, store_errors
+from hadelect.replication.files.blocks import DISK_PAGE
+from hadelect.replication.files.disk import GoneError, store_errors
 from hadelect.replication.files.file_tree import Root, Tree
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -40,6 +41,7 @@ from hadelect.replication.files.manifest import (
     version_digest,
 )
 from hadelect.replication.store.saved_copies import (
+    INCOMING,
     CopySource,
     Fill,
     SavedCopies,
@@ -50,10 +52,6 @@ from hadelect.replication.store.version_store import Store
 
 # The bytes of content in one item. The last piece of a file may be shorter.
 PIECE = RUN * BLOCK
-ENTRY_BYTES = 4096  # An entry takes about this many bytes on a disk, besides its content.
-RESERVE = 16 << 20  # This many bytes stay free, because HAD stores its votes on the same disk.
-# A peer's copy is in this directory until it is verified. It lies beside the saved copies.
-INCOMING = "incoming"
 
 # Each directory comes before its entries, and each file is followed by the pieces of its content.
 Item = EntryChange | bytes
@@ -66,6 +64,11 @@ class Content:
     digest: str
     entries: int
     size: int  # The sum of the sizes of its files, in bytes.
+
+    @property
+    def room(self) -> Amount:
+        """Return the most room that a copy takes, which begins a new page for each entry."""
+        return Amount(self.size + self.entries * DISK_PAGE, self.entries)
 
 
 class Tally:
@@ -157,7 +160,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
     """Store the stream of files `items` from a peer as a new saved copy.
 
     If the stream does not match `wanted.content`, raise InvalidFromPeer and leave nothing behind.
-    Also raises StoreError, and any error from reading `items`.
+    Also raises StoreError, and any error from reading `items`. Call RestoreCheck.admit() first.
     """
     home = store.copies.path.with_name(INCOMING)
     with store_errors(home), contextlib.ExitStack() as opened:
@@ -165,7 +168,6 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
         incoming = opened.enter_context(contextlib.closing(SavedCopies(home, tops)))
         for left_over in incoming.all():
             incoming.forget(left_over.name)
-        _require_room(home, wanted.content)
         entries = _checked_entries(items, wanted.content, len(roots))
         source = CopySource(wanted.name, wanted.content.size, entries, taken_at=wanted.taken_at)
         try:
@@ -177,12 +179,6 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
                 ) from error
             raise
         copy.path.rename(store.copies.path / copy.name)
-
-
-def _require_room(home: Path, content: Content) -> None:
-    needed = content.size + content.entries * ENTRY_BYTES + RESERVE
-    if (lacking := needed - shutil.disk_usage(home).free) > 0:
-        raise NoRoomToSaveError(f"{lacking} bytes more must be free in {home}: make room there")
 
 
 def _checked_entries(

@@ -1,15 +1,16 @@
 """Frees disk space for the store, and warns when a disk is nearly full.
 
-It deletes old versions first, and then saved copies without an alarm. Last of all, a leader gives
-up its shadow copy. core/replication/room.py says how much must stay free.
+It deletes temporary copies first, then old versions, and then saved copies without an alarm. Last
+of all, a leader gives up its shadow copy. core/replication/room.py says how much must stay free.
 
 To delete an old version, only the files with its old content are removed (files/blocks.py). That
 needs neither room nor a transaction, so it works on a full disk and in the middle of other work.
 StoreParts.prune() removes the version from the catalog later.
 """
 
+import contextlib
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from enum import Enum, auto
 from functools import partial
 from operator import attrgetter
@@ -17,7 +18,7 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import room
-from hadelect.core.replication.room import MIB, Disk
+from hadelect.core.replication.room import MIB, Amount, Disk
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE, Packs
 from hadelect.replication.files.catalog import NOTHING, Catalog, Rows
@@ -32,6 +33,7 @@ from hadelect.replication.store.saved_copies import (
     room_for,
 )
 from hadelect.replication.store.shadow import PACK_STEP, Shadow
+from hadelect.system.disks import disk_of
 
 NO_SHADOW = (
     "the second copy of {} was deleted to make room for the scheduler, because its disk is short"
@@ -60,6 +62,17 @@ class RoomReport:
     deleted_copies: tuple[str, ...]  # Since the last report.
 
 
+@frozen_struct
+class Claim:
+    """What a restore needs from its last check until its end."""
+
+    copy: str = ""
+    version: int = NOTHING
+    growth: Amount = Amount()  # Of the catalog and the shadow copy, on the disk of HAD_STATE_DIR.
+    unsaved: bool = False  # The operator lets it go on without a saved copy.
+    is_tight: bool = False  # There may be no room for one more saved copy than was planned.
+
+
 class Room:
     """Frees disk space. Its methods raise OSError."""
 
@@ -78,12 +91,25 @@ class Room:
         self.pins: Collection[int] = ()  # Peers are reading these versions.
         self.spared_versions: set[int] = set()  # The running work needs these versions.
         self.spared_copies: set[str] = set()  # The running work needs these saved copies.
+        self.claim = Claim()
+        self._set_aside = Amount()  # This room on the disk of HAD_STATE_DIR is treated as used.
         self.is_shadow_stopped = False  # For lack of room, snapshots do not update the shadow copy.
         # The versions whose content is only in the live files, because the shadow copy was stopped.
         # Each is whole only until the scheduler writes again.
         self.live_only: set[int] = set()
 
     # --- Making room before a write ---
+
+    @contextlib.contextmanager
+    def for_restore(self) -> Iterator[None]:
+        """Free the room that the restore has claimed, and keep saved copies and packs out of it."""
+        if self.claim.growth:
+            self._free(partial(room.lacking_for_growth, growth=self.claim.growth))
+        self._set_aside = self.claim.growth
+        try:
+            yield
+        finally:
+            self._set_aside = Amount()
 
     def for_pack(self, size: int) -> bool:
         """Return whether `size` bytes of overwritten content may be stored for the older versions.
@@ -98,32 +124,21 @@ class Room:
     def has_plenty_for(self, source: CopySource) -> bool:
         """Return whether a saved copy of `source` fits on the disk without making room short."""
         found = self._measure(self._store)
-        is_ample = found.free - source.size >= max(found.ample, room.LEAST_AFTER_COPY)
-        return is_ample and not room.inodes_lacking(found, source.count)
+        lacking = room.lacking_for_copy(found, Amount(source.size, source.count))
+        return found.free - source.size >= found.ample and not lacking
 
     def _for_copy(self, source: CopySource) -> None:
         """Make room for a saved copy of `source`, or raise NoRoomToSaveError.
 
-        Nothing is deleted if deleting cannot free enough bytes, because the old versions may be the
-        only means to restore the state.
+        Nothing is deleted if deleting cannot free enough, because the old versions may be the only
+        means to restore the state.
         """
-
-        def lacking(found: Disk) -> int:
-            return room.bytes_lacking_for_copy(found, source.size)
-
-        found = self._measure(self._store)
-        if not lacking(found) or not lacking(
-            self._after_all_deletions(found, self._first_needed())
-        ):
-            self._free(lacking, source.count)
-        found = self._measure(self._store)
-        if missing := lacking(found):
-            why = f"{_megabytes(missing)} more must be free"
-        elif missing := room.inodes_lacking(found, source.count):
-            why = f"{missing} more inodes must be free"
-        else:
-            return
-        raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
+        lacking = partial(room.lacking_for_copy, copy=Amount(source.size, source.count))
+        if lacking(self._measure(self._store)) and not lacking(self.at_best(self.claim)):
+            self._free(lacking)
+        if missing := lacking(self._measure(self._store)):
+            why = f"{missing} more must be free"
+            raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
 
     def for_patch(self, shadow: Shadow, patch: Patch) -> None:
         """Make room for the bytes that the update `shadow` adds to the shadow copy.
@@ -132,10 +147,11 @@ class Room:
         free enough. A snapshot or a restore may fill the disk further than other updates. Raises
         NoRoomForShadowError if the update does not fit.
         """
+        self._set_aside = Amount()
         _, entries, size = self._newest()
-        most = size + entries * DISK_PAGE + room.LEAST_AFTER_COPY
+        most = size + entries * DISK_PAGE + room.LEAST_MARGIN
         for device, root in {_device(root.parent): root for root in self._roots}.items():
-            at_worst = replace(_statvfs(root.parent), largest_file=size, state_entries=entries)
+            at_worst = replace(disk_of(root.parent), largest_file=size, state_entries=entries)
             if not room.bytes_lacking(at_worst, most) and not room.inodes_lacking(
                 at_worst, entries
             ):
@@ -170,7 +186,7 @@ class Room:
             found, packed = self._measure(self._store), self._packs.bytes_before(needed)
             if packed and not room.is_small_pack(found, packed):
                 self._drop_before(needed)
-        self._free(lacking, max(0, entries))
+        self._free(partial(_below_floor, size=growth, entries=max(0, entries)))
 
     def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> tuple[int, int]:
         """Return by about how many bytes and entries this update makes the shadow copy grow.
@@ -194,10 +210,11 @@ class Room:
 
     def is_shadow_in_the_way(self) -> bool:
         """Return whether the shadow copy takes room that a scheduler on this head node needs."""
-        return any(
+        is_crowded = any(
             root.shadow.stat(b"") and room.crowds_scheduler(self._measure(root.parent))
             for root in self._roots
         )
+        return is_crowded and not self.drop_temporary()
 
     def give_up_shadow(self) -> None:
         """Delete the shadow copy. Call this only if no accident has damaged the live files."""
@@ -220,9 +237,7 @@ class Room:
         size += entries * DISK_PAGE
         # `size` counts the holes of sparse files, so limit it to the bytes in use on the disk.
         return all(
-            room.is_ample(
-                found, min(size, found.size - found.free) + room.LEAST_AFTER_COPY, entries
-            )
+            room.is_ample(found, min(size, found.size - found.free) + room.LEAST_MARGIN, entries)
             for found in (self._measure(root.parent) for root in self._roots)
         )
 
@@ -230,11 +245,10 @@ class Room:
 
     def check(self) -> RoomReport:
         """Free space if the disk of HAD_STATE_DIR has too little, and return a report."""
-        self._free(lambda found: room.bytes_lacking(found, 0))
-        places = [(root.parent, root.path.parent) for root in self._roots]
-        places.append((self._store, self._copies.path.parent))
-        disks = {_device(fd): (self._measure(fd), path) for fd, path in places}
-        warnings = [_warning(*one) for one in disks.values() if not room.is_ample(one[0])]
+        if room.lacking_for_copy(self._measure(self._store), Amount()):
+            self.drop_temporary()
+        self._free(_below_floor)
+        warnings = [_warning(*one) for one in self.disks().values() if not room.is_ample(one[0])]
         self.is_shadow_stopped = self.is_shadow_stopped and not self._may_resume_shadow()
         if self.is_shadow_stopped:
             warnings.append(NO_SHADOW.format(self._roots[0].path))
@@ -244,27 +258,33 @@ class Room:
 
     # --- Freeing ---
 
-    def _free(self, lacking: Callable[[Disk], int], entries: int = 0) -> None:
-        """Delete old versions, and then saved copies without an alarm, until there is enough room.
-
-        `lacking` returns how many bytes must still be freed on the disk. There is enough room when
-        it returns 0, and the disk has inodes for `entries` more files.
-        """
-
-        def is_enough() -> bool:
-            found = self._measure(self._store)
-            return not lacking(found) and not room.inodes_lacking(found, entries)
-
-        self._drop_versions(lacking)
-        for copy in () if is_enough() else self._deletable():
-            self._copies.forget(copy.name)
-            self._deleted_copies.append(copy.name)
-            if is_enough():
+    def _free(self, lacking: Callable[[Disk], Amount]) -> None:
+        """Delete old versions, and then saved copies without an alarm, until nothing is lacking."""
+        self._drop_versions(lambda found: lacking(found).size)
+        for copy in self._deletable() if lacking(self._measure(self._store)) else ():
+            self._delete(copy)
+            if not lacking(self._measure(self._store)):
                 return
+
+    def temporary(self) -> list[SavedCopy]:
+        """Return the temporary copies that no restore has claimed."""
+        return [copy for copy in self._deletable() if copy.is_temporary]
+
+    def drop_temporary(self) -> bool:
+        """Delete the unclaimed temporary copies, and return whether there were any."""
+        for copy in (copies := self.temporary()):
+            self._delete(copy)
+        return bool(copies)
+
+    def _delete(self, copy: SavedCopy) -> None:
+        self._copies.forget(copy.name)
+        self._deleted_copies.append(copy.name)
 
     def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
         """Delete the oldest unused versions until `lacking` returns 0. Return whether it does."""
         if not lacking(self._measure(self._store)):
+            return True
+        if self.drop_temporary() and not lacking(self._measure(self._store)):
             return True
         first = self._first_needed()
         numbers = [one.id for one in reversed(self._catalog.versions()) if one.id <= first]
@@ -288,27 +308,41 @@ class Room:
         or the making of a saved copy needs it.
         """
         sides = self._catalog.version_of(0), self._catalog.version_of(1)
-        needed = (*sides, *tuple(self.pins), *self.spared_versions)
+        needed = (*sides, *tuple(self.pins), *self.spared_versions, self.claim.version)
         return min(filter(None, needed), default=0)
 
     def _deletable(self) -> list[SavedCopy]:
         """Return the saved copies that may be deleted to make room, in the order of deletion.
 
-        These are the copies without an alarm that the running work does not need. Routine copies
-        (those of a Series) come before the others. Within each group, the oldest comes first.
+        These are the copies without an alarm that the running work does not need. Temporary copies
+        come first, and then those of a Series. Within each group, the oldest comes first.
         """
-        copies = [one for one in self._copies.all() if not one.alarms]
-        copies = [one for one in copies if one.name not in self.spared_copies]
-        return sorted(copies, key=lambda copy: copy.series is None)
+        spared = {*self.spared_copies, self.claim.copy}
+        copies = [one for one in self._copies.all() if not one.alarms and one.name not in spared]
+        return sorted(copies, key=lambda copy: (not copy.is_temporary, copy.series is None))
 
-    def _after_all_deletions(self, found: Disk, needed: int) -> Disk:
+    def at_best(self, claim: Claim) -> Disk:
+        """Return the disk of HAD_STATE_DIR after all deletions that `claim` allows."""
+        needed = min(filter(None, (self._first_needed(), claim.version)), default=NOTHING)
+        return self._after_all_deletions(self._measure(self._store), needed, claim.copy)
+
+    def _after_all_deletions(self, found: Disk, needed: int, spared: str = "") -> Disk:
         """Return `found` as if the deletable copies and the versions before `needed` were gone."""
-        copies = list(map(self._copies.room_taken, self._deletable()))
-        free = found.free + sum(size for size, _ in copies) + self._packs.bytes_before(needed)
-        inodes = found.free_inodes + sum(count for _, count in copies)
-        return replace(found, free=free, free_inodes=inodes)
+        copies = [copy for copy in self._deletable() if copy.name != spared]
+        return self.without(found, copies).with_more(self._packs.bytes_before(needed), 0)
+
+    def without(self, found: Disk, copies: list[SavedCopy]) -> Disk:
+        for copy in copies:
+            found = found.with_more(*self._copies.room_taken(copy))
+        return found
 
     # --- Measuring ---
+
+    def disks(self) -> dict[int, tuple[Disk, Path]]:
+        """Return each disk of the state or the store, and a path on it, by its device number."""
+        places = [(root.parent, root.path.parent) for root in self._roots]
+        places.append((self._store, self._copies.path.parent))
+        return {_device(fd): (self._measure(fd), path) for fd, path in places}
 
     def _measure(self, fd: int) -> Disk:
         device = _device(fd)
@@ -318,7 +352,7 @@ class Room:
         has_state = any(_device(root.parent) == device for root in self._roots)
         _, entries, size = self._newest() if has_state else (NOTHING, 0, 0)
         return replace(
-            _statvfs(fd),
+            disk_of(fd).with_more(-self._set_aside.size, -self._set_aside.entries),
             largest_file=largest,
             state_bytes=size + entries * DISK_PAGE,
             state_entries=entries,
@@ -367,13 +401,8 @@ def _fits(found: Disk, growth: int, entries: int, patch: Patch) -> bool:
     return room.may_grow(found, growth, entries, is_own=patch in {Patch.SNAPSHOT, Patch.RESTORE})
 
 
-def _statvfs(fd: int) -> Disk:
-    found = os.fstatvfs(fd)
-    size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
-    if not size:  # The file system has no limit, or does not tell it.
-        size = free = 1 << 62
-    has_limit = 0 <= found.f_favail <= found.f_files  # CephFS has no limit of inodes.
-    return Disk(size, free, 0, found.f_files * has_limit, found.f_favail)
+def _below_floor(found: Disk, size: int = 0, entries: int = 0) -> Amount:
+    return Amount(room.bytes_lacking(found, size), room.inodes_lacking(found, entries))
 
 
 def _device(fd: int) -> int:

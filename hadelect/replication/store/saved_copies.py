@@ -51,6 +51,9 @@ WHY = "why.json"
 FORMAT = 1
 PARTIAL = ".partial"
 PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}
+LOADED, FETCHED = "backup-", "fetched-"  # The prefixes of temporary copies.
+# A temporary copy is in this directory until it is verified. It lies beside the saved copies.
+INCOMING = "incoming"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +79,11 @@ class SavedCopy:
         if self.concern is not Concern.KEPT:
             return Series.LEFTOVER if self.concern is Concern.LEFTOVER else None
         return next((one for one, prefix in PREFIXES.items() if self.name.startswith(prefix)), None)
+
+    @property
+    def is_temporary(self) -> bool:
+        """Return whether a restore has brought this copy here from a file or from a peer."""
+        return not self.alarms and self.name.startswith((LOADED, FETCHED))
 
     def is_named(self, name: str) -> bool:
         return name.rstrip("/") in {self.name, str(self.path)}

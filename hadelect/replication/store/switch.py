@@ -248,9 +248,7 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
     Call this within exclusive_lock(). Raises EmptyStateError if the saved copy has only
     directories, GoneError if it changes meanwhile, and OSError.
     """
-    found = (one for tree in trees for _, one in tree.walk())
-    if all(stat.S_ISDIR(one.st_mode) for one in found):
-        raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
+    require_files(trees)
     try:
         with parts.catalog.transaction():
             snapshot = SnapshotTaker(parts, trees=trees)
@@ -266,6 +264,12 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
     with contextlib.closing(OpenFile()) as file:
         _patch_and_switch(parts, shadow, _blocks_in(trees, file))
     return lineage
+
+
+def require_files(trees: list[Tree]) -> None:
+    """Raise EmptyStateError if the file `trees` of a saved copy have only directories."""
+    if all(stat.S_ISDIR(found.st_mode) for tree in trees for _, found in tree.walk()):
+        raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
 
 
 def repair_version(parts: StoreParts, held: VersionRow) -> None:

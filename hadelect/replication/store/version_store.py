@@ -53,8 +53,9 @@ from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
+from hadelect.replication.store.restore_check import RestoreCheck
 from hadelect.replication.store.room import Room, RoomReport
-from hadelect.replication.store.saved_copies import CopySource, SavedCopies, SavedCopy
+from hadelect.replication.store.saved_copies import INCOMING, CopySource, SavedCopies, SavedCopy
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
 from hadelect.replication.store.snapshot import (
@@ -146,6 +147,8 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         held.callback(reader.forget)
         caches = BlockCache(directory), EarlyCopies(trees)
         copies = held.enter_context(closing(SavedCopies(directory / "aside", trees)))
+        if is_dir(directory / INCOMING):  # Opening it removes a copy that had arrived in part.
+            SavedCopies(directory / INCOMING, trees).close()
         room = Room(catalog, trees, packs, copies)
         watches = held.enter_context(closing(Watches(trees, options.habits.append_only)))
         parts = StoreParts(
@@ -281,6 +284,7 @@ class Store:
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
         self._saver = Saver(parts)
+        self.restore_check = RestoreCheck(parts, lambda: self.why_unsafe(True))
         self.watches = parts.watches
         self._last_writes = LastWrites(parts, JobFiles(options.habits).directories)
         self.read_only = ReadOnlyStore(
@@ -791,7 +795,7 @@ class Store:
         return [
             KeptVersion(one.lineage, one.taken_at, one.entries, one.size, one.id == live)
             for one in taken
-            if one.id in kept or one.id == live
+            if one.id in kept or one.id in {live, self._parts.room.claim.version}
         ]
 
     def entries(self, version: Version) -> Iterator[EntryChange]:
@@ -821,7 +825,11 @@ class Store:
         def name(digest: str) -> Lineage:
             return as_break(lineage_of(digest), BreakCause.RESTORED)
 
-        with self._replacing("STATE_FILE or its second copy", unsaved=unsaved):
+        unsaved = unsaved or parts.room.claim.unsaved
+        with (
+            self._replacing("STATE_FILE or its second copy", unsaved=unsaved),
+            parts.room.for_restore(),
+        ):
             self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:

@@ -5,20 +5,19 @@ import math
 import os
 import re
 import shlex
-import shutil
 from collections import defaultdict
 from pathlib import Path
 from typing import ClassVar
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
+from hadelect.core.replication.room import AMPLE_SAVES
 from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
+from hadelect.system.disks import disk_of
 from hadelect.system.paths import exists
-
-COPIES = 3  # Compacting and replicating a journal needs room for this many more copies of it.
 
 
 class CondorService(Service):
@@ -87,8 +86,11 @@ def journal_obstacles(journal: Path, *, leads: bool) -> list[Obstacle]:
     """
     found = list(disk_obstacles(journal.parent, 0))
     size = journal.stat().st_size if exists(journal) else 0
-    if not found and shutil.disk_usage(journal.parent).free < COPIES * size:
-        text = f"the disk of {journal} has no room for {COPIES} more copies of that file; make room"
+    if not found and disk_of(journal.parent).free < AMPLE_SAVES * size:
+        text = (
+            f"the disk of {journal} has no room for {AMPLE_SAVES} more copies of that file;"
+            " make room"
+        )
         found.append(Obstacle(Severity.WARNING, text, FaultName.DISK_FILLING))
     if user := locked_out_owner(journal):
         text = (

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import accidents, room, saving
 from hadelect.core.replication.accidents import Losses, Shrunk
 from hadelect.core.replication.effects import Concern, Save
-from hadelect.core.replication.room import MIB, Disk, Series
+from hadelect.core.replication.room import MIB, Amount, Disk, Series
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Millis
 
@@ -71,8 +71,8 @@ def test_the_floor_has_room_for_the_largest_file() -> None:
     assert (VAR.reserve, VAR.floor, VAR.ample) == (60 * MIB, 260 * MIB, 460 * MIB)
     assert Disk(1 << 40, 0).ample == 2 * room.MOST_RESERVE
     assert [room.bytes_lacking(VAR, size * MIB) for size in (1, 240, 241)] == [0, 0, MIB]
-    assert room.bytes_lacking_for_copy(VAR, 241 * MIB) == MIB
-    assert room.bytes_lacking_for_copy(Disk(32 * MIB, 16 * MIB), MIB) == MIB
+    assert room.lacking_for_copy(VAR, Amount(241 * MIB)).size == MIB
+    assert room.lacking_for_copy(Disk(32 * MIB, 16 * MIB), Amount(MIB, 9)) == Amount(MIB)
     assert [room.inodes_lacking(VAR, entries) for entries in (50, 51)] == [0, 1]
     assert room.inodes_lacking(replace(VAR, inodes=0, free_inodes=0), 51) == 0
     assert [room.is_small_pack(VAR, size * MIB) for size in (7, 8)] == [True, False]
@@ -129,3 +129,34 @@ def test_only_a_large_second_copy_crowds_the_scheduler() -> None:
 )
 def test_a_standby_leaves_inodes_for_a_start(free: int, is_own: bool, may: bool) -> None:
     assert room.may_grow(replace(BUSY, free_inodes=free), 0, 100, is_own=is_own) is may
+
+
+@pytest.mark.parametrize("size", [64, 512, 1 << 20])
+@pytest.mark.parametrize("largest", [0, 8, 24, 1000])
+def test_a_copy_that_is_admitted_sets_off_no_other_rule(size: int, largest: int) -> None:
+    full, copy = replace(BUSY, size=size * MIB, free=0, free_inodes=0), Amount(9 * MIB, 99)
+    full = replace(full, largest_file=largest * MIB)
+    for rule in (room.lacking_for_copy, room.lacking_for_command):
+        left = rule(full, copy).beyond(copy)
+        after = full.with_more(left.size, left.entries)
+        assert not after.lacks(room.full_below(largest * MIB))
+        assert not room.bytes_lacking(after, 0)
+        assert not room.inodes_lacking(after, 0)
+        assert not room.crowds_scheduler(after)
+
+
+@pytest.mark.parametrize("growth", [Amount(), Amount(MIB, 1), Amount(900 * MIB, 50_000)])
+def test_the_second_copy_may_grow_as_a_restore_was_promised(growth: Amount) -> None:
+    full = replace(BUSY, free=0, free_inodes=0)
+    freed = room.lacking_for_growth(full, growth)
+    disk = full.with_more(freed.size, freed.entries)
+    assert room.may_grow(disk, growth.size, growth.entries, is_own=True)
+
+
+def test_a_cache_leaves_the_largest_reserve() -> None:
+    assert [room.may_cache(VAR, size * MIB) for size in (372, 373)] == [True, False]
+
+
+def test_an_amount_is_rounded_up_for_people() -> None:
+    amounts = Amount(1), Amount(0, 2), room.filling_below(MIB)
+    assert list(map(str, amounts)) == ["1 MiB", "2 inodes", "259 MiB and 1600 inodes"]

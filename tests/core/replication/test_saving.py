@@ -2,9 +2,10 @@
 
 import pytest
 
-from hadelect.core.replication import events, saving
+from hadelect.core.replication import events, policy, saving
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure
+from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
 from tests.core.replication.policies import A, B, C, Pool, said, term, warned
@@ -234,6 +235,18 @@ def test_without_room_to_save_a_leader_takes_no_break() -> None:
     assert "--accept-unsaved" in pool.daemons[A].replica.problem
     waive(pool, A)
     assert (pool.live(B), pool.saved(B)) == ([2], [([1], ALARM)])
+
+
+def test_a_restore_plans_to_save_the_live_files_only_if_they_get_no_version() -> None:
+    pool = leading()
+    leader = pool.daemons[A]
+    leader.write(2)
+    assert policy.outlook(leader.state) == Outlook(is_written=True, awaits_version=True)
+    pool.run()
+    assert policy.outlook(leader.state) == Outlook(is_written=True)
+    leader.lose_live()
+    pool.run()
+    assert policy.outlook(leader.state) == Outlook(is_written=True, saves_files=True)
 
 
 def test_without_room_to_save_an_adoption_is_refused_with_the_remedy() -> None:

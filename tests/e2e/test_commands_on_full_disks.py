@@ -1,0 +1,133 @@
+"""Each `state` command succeeds, or changes nothing and says what to do, however full a disk is."""
+
+import os
+import re
+from collections.abc import Callable
+
+import grpc
+import pytest
+
+from hadelect.pb.replication_pb2 import StateRequest
+from hadelect.pb.replication_pb2_grpc import StateStub
+from tests.e2e.administrator import one_line, status_ok, typed, warning
+from tests.e2e.lab import STARTS, until
+from tests.e2e.replicas import Replicas, scripts_in
+
+MIB = 1 << 20
+DISK_MIB, LARGE_FILES, SCRIPTS = 128, 12, 200
+WHY = ("--reason", "trial")
+
+
+class TightPool:
+    """A pool with a backup, in which one head node has all its files on a small disk."""
+
+    def __init__(self, pool: Replicas, role: str) -> None:
+        self.pool, self.disk = pool, pool.lab.disk(DISK_MIB)
+        self.leader, standby, self.third = pool.lab.hosts
+        self.host = host = self.leader if role == "leader" else standby
+        pool.on_disk(host, self.disk.path)
+        home = {"HAD_STATE_DIR": self.disk.path / "had"}
+        host.configure({**pool.lab.settings(host), **pool.settings(host), **home})
+        pool.running(leader=self.leader)
+        for number in range(LARGE_FILES):
+            (pool.state(self.leader) / f"large{number}").write_bytes(os.urandom(MIB))
+        pool.submit(self.leader, SCRIPTS)
+        self.backup = str(host.home / "backup.tar")
+        typed(host, "state", "backup", self.backup)
+        self.restore = ("restore", self.backup, *WHY)
+
+    def stored(self) -> tuple[list[str], list[str]]:
+        """Return the names of the versions, newest first, and of the saved copies."""
+        with grpc.insecure_channel(f"unix:{self.disk.path}/had/replication.sock") as channel:
+            listed = StateStub(channel).List(StateRequest(), timeout=STARTS)
+        versions = [f"{one.version.term}.{one.version.sequence}" for one in listed.versions]
+        return versions, [copy.name for copy in listed.asides]
+
+    def attempt(
+        self, free: int, *words: str, advice: str = "make room", remote: bool = False
+    ) -> str:
+        """Type `hadelect state WORDS` with `free` MiB. Return the refusal, or "" for a success."""
+        self.disk.leave_free(free * MIB)
+        pool, (versions, copies) = self.pool, self.stored()
+        before = pool.lab.controllees(), scripts_in(pool.state(self.leader))
+        done = (self.third if remote else self.host).cli("state", *words, within=90)
+        said = one_line(done.stdout + done.stderr)
+        print(f"{free} MiB free: {' '.join(words)}: {done.returncode}: {said[:600]}")
+        if free:  # The scheduler cannot write to a full disk.
+            last = pool.ledger.taken()
+            until(lambda: pool.ledger.taken() != last, STARTS, lambda: said)
+        if not done.returncode:
+            return ""
+        assert re.search(advice, said)
+        assert (pool.lab.controllees(), scripts_in(pool.state(self.leader))) == before
+        assert not self.leader.status()["paused"]
+        later_versions, later_copies = self.stored()
+        assert later_copies == copies
+        # New versions replace the recent ones, but the oldest goes only for lack of room.
+        assert versions[-1] in later_versions or not free
+        return said
+
+    def try_all(self, free: int) -> None:
+        pool, beside = self.pool, self.disk.path / "backup.tar"
+        self.attempt(free, "list")
+        self.attempt(free, "show", self.stored()[0][-1], advice="stored versions")
+        self.attempt(free, "backup", str(self.host.home / "second.tar"))
+        assert bool(self.attempt(free, "backup", str(beside))) != beside.exists()
+        beside.unlink(missing_ok=True)
+        assert self.attempt(free, "adopt", *WHY, advice="stop the HADs")
+        self.attempt(free, "accept", "--accept-directory", *WHY)
+        assert self.attempt(free, *self.restore, advice="make room|add --yes")
+        self.attempt(
+            free, "restore", self.stored()[0][0], *WHY, "--yes", advice="make room|stored versions"
+        )
+        for remote in (False, True):
+            if free:
+                pool.submit(self.leader, SCRIPTS + 1)
+            if not self.attempt(free, *self.restore, "--yes", remote=remote):
+                pool.have_scripts(SCRIPTS)
+        for name in self.stored()[1][-1:]:
+            self.attempt(free, "restore", name, *WHY, "--yes", "--from", self.host.name)
+        for name in self.stored()[1][1:]:
+            assert not self.attempt(free, "forget", name)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("levels", [(64, 40, 28, 0), (52, 46, 34, 20, 10)], ids=["some", "others"])
+def test_every_command_on_a_leader(keyed: Callable[..., Replicas], levels: tuple[int, ...]) -> None:
+    tight = TightPool(keyed("majority"), "leader")
+    assert not tight.attempt(DISK_MIB // 2, *tight.restore, "--yes")
+    for free in levels:
+        tight.disk.leave_free(free * MIB)
+        if not free:  # The daemon makes room by itself, which no command must be blamed for.
+            until(lambda: not tight.stored()[1], STARTS, tight.host.tail)
+        tight.try_all(free)
+    tight.pool.lab.never_two()
+
+
+@pytest.mark.all_variants
+@pytest.mark.parametrize("way", ["make room", "--accept-unsaved"])
+def test_the_advice_of_a_refused_restore_works(keyed: Callable[..., Replicas], way: str) -> None:
+    tight, free = TightPool(keyed("majority"), "leader"), 40
+    tight.pool.submit(tight.leader, SCRIPTS + 1)
+    said = tight.attempt(free, *tight.restore, "--yes", advice=way)
+    (lacking,) = re.findall(r"(\d+) MiB more", said)
+    if way == "make room":  # The scheduler goes on taking room meanwhile.
+        assert not tight.attempt(free + int(lacking) + 1, *tight.restore, "--yes")
+        assert [scripts_in(copy.files) for copy in tight.pool.saved(tight.host)] == [SCRIPTS + 1]
+    else:
+        assert not tight.attempt(free, *tight.restore, "--yes", way)
+    tight.pool.have_scripts(SCRIPTS)
+
+
+def test_a_standby_without_room_keeps_its_state_and_says_so(keyed: Callable[..., Replicas]) -> None:
+    tight = TightPool(pool := keyed("majority"), "standby")
+    assert not tight.attempt(40, *tight.restore, "--yes")
+    pool.submit(tight.leader, SCRIPTS + 1)
+    assert tight.attempt(28, *tight.restore, "--yes")
+    assert tight.attempt(28, "backup", str(tight.disk.path / "backup.tar"))
+    assert not tight.attempt(12, *tight.restore, "--yes", remote=True)
+    warning(tight.leader, tight.host.name, "make room")
+    assert scripts_in(pool.state(tight.host)) == SCRIPTS + 1
+    tight.disk.repair()
+    pool.have_scripts(SCRIPTS)
+    status_ok(pool.lab.hosts)
