@@ -26,7 +26,8 @@ class Stop:
 
     def __init__(self, side: "Side") -> None:
         self._side = side
-        self._life = side.lives  # Of the replication daemon that may have heard of the stop.
+        # This replication daemon has heard of the stop, and remembers it for as long as it lives.
+        self._listener = None if side.daemon is None or side.daemon.stopped else side.daemon
         self._write = side.machine.disk.begun  # From this write on, HAD's record has the stop.
         self._had = side.machine.daemon
         self.is_overwritten = False  # By a backup.
@@ -34,7 +35,8 @@ class Stop:
     @property
     def is_forgotten(self) -> bool:
         is_written = self._side.machine.disk.last_written.get(self._had, 0) >= self._write
-        return self._side.lives != self._life and (self.is_overwritten or not is_written)
+        is_in_memory = self._listener is not None and self._listener.alive
+        return not is_in_memory and (self.is_overwritten or not is_written)
 
 
 class RefereeOfMoves:
