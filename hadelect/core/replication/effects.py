@@ -223,7 +223,7 @@ class Note:
 
     known: Version | None
     age_ms: Millis  # How long ago the held version had all of the leader's state.
-    highest_foreign: Term = NO_TERM  # As in Advert.
+    highest_foreign: Term = NO_TERM  # The result of `terms.foreign_term`.
     lag: LagRecord | None = None  # Its times are on a clock that shows 0 now.
     lag_of: TermEnd | None = None  # The version that `lag` describes.
     planned_end: Term = NO_TERM  # As in LeaderUpdate.

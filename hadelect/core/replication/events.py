@@ -34,7 +34,7 @@ class Advert:
     # For how long the sender has known of no leader. It is 0 while there is a leader.
     idle_ms: Millis = UNKNOWN_MS
     # The term of the last start of a scheduler that the sender knows of. It is NO_TERM if that
-    # scheduler ran on the sender's own live files.
+    # scheduler ran on the sender's own live files, unless its term has ended without a version.
     highest_foreign: Term = NO_TERM
     # The last term that the sender led, if `lineage` has all writes of that term.
     wrote: Term = NO_TERM

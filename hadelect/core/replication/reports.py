@@ -72,7 +72,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         known=state.known,
         leads=state.had.update.term if state.writes else NO_TERM,
         sure=sure,
-        highest_foreign=terms.foreign_term(state),
+        highest_foreign=terms.foreign_term(state) or terms.own_term_without_version(state),
         wrote=provenance.complete_term(state) if complete else NO_TERM,
         asks=state.sent.asks,
         is_final=state.had.flushed if state.writes else is_over,

@@ -72,6 +72,15 @@ def foreign_term(state: State) -> Term:
     return NO_TERM if last == state.provenance.term else last
 
 
+def own_term_without_version(state: State) -> Term:
+    """Return our last scheduler's term if it has ended without a version, or else NO_TERM.
+
+    That happens on a full disk. If HAD has lost its record, only we can tell the peers of the term.
+    """
+    term, taken = state.provenance.term, state.version.term if state.version else NO_TERM
+    return term if term > taken and not state.writes else NO_TERM
+
+
 def others_led_since(state: State) -> bool:
     """Return whether another head node ran a scheduler in a term after our version's term."""
     return state.version is not None and foreign_term(state) > state.version.term
