@@ -165,6 +165,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
                 _registered_method=True)
+        self.PrepareRestore = channel.stream_stream(
+                '/hadelect.v1.State/PrepareRestore',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.RestoreRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+                _registered_method=True)
         self.Backup = channel.unary_stream(
                 '/hadelect.v1.State/Backup',
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.BackupRequest.SerializeToString,
@@ -253,6 +258,15 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PrepareRestore(self, request_iterator, context):
+        """PrepareRestore does the long work of a Restore while the scheduler still runs. The caller sends
+        one request, and stops the scheduler after the reply. It ends the call when the scheduler runs
+        again, or to give up. No version is taken between the request and Restore. It exists since 0.6.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Backup(self, request, context):
         """Backup sends the newest version as the bytes of a backup file. It exists since 0.5.0.
         """
@@ -327,6 +341,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.FetchCopy,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.SerializeToString,
+            ),
+            'PrepareRestore': grpc.stream_stream_rpc_method_handler(
+                    servicer.PrepareRestore,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.RestoreRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
             ),
             'Backup': grpc.unary_stream_rpc_method_handler(
                     servicer.Backup,
@@ -616,6 +635,33 @@ class State:
             '/hadelect.v1.State/FetchCopy',
             hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PrepareRestore(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/hadelect.v1.State/PrepareRestore',
+            hadelect_dot_pb_dot_replication__pb2.RestoreRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,5 +1,6 @@
 """The store dies at every step of its work."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -28,7 +29,7 @@ from tests.replication.machines import (
 Killer = Callable[[int], None]
 WORK = ["snapshot", "receive", "install", "catch up", "restore"]
 # Work that saves what it replaces: an installation, a snapshot, and an operator's commands.
-SAVING = ["save", "break", "refill", "adopt", "restore saved"]
+SAVING = ["save", "break", "refill", "adopt", "restore saved", "restore prepared"]
 
 
 @pytest.mark.full
@@ -167,6 +168,10 @@ def _prepared_to_save(path: Path, what: str) -> tuple[object, object, list[objec
     if what == "restore saved":
         member.store.adopt(member.lineage_of(1))
         result = changed, first, [first, changed]
+    if what == "restore prepared":
+        member.store.adopt(member.lineage_of(1))
+        member.queue.write_bytes(b"the last write")
+        result = _contents(member), first, [first, changed, _contents(member)]
     source.store.close()
     member.store.close()
     return result
@@ -242,6 +247,11 @@ def _work_that_saves(member: Member, what: str) -> None:
             store.snapshot(lineage_of, gap=BreakCause.POWER_CUT)
         case "adopt":
             store.adopt(lineage_of)
+        case "restore prepared":
+            with contextlib.suppress(disk.StoreError):  # As the daemon does.
+                store.prepare_restore("1.1")
+            store.restore("1.1", lineage_of)
+            store.end_restore()
         case _:
             store.restore("1.1", lineage_of)
 

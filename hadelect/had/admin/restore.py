@@ -4,8 +4,9 @@
    failure up to here changes nothing.
 2. The restore is noted on disk (unfinished_restore.py), so no scheduler starts on this member.
 3. The pool is paused, so no scheduler starts on another member.
-4. The scheduler is stopped, and the replication daemon replaces its files.
-5. The pause ends, which starts the scheduler. If an operator had paused the pool, that pause stays.
+4. The replication daemon prepares the new files and the saved copies, while the scheduler runs.
+5. The scheduler is stopped, and the replication daemon replaces its files.
+6. The pause ends, which starts the scheduler. If an operator had paused the pool, that pause stays.
 
 After a failure, the note and the pause stay, and the same command goes through all steps again. The
 steps go on even if the operator's command is interrupted.
@@ -13,7 +14,7 @@ steps go on even if the operator's command is interrupted.
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import grpc
@@ -45,6 +46,8 @@ from hadelect.system.threads import in_a_daemon_thread
 # The time limit of each call to the replication daemon, which may copy a whole state.
 DAEMON_SECONDS = 900.0
 RELEASE_SECONDS = 10.0
+PREPARED_SECONDS = 3 * DAEMON_SECONDS  # For the preparation, the restore and the clean-up together.
+CALL_HAS_ENDED = grpc.aio.AioRpcError, asyncio.InvalidStateError
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
 
@@ -173,13 +176,22 @@ class Restorer:
             )
             text = _joined(text, self._harm, copy.warning, order.ids.before_start())
             return RestoreResult(False, text, needs_consent=True)
-        try:
-            await self._wait(may_stop, f"{self._scheduler} has not finished its start or stop")
-            noted = await self._keep_others_out(order)
-            await self._stop(order)
-        except StepFailed:
-            await self._release()
-            raise
+        async with contextlib.AsyncExitStack() as until_started:
+            try:
+                await self._wait(may_stop, f"{self._scheduler} has not finished its start or stop")
+                noted = await self._keep_others_out(order)
+                if self._serves():
+                    await until_started.enter_async_context(self._prepared(copy.name))
+                await self._stop(order)
+            except StepFailed:
+                await self._release()
+                raise
+            return await self._replace(order, noted, copy)
+
+    async def _replace(
+        self, order: Order, noted: UnfinishedRestore, copy: FetchCopyReply
+    ) -> RestoreResult:
+        request = order.request
         order.ids.record()
         wanted = RestoreRequest(
             version=copy.name, reason=request.reason, operator=request.operator, after_stop=True
@@ -243,6 +255,26 @@ class Restorer:
                     await self._note(before)
                 raise StepFailed(f"the pool could not be paused for the restore: {paused.text}")
         return noted
+
+    @contextlib.asynccontextmanager
+    async def _prepared(self, name: str) -> AsyncIterator[None]:
+        """Let the replication daemon prepare the restore before the block, and clean up after it.
+
+        A daemon that cannot prepare, such as an older one, does all its work after the stop.
+        """
+        async with self._channel() as channel:
+            call = StateStub(channel).PrepareRestore(timeout=PREPARED_SECONDS)
+            with contextlib.suppress(*CALL_HAS_ENDED):  # The read gives the reason.
+                await call.write(RestoreRequest(version=name))
+            try:
+                await call.read()
+            except grpc.aio.AioRpcError as error:
+                if not is_unknown_call(error):
+                    raise self._unanswered(error) from None
+            yield  # After an error, the daemon cleans up because the channel is closed.
+            with contextlib.suppress(*CALL_HAS_ENDED):
+                await call.done_writing()
+                await call.read()
 
     async def _stop(self, order: Order) -> None:
         """Stop the scheduler, and wait until its processes are gone and HAD_POST_STOP has run."""
@@ -310,20 +342,22 @@ class Restorer:
             raise StepFailed(f"{self._driver.rules.me} has given up the leadership meanwhile")
 
     async def _ask_daemon(self, method: Callable[[StateStub], Any], request: Any) -> Any:
-        socket, options = self._config.replication_socket, [("grpc.use_local_subchannel_pool", 1)]
         try:
-            async with grpc.aio.insecure_channel(f"unix:{socket}", options) as channel:
+            async with self._channel() as channel:
                 return await method(StateStub(channel))(request, timeout=DAEMON_SECONDS)
         except grpc.aio.AioRpcError as error:
-            why = (
-                "it is stopping, or has an older release"
-                if is_unknown_call(error)
-                else reason(error)
-            )
-            raise StepFailed(
-                f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
-                f" type `systemctl restart {REPLICATION_UNIT}` there, and repeat this command"
-            ) from None
+            raise self._unanswered(error) from None
+
+    def _channel(self) -> grpc.aio.Channel:
+        socket, options = self._config.replication_socket, [("grpc.use_local_subchannel_pool", 1)]
+        return grpc.aio.insecure_channel(f"unix:{socket}", options)
+
+    def _unanswered(self, error: grpc.aio.AioRpcError) -> StepFailed:
+        why = "it is stopping, or has an older release" if is_unknown_call(error) else reason(error)
+        return StepFailed(
+            f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
+            f" type `systemctl restart {REPLICATION_UNIT}` there, and repeat this command"
+        )
 
     # --- The note on disk ---
 

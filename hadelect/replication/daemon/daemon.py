@@ -429,6 +429,8 @@ class Daemon:
             finder=self._finder,
             answered=self._answered,
             backups=self._backups,
+            files=self.files,
+            work_done=self._on_work_done,
             state_dir=self.config.state_dir,
             reload=self._reload_for_had,
         )

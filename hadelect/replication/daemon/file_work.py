@@ -92,6 +92,20 @@ class FileWork:
         self._running: dict[int, asyncio.Task[None]] = {}
         self._warnings: tuple[str, ...] = ()
         self._not_copied: tuple[str, ...] = ()
+        self._working, self._may_work = asyncio.Lock(), asyncio.Event()
+        self._may_work.set()
+
+    # --- Around a prepared restore, which any other work would undo ---
+
+    async def suspend(self) -> None:
+        """Let the running work end, and begin no new work until resume()."""
+        self._may_work.clear()
+        async with self._working:
+            pass
+
+    def resume(self) -> None:
+        """Answer the waiting work as cancelled, so that the policy chooses its next work anew."""
+        self._may_work.set()
 
     # --- Called by the driver ---
 
@@ -132,7 +146,12 @@ class FileWork:
 
     async def _guarded(self, effect: effects.Work) -> None:
         try:
-            event = await self._answer(effect)
+            if self._may_work.is_set():
+                async with self._working:
+                    event = await self._answer(effect)
+            else:
+                await self._may_work.wait()
+                event = Failed(effect.id, Failure.CANCELLED, "cancelled")
         except asyncio.CancelledError:
             event = Failed(effect.id, Failure.CANCELLED, "cancelled")
         except BaseException:

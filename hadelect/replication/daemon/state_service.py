@@ -23,6 +23,7 @@ from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
+from hadelect.replication.daemon.file_work import FileWork
 from hadelect.replication.daemon.forget_in_pool import forget_in_pool
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import StoreError, Worker, store_errors
@@ -63,6 +64,8 @@ class StateSources:
     finder: CopyFinder
     answered: AnsweredAlarms
     backups: Backups
+    files: FileWork
+    work_done: Callable[[], None]
     state_dir: Path
     reload: Callable[[str], Awaitable[pb.ReloadDaemonReply]]
 
@@ -304,6 +307,9 @@ class StateService(StateServicer):
         self.finder = sources.finder
         self._answered = sources.answered
         self._backups = sources.backups
+        self._files, self._work_done = sources.files, sources.work_done
+        self._preparation = asyncio.Lock()  # Locked while a call of PrepareRestore lasts.
+        self._is_release_due = False
         self.finder.exchange.forgotten = self._on_forgotten
 
     # --- Queries ---
@@ -364,6 +370,41 @@ class StateService(StateServicer):
         reply = await self.finder.fetch(request)
         self._view.refresh()
         return reply
+
+    async def PrepareRestore(self, request_iterator: Any, context: Any) -> None:  # noqa: N802
+        await _require_socket(context)
+        request = await context.read()
+        if not isinstance(request, pb.RestoreRequest):
+            return
+        async with self._preparation:
+            try:
+                await context.write(await self._prepare(request.version))
+                await context.read()
+            finally:
+                await asyncio.shield(self._end_preparation())
+
+    async def _prepare(self, name: str) -> pb.OrderReply:
+        store = self._store
+        await self._files.suspend()
+        try:
+            await self._worker.do(lambda: store.prepare_restore(store.source_named(name)))
+        except StoreError as error:
+            self._log(f"the restore is not prepared, so the scheduler stops for longer: {error}")
+            await self._end_preparation()
+            return pb.OrderReply(ok=False, text=str(error))
+        return pb.OrderReply(ok=True)
+
+    async def _end_preparation(self) -> None:
+        self._files.resume()
+        try:
+            await self._worker.do(self._store.end_restore)
+        except StoreError as error:
+            self._log(f"the clean-up after a restore has failed: {error}")
+        if self._is_release_due:
+            self._is_release_due = False
+            await self.finder.release()
+        await self._view.refreshed()
+        self._work_done()
 
     async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
@@ -428,12 +469,15 @@ class StateService(StateServicer):
 
     async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
         newer_state = self._view.newer_state_out_of_reach()
+        self._files.resume()  # No await may come between this and the order to the policy.
         answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
         if answer.ok:
             # If this fails, `status` goes on reporting an unfinished restore.
             with contextlib.suppress(OSError):
                 await self._worker.do(lambda: unfinished_restore.remove(self._state_dir))
-        if answer.ok or source is not None:
+        if answer.ok and self._preparation.locked():
+            self._is_release_due = True  # Deleting a fetched copy would delay the start.
+        elif answer.ok or source is not None:
             await self.finder.release()
         await self._view.refreshed()
         text = answer.text

@@ -20,7 +20,7 @@ def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
 
     Directories and empty files are left out. Raises OSError.
     """
-    return frozenset(map(_fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
+    return frozenset(map(fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
@@ -32,7 +32,7 @@ def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
     fingerprints_of_changes() of the files that were saved already. Raises OSError.
     """
     changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
-    return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
+    return any(fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
 
 
 def _has_content(entry: ScannedEntry) -> bool:
@@ -40,7 +40,7 @@ def _has_content(entry: ScannedEntry) -> bool:
     return found is not None and found.st_size > 0 and not stat.S_ISDIR(found.st_mode)
 
 
-def _fingerprint(entry: ScannedEntry) -> int:
+def fingerprint(entry: ScannedEntry) -> int:
     """Return a hash of the file's path, inode, size and times, to notice a later write."""
     found = entry.stat
     assert found is not None

@@ -127,6 +127,20 @@ class Room:
         lacking = room.lacking_for_copy(found, Amount(source.size, source.count))
         return found.free - source.size >= found.ample and not lacking
 
+    def has_plenty_to_prepare(self, held: CopySource, size: int, entries: int) -> bool:
+        """Return whether a restore of so many bytes and entries can be prepared with room to spare.
+
+        The store gets the `held` version twice as a draft, and at most once more in a pack.
+        """
+        restored = Amount(size + entries * DISK_PAGE // 4, entries)  # The catalog grows, too.
+        needs = [(self._measure(root.parent), restored) for root in self._roots]
+        needs.append((self._measure(self._store), restored + Amount(3 * held.size, 2 * held.count)))
+        return all(
+            room.is_ample(found, need.size, need.entries)
+            and not room.lacking_for_command(found, need)
+            for found, need in needs
+        )
+
     def _for_copy(self, source: CopySource) -> None:
         """Make room for a saved copy of `source`, or raise NoRoomToSaveError.
 

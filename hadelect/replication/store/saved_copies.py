@@ -30,7 +30,7 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE, OpenFile, Reader
 from hadelect.replication.files.catalog import Row, Rows, VersionRow, change_of
 from hadelect.replication.files.disk import NewerError, NoRoomToSaveError, StoreError, check_format
-from hadelect.replication.files.file_tree import Root, Tree, kind_of, mode_of
+from hadelect.replication.files.file_tree import EntryPath, Root, Tree, kind_of, mode_of
 from hadelect.replication.files.manifest import (
     BLOCK,
     DIGEST,
@@ -122,18 +122,21 @@ def bytes_on_disk(tree: Tree, path: bytes) -> int:
 
 def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
     for path, found in tree.walk():
-        kind = kind_of(found)
-        if kind is None:
-            continue
-        place = tree.place(path)
-        target, mode = b"", 0
-        if kind is EntryKind.SYMLINK:
-            target = os.readlink(place.name, dir_fd=place.directory)
-        else:
-            mode = mode_of(found, f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}")
-        owner = found.st_uid, found.st_gid
-        entry = EntryChange(root, path, kind, mode, *owner, 0, found.st_mtime_ns, target)
-        yield entry, partial(_copy_file, tree, path)
+        if kind_of(found) is not None:
+            yield entry_of(root, tree, path, found), partial(_copy_file, tree, path)
+
+
+def entry_of(root: int, tree: Tree, path: bytes, found: os.stat_result) -> EntryChange:
+    """Describe the file, directory or link whose lstat() is `found`, without its size."""
+    kind, place = kind_of(found), tree.place(path)
+    assert kind is not None
+    target, mode = b"", 0
+    if kind is EntryKind.SYMLINK:
+        target = os.readlink(place.name, dir_fd=place.directory)
+    else:
+        mode = mode_of(found, f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}")
+    owner = found.st_uid, found.st_gid
+    return EntryChange(root, path, kind, mode, *owner, 0, found.st_mtime_ns, target)
 
 
 def _copy_file(tree: Tree, path: bytes, into: int) -> None:
@@ -349,6 +352,20 @@ class SavedCopies:
             finally:
                 os.close(fd)
 
+    def update_draft(self, draft: SavedCopy, live: list[Tree], paths: set[EntryPath]) -> None:
+        """Make the draft equal to the `live` files at these paths, and sync it. Raises OSError."""
+        with self.trees_of(draft.path) as trees:
+            for root, path in sorted(paths):
+                _update(trees[root], live[root], root, path)
+            disk.sync_all(trees[0].top.directory)
+
+    def take_draft(self, draft: SavedCopy) -> SavedCopy:
+        """Move a complete copy here from another directory of the store. Raises OSError."""
+        disk.step("move")
+        path = draft.path.rename(self.path / self._free_name(draft.name))
+        disk.sync(self._fd)
+        return _read_saved_copy(path)
+
     def _free_name(self, wanted: str) -> str:
         name, again = wanted, 1
         while exists(self.path / name):
@@ -415,6 +432,22 @@ def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
             disk.set_time(fd, entry.mtime_ns)
         finally:
             os.close(fd)
+
+
+def _update(tree: Tree, live: Tree, root: int, path: bytes) -> None:
+    old, found = tree.stat(path), live.stat(path)
+    kind = kind_of(found) if found is not None else None
+    stays = old is not None and kind_of(old) is kind is EntryKind.DIRECTORY
+    if old is not None and not stays:
+        place = tree.place(path)
+        disk.remove_tree(place.directory, place.name)
+    if found is None or kind is None:
+        return
+    entry = entry_of(root, live, path, found)
+    if not stays:
+        _make(tree, entry, partial(_copy_file, live, path))
+    if kind is EntryKind.DIRECTORY:
+        disk.set_mode(tree.directory(path), entry.mode, entry.uid, entry.gid)
 
 
 def _read_saved_copy(path: Path) -> SavedCopy:

@@ -49,7 +49,7 @@ class Saver:
         self._waived = False
         self._inodes = Inodes(parts)
         # The fingerprints of the changed live files at the time when live() examined them.
-        self._compared: frozenset[int] = frozenset()
+        self.compared: frozenset[int] = frozenset()
         # The copies of what the operation replaces, including copies that existed before.
         self.saved: list[SavedCopy] = []
         self.lost = ""  # The warning if save_late_writes() could not save the writes.
@@ -65,7 +65,7 @@ class Saver:
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
-        self._compared, self.lost = frozenset(), ""
+        self.compared, self.lost = frozenset(), ""
         self._room.spared_versions = set()
         try:
             yield
@@ -269,8 +269,8 @@ class Saver:
         versions have all of the content, or if an equivalent saved copy exists.
         """
         how, catalog = self._with_final_concern(how), self._parts.catalog
-        name = self._name_of_files(catalog.live_number)
-        self._compared = late_writes.fingerprints_of_changes(self._parts)
+        name = self.name_of_files(catalog.live_number)
+        self.compared = late_writes.fingerprints_of_changes(self._parts)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = SnapshotTaker(self._parts)
@@ -279,22 +279,38 @@ class Saver:
             is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
             catalog.erase(pending)
         if not is_safe:
-            self._save(lambda: files_in(snapshot.trees, name), how)
+            self.copy_live(how)
+
+    def copy_live(self, how: Save) -> None:
+        name = self.name_of_files(self._parts.catalog.live_number)
+        self._save(lambda: files_in([root.live for root in self._parts.roots], name), how)
+
+    def keep(self, copy: SavedCopy) -> None:
+        """Count a prepared copy as saved by this operation. A draft becomes a saved copy."""
+        if copy.path.parent != self._copies.path:
+            copy = self._copies.take_draft(copy)
+            self._made.append(copy)
+        self._count_as_saved(copy)
+
+    def copy_of(self, version: VersionRow, how: Save) -> SavedCopy | None:
+        """Return a saved copy that makes a new copy of this version unnecessary, if any."""
+        alike = [one for one in self._copies.all() if one.digest == version.lineage.version.digest]
+        return self._equal_copy(alike, version.id, how)
 
     def save_late_writes(self) -> None:
         """Save the files that were just replaced, if somebody wrote to them during the replacement.
 
         If they cannot be saved, set `lost` to a warning. The replacement is not undone.
         """
-        name = self._name_of_files(self._parts.catalog.shadow_number)
+        name = self.name_of_files(self._parts.catalog.shadow_number)
         how = saving.WRITTEN_LATE
         try:
-            if late_writes.has_late_write(self._parts, self._compared):
+            if late_writes.has_late_write(self._parts, self.compared):
                 self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
         except (NoRoomToSaveError, OSError) as error:
             self.lost = f"what was written to STATE_FILE during its replacement is lost: {error}"
 
-    def _name_of_files(self, number: int) -> str:
+    def name_of_files(self, number: int) -> str:
         version = self._parts.catalog.version(number)
         return f"{version.lineage.version}-files" if version else "earlier-files"
 
@@ -305,13 +321,17 @@ class Saver:
         new copy that `how` describes. For example, a copy without an alarm cannot stand in for one
         with an alarm. The copy that is found is added to the list `self.saved`.
         """
+        if copy := self._equal_copy(copies, number, how):
+            self._count_as_saved(copy)
+        return copy is not None
+
+    def _equal_copy(self, copies: list[SavedCopy], number: int, how: Save) -> SavedCopy | None:
         for copy in copies:
             is_pruned_soon = copy.series in {Series.PRECAUTION, Series.DRILL}
             is_enough = saving.is_enough(copy.concern, how) and not is_pruned_soon
             if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
-                self._count_as_saved(copy)
-                return True
-        return False
+                return copy
+        return None
 
     def _with_final_concern(self, how: Save) -> Save:
         if how.parted_ms is None:

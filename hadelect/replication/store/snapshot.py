@@ -114,6 +114,7 @@ class Collector:
         self.unreadable: dict[EntryPath, str] = {}
         # While this is false, a file that has grown is read again, and is not added to `growing`.
         self.first_round_is_over = False
+        self.is_live = True  # The signatures of a saved copy's files are not recorded.
         self._fresh = fresh
         # With None, files are only compared, and not copied.
         self.early_copies: EarlyCopies | None = None
@@ -194,7 +195,7 @@ class Collector:
         assert found.stat is not None
         mode = mode_of(found.stat, self.trees[found.root].directory(found.path))
         change = self._header(found, found.stat, EntryKind.DIRECTORY, mode)
-        sign = self.side, signature(found.stat)
+        sign = self._sign(found, found.stat)
         return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
     def _link(self, found: ScannedEntry) -> bool:
@@ -211,7 +212,9 @@ class Collector:
         sign = self._sign(found, found.stat)
         return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
-    def _sign(self, found: ScannedEntry, stat: os.stat_result) -> tuple[int, bytes | None]:
+    def _sign(self, found: ScannedEntry, stat: os.stat_result) -> Sign:
+        if not self.is_live:
+            return None
         if not recent(stat):
             return self.side, signature(stat)
         self.unproven.add((found.root, found.path))
@@ -460,6 +463,7 @@ class SnapshotTaker:
         self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
+        self._collector.is_live = trees is None
         # The last round has read a file with several hard links. inotify reports only one of its
         # names, so the next round checks all paths.
         self._linked = False

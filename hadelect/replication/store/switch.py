@@ -9,7 +9,7 @@ import fcntl
 import json
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -33,6 +33,7 @@ from hadelect.replication.files.manifest import (
     length_of,
 )
 from hadelect.replication.store.room import Patch
+from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.shadow import Fill, Shadow
 from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
@@ -226,28 +227,44 @@ class Switch:
 # --- Restore an old version, or repair the held version ---
 
 
-def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
-    """Replace the live files by the content of the version `old`, as a new version.
+Built = tuple[PendingVersion, Shadow]
 
-    Call this within exclusive_lock(). Raises GoneError if this disk has lost content of `old`, and
-    OSError.
+
+def restore(parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: LineageOf) -> Lineage:
+    """Replace the live files by `source`, as a new version. Call this within exclusive_lock()."""
+    pending, shadow = build_restored(parts, source, lineage_of)
+    switch_to(parts, pending.number, shadow.finish)
+    restored = parts.catalog.version(pending.number)
+    assert restored is not None
+    return restored.lineage
+
+
+def build_restored(
+    parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: LineageOf
+) -> Built:
+    """List `source` as a new version, and write it to the shadow copy, up to Shadow.finish().
+
+    Raises EmptyStateError if a saved copy has only directories, GoneError if content of `source`
+    is lost or changes meanwhile, and OSError.
     """
+    if isinstance(source, VersionRow):
+        return _build_version(parts, source, lineage_of)
+    with parts.copies.trees_of(source.path) as trees:
+        return _build_files(parts, trees, lineage_of)
+
+
+def _build_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Built:
     with parts.catalog.transaction():
         pending = PendingVersion(parts.catalog)
         pending.rewind_to(old.id)
         lineage = lineage_of(pending.digest())
         pending.set_lineage(lineage)
         shadow = _prepare_shadow(parts, pending.number)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
-    return lineage
+    _patch(parts, shadow, _blocks_of(parts, old.id))
+    return pending, shadow
 
 
-def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
-    """Replace the live files by the file `trees` of a saved copy, as a new version.
-
-    Call this within exclusive_lock(). Raises EmptyStateError if the saved copy has only
-    directories, GoneError if it changes meanwhile, and OSError.
-    """
+def _build_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Built:
     require_files(trees)
     try:
         with parts.catalog.transaction():
@@ -262,8 +279,8 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:
-        _patch_and_switch(parts, shadow, _blocks_in(trees, file))
-    return lineage
+        _patch(parts, shadow, _blocks_in(trees, file))
+    return snapshot.pending, shadow
 
 
 def require_files(trees: list[Tree]) -> None:
@@ -285,7 +302,8 @@ def repair_version(parts: StoreParts, held: VersionRow) -> None:
             parts.abandon(number)
     with parts.catalog.transaction():
         shadow = _prepare_shadow(parts, held.id)
-    _patch_and_switch(parts, shadow, _blocks_of(parts, held.id))
+    _patch(parts, shadow, _blocks_of(parts, held.id))
+    switch_to(parts, held.id, shadow.finish)
 
 
 def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
@@ -294,14 +312,19 @@ def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
     return shadow
 
 
-def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
+def _patch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
     parts.room.for_patch(shadow, Patch.RESTORE)
-    shadow.patch(fill)
+    with parts.catalog.reading():
+        shadow.patch(fill)
+
+
+def switch_to(parts: StoreParts, number: int, complete: Callable[[], None]) -> None:
+    """Make version `number` in the shadow copy live. `complete` does the last work on it."""
     switch = Switch(parts)
     # Use one transaction, so that no crash leaves a complete version without a planned switch.
     with parts.catalog.transaction():
-        shadow.finish()
-        parts.catalog.finish(shadow.number, (shadow.side,))
+        complete()
+        parts.catalog.finish(number, (1 - parts.catalog.live,))
         plan = switch.plan()
     parts.reader.forget()
     switch.carry_out(plan)

@@ -18,6 +18,7 @@ Then the live files are unchanged, and the call may be repeated.
 
 import contextlib
 import fcntl
+import math
 import os
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -34,7 +35,13 @@ from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Lineage, Version, as_break, newer
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
-from hadelect.replication.files.catalog import NOTHING, Catalog, PendingVersion, change_of
+from hadelect.replication.files.catalog import (
+    NOTHING,
+    Catalog,
+    PendingVersion,
+    VersionRow,
+    change_of,
+)
 from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
@@ -46,7 +53,7 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, InvalidFromPeer
-from hadelect.replication.store import damage, deleted_store, late_writes
+from hadelect.replication.store import damage, deleted_store, late_writes, prepared_restore
 from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.job_files import JobFiles
@@ -78,10 +85,9 @@ from hadelect.replication.store.switch import (
     exclusive_lock,
     is_locked,
     repair_version,
-    restore_files,
-    restore_version,
+    restore,
 )
-from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan
+from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan, is_small
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.supervisor import state_lock
 from hadelect.system.paths import is_dir
@@ -158,6 +164,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
+        prepared_restore.remove_drafts(parts)
         held.pop_all()  # The store owns the lock and the parts from here on.
     return parts, lock
 
@@ -298,6 +305,9 @@ class Store:
         self._catch_up: CatchUp | None = None
         self._comparison: BackgroundComparison | None = None
         self._gaps_before_comparison = 0
+        self._prepared: prepared_restore.PreparedRestore | None = None
+        # A prepared restore has just installed many files, and the scheduler is about to start.
+        self._is_start_near = False
         # A version to which the shadow copy cannot be updated, because a scheduler has overwritten
         # one of its blocks.
         self._lost = NOTHING
@@ -331,12 +341,7 @@ class Store:
         stopped too. Raises ParentReplacedError if a directory that the store has open was deleted
         or replaced.
         """
-        with store_errors("STATE_FILE"):
-            if hidden := [
-                root.path.parent for root in self._parts.roots if root.parent_was_replaced()
-            ]:
-                raise ParentReplacedError(f"{hidden[0]} was replaced: was something mounted there?")
-        self._refuse_deleted_store()
+        self._refuse_replaced_directories()
         if shadow and self._catch_up is not None:
             self._catch_up.close()
             self._catch_up = None
@@ -349,6 +354,14 @@ class Store:
         for number in self._parts.catalog.unfinished():
             self._parts.abandon(number)
         self._read_held()
+
+    def _refuse_replaced_directories(self) -> None:
+        with store_errors("STATE_FILE"):
+            if hidden := [
+                root.path.parent for root in self._parts.roots if root.parent_was_replaced()
+            ]:
+                raise ParentReplacedError(f"{hidden[0]} was replaced: was something mounted there?")
+        self._refuse_deleted_store()
 
     def _refuse_deleted_store(self) -> None:
         """Raise ParentReplacedError if the store's directory, or a part of it, was deleted.
@@ -466,7 +479,7 @@ class Store:
             if snapshot.held == NOTHING:
                 dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
             else:
-                dirty = snapshot.dirty(PathsToCheck(exact=exact))
+                dirty = snapshot.dirty(self._paths_to_look_at(exact=exact))
             self.warnings = snapshot.warnings()
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
             if dirty and not missing and not empty:
@@ -477,6 +490,11 @@ class Store:
             self._note_directory()
         elsewhere = dirty and self.provenance_file.is_other_directory
         return Comparison(dirty, missing, empty, self.warnings, elsewhere)
+
+    def _paths_to_look_at(self, *, exact: bool) -> PathsToCheck:
+        """Return all paths, unless a prepared restore has just compared them all."""
+        written = self.watches.since_version() if self._is_start_near and not exact else EVERYWHERE
+        return PathsToCheck(EVERYWHERE if written is EVERYWHERE else tuple(written), exact)
 
     def snapshot(
         self,
@@ -544,6 +562,8 @@ class Store:
         The snapshot after the scheduler's exit then reads them without this search. So the next
         scheduler can start sooner. Errors are ignored.
         """
+        if self._is_restore_waiting():  # Its preparation has ended with this search.
+            return
         # After an error, last_snapshot() tries again and reports the error.
         with contextlib.suppress(OSError, StoreError):
             self._last_writes.compare()
@@ -611,6 +631,8 @@ class Store:
         version before it. Call this method repeatedly in idle time, until it returns False. Raises
         StoreError.
         """
+        if self._is_start_near or self._is_restore_waiting():
+            return False
         behind = is_behind(self._parts) and self._incoming is None
         is_lost = self._lost == self._parts.catalog.live_number
         if not behind or is_lost or self._parts.room.is_shadow_stopped:
@@ -642,6 +664,8 @@ class Store:
         parts = self._parts
         number = parts.catalog.shadow_number
         if self._incoming or self._catch_up or self.received or number == NOTHING:
+            return
+        if self._is_start_near or self._is_restore_waiting():
             return
         if again or parts.watches.needs_long_survey():
             with parts.catalog.transaction():
@@ -806,6 +830,41 @@ class Store:
         number = self._parts.catalog.need(version).id
         return (change_of(row) for row in self._parts.reader.rows.of(number))
 
+    def prepare_restore(self, source: Version | str) -> None:
+        """Do most of the work of restore() while the scheduler still runs (prepared_restore.py).
+
+        Call end_restore() once the scheduler runs again or the restore is given up, also if this
+        method raises StoreError.
+        """
+        self._refuse_if_unsafe(replaces=True)
+        self.catch_up(math.inf)
+        self._end_unfinished_work()
+        with store_errors("STATE_FILE or its second copy"):
+            prepared_restore.remove_drafts(self._parts)
+            self._prepared = prepared_restore.prepare(
+                self._parts, self._saver, self._last_writes, self._stored(source)
+            )
+
+    def end_restore(self) -> None:
+        """Remove what is left of prepare_restore(). An unused preparation is undone."""
+        parts, self._prepared, self._is_start_near = self._parts, None, False
+        with store_errors("the second copy of STATE_FILE"):
+            prepared_restore.remove_drafts(parts)
+            if self._incoming is None and parts.catalog.unfinished():
+                self._end_unfinished_work()
+                if parts.catalog.shadow_number == parts.catalog.live_number:
+                    self._refuse_if_unsafe(replaces=True)
+                    with closing(CatchUp(parts)) as repair:
+                        repair.advance(math.inf)
+
+    def _is_restore_waiting(self) -> bool:
+        return self._prepared is not None and self._prepared.is_waiting
+
+    def _stored(self, source: Version | str) -> VersionRow | SavedCopy:
+        if isinstance(source, str):
+            return self.saved_copy(source)
+        return self._parts.catalog.need(source)
+
     def restore(
         self, source: Version | str, lineage_of: LineageOf, *, unsaved: bool = False
     ) -> Lineage:
@@ -818,25 +877,39 @@ class Store:
         LockedError if a scheduler runs.
         """
         self._refuse_if_unsafe(replaces=True)
-        self._end_unfinished_work()
-        parts = self._parts
-        wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
 
         def name(digest: str) -> Lineage:
             return as_break(lineage_of(digest), BreakCause.RESTORED)
 
-        unsaved = unsaved or parts.room.claim.unsaved
+        unsaved = unsaved or self._parts.room.claim.unsaved
+        if lineage := self._restore_as_prepared(source, name, unsaved=unsaved):
+            return lineage
+        self._end_unfinished_work()
+        wanted = self._stored(source)
         with (
             self._replacing("STATE_FILE or its second copy", unsaved=unsaved),
-            parts.room.for_restore(),
+            self._parts.room.for_restore(),
         ):
+            prepared_restore.remove_drafts(self._parts)
             self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
-            if isinstance(wanted, SavedCopy):
-                with self._copies.trees_of(wanted.path) as trees:
-                    lineage = restore_files(parts, trees, name)
-            else:
-                lineage = restore_version(parts, wanted, name)
-        return lineage
+            return restore(self._parts, wanted, name)
+
+    def _restore_as_prepared(
+        self, source: Version | str, name: LineageOf, *, unsaved: bool
+    ) -> Lineage | None:
+        """Return None if this restore was not prepared, or if the preparation cannot be used."""
+        prepared, self._prepared = self._prepared, None
+        self._refuse_replaced_directories()
+        if prepared is None or not prepared.is_waiting or prepared.source != self._stored(source):
+            return None
+        with (
+            contextlib.suppress(prepared_restore.UnusableError),
+            self._replacing("STATE_FILE or its second copy", unsaved=unsaved),
+        ):
+            lineage = prepared.finish(self._saver, self._last_writes, name)
+            self._is_start_near = not is_small(max(prepared.held.entries, prepared.pending.entries))
+            return lineage
+        return None
 
     def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a new version as they are, for `hadelect state adopt`.
