@@ -24,7 +24,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
 from hadelect.replication.daemon.driver import Core
 from hadelect.replication.files.disk import Worker
-from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.files.manifest import BlockRef, EntryChange
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.threads import in_a_thread
@@ -44,12 +44,17 @@ class Peer(Store):
     @classmethod
     def open(cls, directory: Path, roots: Sequence[Path], options: Options) -> Self:
         store = super().open(directory, roots, options)
-        read = store.read_only.read
+        read, items = store.read_only.read, store.read_only.items
 
         def other(version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
             for piece in read(version, wanted):
                 yield store.altered(piece)
 
+        def other_items(version: Version) -> Iterator[EntryChange | bytes]:
+            for item in items(version):
+                yield store.altered(item) if isinstance(item, bytes) else item
+
+        store.read_only.items = other_items  # type: ignore[method-assign]
         store.read_only.read = other  # type: ignore[method-assign]
         return store
 

@@ -66,6 +66,18 @@ def without_times(items: list[Item]) -> list[Item]:
     ]
 
 
+@pytest.mark.parametrize("kind", [EntryKind.FILE, EntryKind.DIRECTORY])
+def test_headers_at_the_limits_of_plain_tar_are_read_back(kind: EntryKind) -> None:
+    times = (0, -1, 8**11 - 1, 8**11) if kind is EntryKind.FILE else (0,)
+    items = ITEMS + [
+        EntryChange(0, path, kind, 0o2750, uid, 7, mtime_ns=seconds * 10**9)
+        for path in (b"a" * 87, b"a" * 88, b"a" * 89, b"\xff")
+        for uid in (64030, 8**7)
+        for seconds in times
+    ]
+    assert without_times(read(backup_of(items))) == items
+
+
 def test_the_stored_sample_opens_whole() -> None:
     assert without_times(read(SAMPLE.read_bytes())) == ITEMS
     assert without_times(read(backup_of(ITEMS))) == ITEMS

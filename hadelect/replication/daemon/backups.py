@@ -27,7 +27,7 @@ from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.files.manifest import InvalidFromPeer
 from hadelect.replication.network import root_order
 from hadelect.replication.network.accounts import account_faults, own_accounts
-from hadelect.replication.network.transfer import OPEN_COST, TransferDeps, next_batch
+from hadelect.replication.network.transfer import TransferDeps, next_batch
 from hadelect.replication.network.wire import PART_BYTES, Account
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.backup_file import Backup, Manifest, archive
@@ -37,6 +37,7 @@ from hadelect.replication.store.version_store import KeptVersion
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
 
+PIECE_COST = 1024  # Each header and each piece of a file counts as so many bytes more in a part.
 IDLE_SECONDS = 120.0  # A command that sends nothing for this long no longer blocks other restores.
 TAR_BYTES = 1024  # An entry's header and padding take about so much of a backup.
 
@@ -188,7 +189,7 @@ class Backups:
 
 
 def _next_part(pieces: Iterator[bytes]) -> bytes:
-    return b"".join(next_batch(pieces, PART_BYTES, lambda piece: len(piece) + OPEN_COST))
+    return b"".join(next_batch(pieces, PART_BYTES, lambda piece: len(piece) + PIECE_COST))
 
 
 async def _ask_for_more(context: Any) -> bytes:

@@ -15,7 +15,7 @@ from xxhash import xxh3_128_digest
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.room import may_cache
 from hadelect.replication.files import disk
-from hadelect.replication.files.catalog import Catalog, Row, Rows
+from hadelect.replication.files.catalog import Catalog, Row, Rows, is_content_of
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import (
     RECENT_NS,
@@ -505,6 +505,14 @@ class Reader:
         data = self.live(ref, size)
         return data, cloned and signature(os.fstat(fd)) == signature(before)
 
+    def small_file(self, row: Row, tree: Tree) -> bytes | None:
+        """Return the verified content of a file of one block if `tree` has it, or else None."""
+        if not 0 < row.size <= BLOCK:
+            return None
+        file = self._files[tree is self.roots[row.root].live]
+        data = file.read(tree, row.path, 0, row.size)
+        return data if is_content_of(row, data) else None
+
     def read(self, number: int, ref: BlockRef) -> bytes:
         """Return the blocks that `ref` names as they are in version `number`, verified by digest.
 
@@ -513,6 +521,9 @@ class Reader:
         if not 0 <= ref.root < len(self.roots):
             raise GoneError(f"STATE_FILE has no path with the index {ref.root} here")
         row = self.rows.at(number, ref.root, ref.path)
+        is_first = (ref.index, ref.count) == (0, 1)
+        if row and is_first and (small := self.small_file(row, self.roots[ref.root].shadow)):
+            return small
         wanted = self.wanted(row, number, ref)
         if row is None or wanted is None:
             raise GoneError(f"{ref.path[:200]!r} has no such blocks in this version")

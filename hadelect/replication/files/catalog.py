@@ -20,7 +20,7 @@ import secrets
 import sqlite3
 import time
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import lru_cache, partial
 from itertools import pairwise
@@ -507,10 +507,13 @@ class Rows:
         ).fetchone()
         return None if path is None else self.at(number, root, path)
 
-    def to_make(self, number: int, have: int) -> Iterator[Row]:
+    def to_make(
+        self, number: int, have: int, chosen: Callable[[int], bool] | None = None
+    ) -> Iterator[Row]:
         """Yield the entries to write in order to turn the older version `have` into `number`.
 
-        These are the new, the changed and the doubtful entries, sorted by root and path.
+        These are the new, the changed and the doubtful entries, sorted by root and path. With
+        `chosen`, only the rows whose ids it accepts are loaded.
         """
         yield from self._load(
             "SELECT id, root, path FROM entries WHERE born > ?1 AND born <= ?2 AND died > ?2 "
@@ -518,6 +521,7 @@ class Rows:
             "ON e.root = d.root AND e.path = d.path WHERE e.born <= ?2 AND e.died > ?2 "
             "ORDER BY root, path",
             (have, number),
+            chosen,
         )
 
     def files_from(self, number: int, root: int, path: bytes) -> Iterator[Row]:
@@ -545,18 +549,20 @@ class Rows:
             (number, number),
         )
 
-    def _load(self, query: str, values: tuple[int, ...]) -> Iterator[Row]:
+    def _load(
+        self, query: str, values: tuple[int, ...], chosen: Callable[[int], bool] | None = None
+    ) -> Iterator[Row]:
         """Yield the rows whose ids the query selects, in the order of the query.
 
         The rows are loaded in pages. Only their ids, of 8 bytes each, are all in memory at once.
         """
-        numbers = array("q", (found[0] for found in self.db.execute(query, values)))
+        numbers = array("q", filter(chosen, (found[0] for found in self.db.execute(query, values))))
         for start in range(0, len(numbers), PAGE):
             page = numbers[start : start + PAGE]
             marks = ",".join("?" * len(page))
             query = f"SELECT {COLUMNS} FROM entries e WHERE id IN ({marks})"
             found = {row[0]: row for row in self.db.execute(query, page)}
-            yield from (Row(*found[number]) for number in page if number in found)
+            yield from (Row._make(found[number]) for number in page if number in found)
 
     def below(self, number: int, root: int, parent: bytes | None) -> Iterator[Row]:
         """Yield the direct children of the directory `parent` in version `number`, sorted by path.
@@ -760,6 +766,15 @@ class PendingVersion:
         side, value = sign or (0, None)
         self._insert(change, digest, file, (value, None) if side == 0 else (None, value))
         return not same
+
+    def put_new_block(
+        self, change: EntryChange, block: bytes, checksum: bytes, sign: Sign
+    ) -> bytes:
+        """Add a new file whose only block has the digest `block`. Return the entry's digest."""
+        file, digest = self.new_file(), header_hash(change).update(block).digest()
+        self.set_chunk(file, 0, block, checksum)
+        self.put(change, digest, file, sign)
+        return digest
 
     def _insert(
         self,
@@ -1021,6 +1036,11 @@ def change_of(row: Row) -> EntryChange:
         row.mtime_ns,
         row.target,
     )
+
+
+def is_content_of(row: Row, block: bytes | memoryview) -> bool:
+    """Return whether `block` is the whole file. Its row's digest shows that without a query."""
+    return header_hash(change_of(row)).update(digest_of(block)).digest() == row.digest
 
 
 def unknown_sums(count: int) -> bytes:

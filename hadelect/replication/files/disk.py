@@ -163,6 +163,12 @@ def truncate(fd: int, size: int) -> None:
     os.ftruncate(fd, size)
 
 
+def extend(fd: int, size: int) -> None:
+    """Give a file that ends with a hole its full size. A needless truncate() would be costly."""
+    if os.lseek(fd, 0, os.SEEK_END) != size:
+        truncate(fd, size)
+
+
 def punch(fd: int, at: int, length: int) -> bool:
     """Turn a range of the file into a hole. Return False if the file system cannot do that."""
     step("punch")
@@ -188,6 +194,14 @@ def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
             found = os.fstat(fd)
     if stat.S_IMODE(found.st_mode) != mode:
         os.fchmod(fd, mode)
+
+
+def may_set_mode_early(mode: int) -> bool:
+    """Return whether a new directory can get this mode before its entries are made.
+
+    The owner needs all permissions. With setgid, new files would inherit the directory's group.
+    """
+    return mode & (stat.S_ISGID | stat.S_IRWXU) == stat.S_IRWXU
 
 
 def set_link_owner(directory: int, name: bytes, uid: int, gid: int) -> None:

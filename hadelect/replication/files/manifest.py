@@ -105,6 +105,8 @@ ZERO_DIGEST = digest_of(ZERO_BLOCK)
 
 def digests_of(data: bytes | memoryview) -> bytes:
     """Return the concatenated digests of the blocks in `data`, which starts at a block boundary."""
+    if 0 < len(data) <= BLOCK:
+        return blake3(data).digest()
     view = memoryview(data)
     return b"".join(
         [blake3(view[at : at + BLOCK]).digest() for at in range(0, len(view), BLOCK)],
@@ -120,9 +122,10 @@ def header_hash(change: EntryChange) -> blake3:
 
     To get the digest of the entry, update the hasher with the digests of all its blocks.
     """
-    header = f"{change.root} {change.kind:d} {change.mode} {change.uid} {change.gid} "
-    lengths = f"{change.size} {len(change.path)} {len(change.target)}\0"
-    return blake3((header + lengths).encode() + change.path + change.target)
+    path, target = change.path, change.target
+    header = change.root, change.kind, change.mode, change.uid, change.gid, change.size
+    lengths = len(path), len(target)
+    return blake3(b"%d %d %d %d %d %d %d %d\0%b%b" % (*header, *lengths, path, target))
 
 
 def bucket_digest(entries: Iterable[bytes]) -> bytes:

@@ -12,7 +12,15 @@ from collections.abc import Callable, Iterable, Iterator
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
-from hadelect.replication.files.catalog import CHUNK, NOTHING, PendingFile, PendingVersion, Row
+from hadelect.replication.files.catalog import (
+    CHUNK,
+    NOTHING,
+    PendingFile,
+    PendingVersion,
+    Row,
+    is_content_of,
+    unknown_sums,
+)
 from hadelect.replication.files.disk import StoreError, store_error
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -190,6 +198,8 @@ class IncomingVersion:
         match change.kind:
             case EntryKind.GONE:
                 self._gone(change)
+            case EntryKind.FILE if self._is_new_block(change):
+                self._pending.put_new_block(change, change.blocks, unknown_sums(1), None)
             case EntryKind.FILE:
                 file = PendingFile(self._pending, change.root, change.path)
                 file.blocks(change.first, change.blocks)
@@ -198,6 +208,10 @@ class IncomingVersion:
                     self._end_file()
             case _:
                 self._pending.put(change, header_hash(change).digest(), 0, None)
+
+    def _is_new_block(self, change: EntryChange) -> bool:
+        is_whole = change.size <= BLOCK and len(change.blocks) == DIGEST and not change.more
+        return is_whole and self._pending.at(change.root, change.path) is None
 
     def _gone(self, change: EntryChange) -> None:
         row = self._pending.at(change.root, change.path)
@@ -349,8 +363,7 @@ class IncomingVersion:
             raise InvalidFromPeer(
                 f"{len(data)} bytes of {ref.path[:200]!r} have arrived, but {length} were requested"
             )
-        wanted = self._parts.reader.wanted(row, self._pending.number, ref)
-        if wanted is None or digests_of(data) != wanted.digests:
+        if not self._is_intact(row, ref, data):
             raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong checksum")
         try:
             if not self._shadow.create_small(row, data):
@@ -361,6 +374,12 @@ class IncomingVersion:
         query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
         self._db.execute(query, (ref.root, ref.path, ref.index))
         self.bytes_missing -= length
+
+    def _is_intact(self, row: Row, ref: BlockRef, data: bytes | memoryview) -> bool:
+        if row.size <= BLOCK:
+            return is_content_of(row, data)
+        wanted = self._parts.reader.wanted(row, self._pending.number, ref)
+        return wanted is not None and digests_of(data) == wanted.digests
 
     def _write(self, ref: BlockRef, data: bytes | memoryview) -> None:
         if self._open is None or self._open[:2] != (ref.root, ref.path):

@@ -28,11 +28,9 @@ from hadelect.replication.files.manifest import (
     BLOCK,
     BUCKETS,
     RUN,
-    BlockRef,
     EntryChange,
     EntryKind,
     InvalidFromPeer,
-    blocks_of,
     bucket_digest,
     bucket_of,
     check_entry,
@@ -46,7 +44,7 @@ from hadelect.replication.store.saved_copies import (
     Fill,
     SavedCopies,
     SavedCopy,
-    files_in,
+    entries_in,
 )
 from hadelect.replication.store.version_store import Store
 
@@ -107,23 +105,14 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
     """Yield the stream of a version or saved copy. Raises StoreError."""
     if isinstance(source, Version):
         with store_errors(source):
-            yield from _items_of_version(store, source)
+            yield from store.read_only.items(source)
         return
     with store_errors(source.path), store.copies.trees_of(source.path) as trees:
-        for entry, _ in files_in(trees, source.name).entries:
+        for entry, _ in entries_in(trees):
             if entry.kind is EntryKind.FILE:
                 yield from _file(trees[entry.root], entry)
             else:
                 yield entry
-
-
-def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
-    for entry in store.read_only.entries(version):
-        yield entry
-        if count := blocks_of(entry.size):
-            starts = range(0, count, RUN)
-            refs = (BlockRef(entry.root, entry.path, at, min(RUN, count - at)) for at in starts)
-            yield from store.read_only.read(version, refs)
 
 
 def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
@@ -211,6 +200,6 @@ def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], N
                 raise InvalidFromPeer(f"the content of {entry.path[:200]!r} is incomplete")
             count(piece)
             disk.fill(into, piece, at)
-        disk.truncate(into, entry.size)  # The file may end with a hole.
+        disk.extend(into, entry.size)
 
     return fill

@@ -24,9 +24,11 @@ from hadelect.replication.files.manifest import (
     BLOCK,
     DIGEST,
     PART,
+    RUN,
     BlockRef,
     EntryChange,
     EntryKind,
+    blocks_of,
     length_of,
 )
 from hadelect.replication.files.small_files import SmallFiles
@@ -177,12 +179,20 @@ class ReadOnlyStore:
             else:
                 yield from _file_changes(row, _changed_blocks(rows, row, number, old, base))
 
-    def entries(self, version: Version) -> Iterator[EntryChange]:
-        """Return the entries without their blocks, each directory before its content.
+    def items(self, version: Version) -> Iterator[EntryChange | bytes]:
+        """Yield all entries, each directory before its entries, and each file before its content.
 
-        Raises GoneError if `version` is not stored here.
+        The content is verified, and comes in pieces of RUN blocks. Raises GoneError and OSError.
         """
-        return map(change_of, self._reader.rows.of(self._catalog.need(version).id))
+        number = self._catalog.need(version).id
+        self._reader.forget()
+        for row in self._reader.rows.of(number):
+            yield change_of(row)
+            if small := self._reader.small_file(row, self._roots[row.root].shadow):
+                yield small
+            elif count := blocks_of(row.size):
+                for at in range(0, count, RUN):
+                    yield self._read(number, BlockRef(row.root, row.path, at, min(RUN, count - at)))
 
     def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
         """Yield the verified content of each wanted range of blocks.

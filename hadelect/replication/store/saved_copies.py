@@ -108,8 +108,11 @@ class CopySource:
 def files_in(trees: list[Tree], name: str) -> CopySource:
     """Return the input for a saved copy of `trees`, one tree for each root. Raises OSError."""
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
-    entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
-    return CopySource(name, sum(sizes), entries, count=len(sizes))
+    return CopySource(name, sum(sizes), entries_in(trees), count=len(sizes))
+
+
+def entries_in(trees: list[Tree]) -> Iterator[tuple[EntryChange, Fill]]:
+    return (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
 
 
 def bytes_on_disk(tree: Tree, path: bytes) -> int:
@@ -149,7 +152,7 @@ def _copy_file(tree: Tree, path: bytes, into: int) -> None:
         for at, length in _pieces_with_data(source, size):
             if data := os.pread(source, length, at):
                 disk.fill(into, data, at)
-        disk.truncate(into, size)  # The file may end with a hole.
+        disk.extend(into, size)
     finally:
         os.close(source)
 
@@ -207,13 +210,16 @@ def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
     Blocks that the live file still has are reflinked, if the file system supports that. Raises
     GoneError and OSError.
     """
+    if small := reader.small_file(row, reader.roots[row.root].live):
+        disk.write(into, small, 0)
+        return
     for ref, wanted in _runs_with_data(reader.rows, number, row):
         data, is_there = reader.read_and_clone(ref, row.size, into)
         if digests_of(data) != wanted:
             data, is_there = reader.read(number, ref), False
         if not is_there:
             disk.fill(into, data, ref.index * BLOCK)
-    disk.truncate(into, row.size)  # The file may end with a hole.
+    disk.extend(into, row.size)
 
 
 def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
@@ -335,8 +341,13 @@ class SavedCopies:
             directories = []
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
-                directories += [entry] if entry.kind is EntryKind.DIRECTORY else []
-            # Set the modes of directories last, because a mode may forbid us to write there.
+                if entry.kind is not EntryKind.DIRECTORY:
+                    continue
+                if disk.may_set_mode_early(entry.mode):
+                    fd = trees[entry.root].directory(entry.path)
+                    disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
+                else:
+                    directories.append(entry)
             for entry in reversed(directories):
                 fd = trees[entry.root].directory(entry.path)
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)

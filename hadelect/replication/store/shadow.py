@@ -17,7 +17,7 @@ import stat
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator
-from itertools import islice
+from itertools import chain, islice
 
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
@@ -208,9 +208,10 @@ class Shadow:
             ):
                 tree.remove(path)
             yield
-        first = list(islice(self.wanted(), REMEMBERED))
+        wanted = self.wanted()
+        first = list(islice(wanted, REMEMBERED))
         self.is_many, self._wanted = len(first) > FEW, first if len(first) < REMEMBERED else []
-        for row in self.wanted():
+        for row in chain(first, wanted):
             with self.trees[row.root].path_in_errors(row.path):
                 yield from self._make(row, fill, copies)
             yield
@@ -278,9 +279,7 @@ class Shadow:
         self._new_directory = row.root, row.path
         if not row.path:
             self._label(row.root, tree.directory(b""))
-        # The mode can be set now if it gives the owner all permissions and has no setgid bit. With
-        # that bit, new files would inherit the directory's group.
-        elif self.is_many and row.mode & (stat.S_ISGID | stat.S_IRWXU) == stat.S_IRWXU:
+        elif self.is_many and disk.may_set_mode_early(row.mode):
             self._complete(row, tree.directory(row.path))
 
     def _label(self, root: int, fd: int) -> None:
@@ -444,10 +443,14 @@ class Shadow:
     def _touched(self) -> Iterator[Row]:
         """Yield the entries that the update has written and that still need their metadata set."""
         done = array("q", sorted(self._intact + self._made))
-        for row in self.wanted():
-            at = bisect_left(done, row.id)
-            if at == len(done) or done[at] != row.id:
-                yield row
+
+        def is_left(number: int) -> bool:
+            at = bisect_left(done, number)
+            return at == len(done) or done[at] != number
+
+        if self._wanted:
+            return (row for row in self._wanted if is_left(row.id))
+        return self.rows.to_make(self.number, self.have, is_left)
 
     def _open_to_finish(self, row: Row) -> int | None:
         """Return a descriptor, or None for a symbolic link, which cannot be opened."""

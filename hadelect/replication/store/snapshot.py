@@ -301,19 +301,19 @@ class Collector:
             return self._read(fd, stat, found, sign)
         if self.early_copies is not None:  # A large file may have had this name a moment ago.
             self.early_copies.drop((found.root, found.path))
-        digest, file = digest_of(data), self.pending.new_file()
+        digest, checksum = digest_of(data), xxh3_128_digest(data, self._seed)
         self._fresh(digest, memoryview(data))
-        self.pending.set_chunk(file, 0, digest, xxh3_128_digest(data, self._seed))
         change = self._file_header(fd, stat, found, len(data))
-        entry_digest = header_hash(change).update(digest).digest()
+        entry_digest = self.pending.put_new_block(change, digest, checksum, sign)
         self.pending.catalog.small_files.put(entry_digest, SmallFile(digest, data))
-        return self.pending.put(change, entry_digest, file, sign)
+        return True
 
     def _file_header(
         self, fd: int, stat: os.stat_result, found: ScannedEntry, size: int
     ) -> EntryChange:
-        header = self._header(found, stat, EntryKind.FILE, mode_of(stat, fd))
-        return replace(header, size=size, mtime_ns=nearest_time(stat.st_mtime_ns))
+        access = mode_of(stat, fd), stat.st_uid, stat.st_gid
+        mtime_ns = nearest_time(stat.st_mtime_ns)
+        return EntryChange(found.root, found.path, EntryKind.FILE, *access, size, mtime_ns)
 
     # --- Journals ---
 
