@@ -13,7 +13,7 @@ from tests.e2e.administrator import alarm_of, command_in, one_line, says, status
 from tests.e2e.host import Host, environment
 from tests.e2e.lab import STARTS, until
 from tests.e2e.releases import unpacked
-from tests.e2e.replicas import Replicas, delete_content, write_scripts
+from tests.e2e.replicas import Replicas, delete_content, scripts_in, write_scripts
 from tests.e2e.test_saved_copies import end_scheduler
 
 Replicated = Callable[..., Replicas]
@@ -228,6 +228,32 @@ def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_p
     pool.have_scripts(SCRIPTS)
     pool.grown()
     hook.write_text("")
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["undisturbed", "daemon killed"])
+def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tmp_path, is_killed):
+    """HAD_PRE_STOP holds the restore up, while the scheduler takes more jobs."""
+    hook, stops = tmp_path / "hook", tmp_path / "stops"
+    hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
+    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
+    leader, restore = after_rm_rf(pool)
+    with subprocess.Popen(leader.command(*restore, "--yes"), env=environment()) as command:
+        until(stops.exists, STARTS, leader.tail)
+        hook.unlink()
+        hook.touch()
+        assert scripts_in(pool.state(leader).with_name(".state.hadelect")) == SCRIPTS
+        if is_killed:
+            pool.kill(leader)
+        last = pool.grown()
+        stops.unlink()
+    if is_killed:
+        pool.start(leader)
+        until(lambda: leader.cli(*restore, "--yes").returncode == 0, STARTS, leader.tail)
+    assert command.returncode == is_killed
+    pool.have_scripts(SCRIPTS)
+    saved = [file for copy in pool.saved(leader) for file in copy.files.glob("last")]
+    assert max(int(file.read_text()) for file in saved) >= last
+    pool.current()
 
 
 def test_daemons_of_the_last_release_restore_as_they_did(keyed: Replicated, tmp_path: Path) -> None:
