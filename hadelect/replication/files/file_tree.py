@@ -166,6 +166,15 @@ class Tree:
         """Return a descriptor of the directory at `path`. The caller must not close it."""
         if path == self._path:
             return self._fds[-1]
+        parent, _, name = path.rpartition(b"/")
+        if path and parent == self._path:
+            self._enter(name)
+        else:
+            self._enter_from_above(path)
+        self._path = path
+        return self._fds[-1]
+
+    def _enter_from_above(self, path: bytes) -> None:
         names = [self.top.name, *path.split(b"/")] if path else [self.top.name]
         same = len(self._names)
         while names[:same] != self._names[:same]:
@@ -173,8 +182,6 @@ class Tree:
         self._close_deeper_than(same)
         for name in names[len(self._names) :]:
             self._enter(name)
-        self._path = path
-        return self._fds[-1]
 
     def _enter(self, name: bytes) -> None:
         above = self._fds[-1] if self._fds else self.top.directory
@@ -331,7 +338,7 @@ class TreeScan:
         self.view = view
         self.exact = exact
         self._notified, self._left_out = notified, left_out
-        self._compared: set[bytes] = set()  # Notified files that were found in their directory.
+        self._compared: set[bytes] = set()  # Notified paths that an earlier scan has covered.
         self.skipped: list[bytes] = []  # The paths that are neither files, directories nor links.
         self.linked: list[bytes] = []  # The files with several hard links.
         # The paths that cannot be compared, each with the reason. The scan finds nothing at or
@@ -370,6 +377,8 @@ class TreeScan:
             except OSError as error:
                 self._cannot_read(entry.path, error)
                 continue
+            if entry.path in self._notified:
+                self._compared.add(entry.path)
             if self._differs(entry):
                 yield entry
             deep = deep or _is_directory(entry.stat) != _was_directory(entry.row)
