@@ -23,10 +23,12 @@ from tests.bench import (
     bench_failover,
     bench_growth,
     bench_idle,
+    bench_jobs,
     bench_journal,
     bench_queue,
     bench_replication,
     bench_sim,
+    bench_slurmctld,
     bench_supervisor,
     bench_watchers,
     proc_events,
@@ -55,6 +57,7 @@ class Effort:
     growth: float = 20.0  # Idle seconds at each size.
     rounds: int = 30  # Failovers at each size, and under watchers.
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
+    jobs: Sequence[int] = (10_000, 100_000)  # Of the parts jobs and slurmctld.
     state: bench_replication.Amount = bench_replication.Amount()
     queue: bench_queue.Amount = bench_queue.Amount()
     burst: bench_burst.Amount = bench_burst.Amount()
@@ -70,6 +73,7 @@ QUICK = Effort(
     growth=5.0,
     rounds=2,
     days=(2, 40),
+    jobs=(2000,),
     state=bench_replication.Amount(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
     ),
@@ -143,6 +147,16 @@ def burst(effort: Effort, found: Found) -> None:
     found.rows += bench_burst.measure(effort.burst)
 
 
+def jobs(effort: Effort, found: Found) -> None:
+    for count in effort.jobs:
+        found.rows += bench_jobs.measure(count)
+
+
+def slurmctld(effort: Effort, found: Found) -> None:
+    for count in effort.jobs:
+        found.rows += bench_slurmctld.measure(count)
+
+
 def journal(effort: Effort, found: Found) -> None:
     found.rows += bench_journal.measure(effort.journal)
 
@@ -167,13 +181,16 @@ PARTS: tuple[Part, ...] = (
     replication,
     queue,
     burst,
+    jobs,
+    slurmctld,
     journal,
     configuration,
     simulator,
     floor,
     calm,
 )
-ONLY_IF_ASKED = (floor, calm)  # The floor is part of the contest; calm takes half an hour.
+# The floor is part of the contest. Each of the others takes up to half an hour.
+ONLY_IF_ASKED = (floor, calm, jobs, slurmctld)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -230,6 +247,7 @@ def _parsed(given: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, help="end the part failover after this time")
     parser.add_argument("--against", metavar="COMMIT", help="compare failovers with that commit")
     parser.add_argument("--idle", type=float, metavar="SECONDS", help="of the part idle")
+    parser.add_argument("--jobs", type=int, action="append", help="of the parts jobs and slurmctld")
     parser.add_argument("--only", action="append", choices=[part.__name__ for part in PARTS])
     parser.add_argument("--json", type=Path, metavar="FILE", help="write everything there, too")
     return parser.parse_args(given)
@@ -243,7 +261,8 @@ def told_apart(given: Sequence[str]) -> tuple[str, ...]:
 
 
 def _effort(asked: argparse.Namespace, home: Path) -> Effort:
-    named = {name: getattr(asked, name) for name in ("trials", "long", "rounds", "minutes", "idle")}
+    names = "trials", "long", "rounds", "minutes", "idle", "jobs"
+    named = {name: getattr(asked, name) for name in names}
     chosen = {name: value for name, value in named.items() if value is not None}
     if asked.against:
         name = asked.against.replace("/", "-")  # It becomes part of a file name.

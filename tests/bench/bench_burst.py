@@ -14,7 +14,7 @@ from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
 from tests.e2e.journals import with_module
-from tests.e2e.lab import Pool, until
+from tests.e2e.lab import Lab, Pool, until
 from tests.e2e.replicas import replicating
 from tests.replication.slurm_writer import SlurmWriter, directory_of
 
@@ -30,7 +30,7 @@ class Amount:
 
 def measure(amount: Amount) -> list[Row]:
     lags, costs, count = list[float](), list[list[float]](), amount.jobs // SHARES
-    with pool() as (writer, heads):
+    with pool() as (_, writer, heads):
         for _ in range(SHARES):
             before = list(map(cpu_ms, heads))
             lags += burst(writer, heads[1], count, amount.rate)
@@ -51,12 +51,17 @@ def measure(amount: Amount) -> list[Row]:
 
 
 @contextmanager
-def pool() -> Iterator[tuple[SlurmWriter, tuple[Host, Host]]]:
+def pool(stop: str = "") -> Iterator[tuple[Lab, SlurmWriter, tuple[Host, Host]]]:
+    """The shell command `stop` runs in the leader's directory when its scheduler is stopped."""
     with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
         leader, standby, witness = lab.hosts
         for host in lab.hosts:
             state_of(host).mkdir(parents=True)
-            host.configure({**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))})
+            settings = {**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))}
+            if stop:
+                (host.home / "stop").write_text(f"cd {host.home} && {stop}\n")
+                settings["HAD_PRE_STOP"] = f"/bin/sh {host.home}/stop"
+            host.configure(settings)
         writer = SlurmWriter(state_of(leader))
         writer.save()
         leader.start_replication(*with_own_watches(leader), *with_module("slurm"))
@@ -65,7 +70,7 @@ def pool() -> Iterator[tuple[SlurmWriter, tuple[Host, Host]]]:
         standby.start_replication(*with_own_watches(standby), *with_module("slurm"))
         lab.start(standby)
         until((state_of(standby) / "job_state").exists, PATIENCE, standby.tail)
-        yield writer, (leader, standby)
+        yield lab, writer, (leader, standby)
 
 
 def burst(writer: SlurmWriter, standby: Host, jobs: int, rate: int) -> list[float]:

@@ -109,7 +109,11 @@ def _heads(lab: Lab) -> tuple[Host, Host]:
 def cpu_ms(host: Host) -> float:
     """Of its replication daemon."""
     assert host.replication is not None
-    return time.clock_gettime_ns(~host.replication.pid << 3 | 2) / 1e6
+    return cpu_ms_of(host.replication.pid)
+
+
+def cpu_ms_of(pid: int) -> float:
+    return time.clock_gettime_ns(~pid << 3 | 2) / 1e6
 
 
 def _at_rest(lab: Lab) -> None:

@@ -127,7 +127,7 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     _copy_on(leader, standby, amount, found)
     found.memory += [peak_mb(host) for host in (leader, standby)]
     _busy(leader, standby, amount, found)
-    with _rsync_daemon(leader):
+    with rsync_daemon(leader):
         _compare(leader, standby, found)
 
 
@@ -281,15 +281,19 @@ def peak_mb(host: Host) -> float:
 
 
 @contextmanager
-def _rsync_daemon(host: Host) -> Iterator[None]:
+def rsync_daemon(host: Host) -> Iterator[str]:
+    """Give the address of the host's spool."""
     settings = host.home / "rsyncd.conf"
     settings.write_text(
         f"use chroot = no\nuid = 0\ngid = 0\n[spool]\npath = {host.home / 'spool'}\n"
     )
     words = ("rsync", "--daemon", "--no-detach", f"--port={RSYNC_PORT}", f"--config={settings}")
-    with subprocess.Popen([*host.inside(), *words], env=environment()) as daemon:
+    with subprocess.Popen(
+        [*host.inside(), *words], stdin=subprocess.DEVNULL, env=environment()
+    ) as daemon:
         try:
-            yield
+            until(lambda: not _refused(host), 30.0, lambda: "no rsync daemon")
+            yield f"rsync://{host.address}:{RSYNC_PORT}/spool"
         finally:
             daemon.terminate()
 
@@ -309,7 +313,6 @@ def _compare(leader: Host, standby: Host, found: Found) -> None:
         subprocess.run(words, check=True)
         os.sync()
 
-    until(lambda: not _refused(leader), 5.0, lambda: "no rsync daemon")
     os.sync()
     Warmth(found.size).give()
     found.by_rsync.append(_timed(lambda: rsync("large")))
