@@ -150,6 +150,16 @@ def test_a_preparation_that_is_given_up_changes_nothing(member):
     assert member.snap() is None
 
 
+def test_the_start_waits_for_no_further_reading_of_the_jobs(member, monkeypatch):
+    member.store.prepare_restore("1.1")
+    member.store.restore("1.1", member.lineage_of(1))
+    opened, real = [], os.open
+    monkeypatch.setattr(os, "open", lambda *a, **more: opened.append(a[0]) or real(*a, **more))
+    assert not member.store.look(exact=True).dirty
+    assert member.store.snapshot(member.lineage_of(1), exact=True) is None
+    assert b"script" not in opened
+
+
 def test_a_write_just_after_the_restore_is_noticed(member):
     member.store.prepare_restore("1.1")
     member.store.restore("1.1", member.lineage_of(1))

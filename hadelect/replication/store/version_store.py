@@ -479,7 +479,8 @@ class Store:
             if snapshot.held == NOTHING:
                 dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
             else:
-                dirty = snapshot.dirty(self._paths_to_look_at(exact=exact))
+                paths = () if self._is_just_restored() else EVERYWHERE
+                dirty = snapshot.dirty(PathsToCheck(paths, exact))
             self.warnings = snapshot.warnings()
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
             if dirty and not missing and not empty:
@@ -491,10 +492,16 @@ class Store:
         elsewhere = dirty and self.provenance_file.is_other_directory
         return Comparison(dirty, missing, empty, self.warnings, elsewhere)
 
-    def _paths_to_look_at(self, *, exact: bool) -> PathsToCheck:
-        """Return all paths, unless a prepared restore has just compared them all."""
-        written = self.watches.since_version() if self._is_start_near and not exact else EVERYWHERE
-        return PathsToCheck(EVERYWHERE if written is EVERYWHERE else tuple(written), exact)
+    def _is_just_restored(self) -> bool:
+        """Return whether a prepared restore has just verified all live files, and none was written.
+
+        HAD's request to start the scheduler then needs no further comparison of all files.
+        """
+        if not self._is_start_near or (written := self.watches.since_version()) is EVERYWHERE:
+            return False
+        # A root that is a single file always counts as written, so its stat() must decide.
+        is_written = any(path for _, path in written) or any(self._parts.differences(written))
+        return not is_written and not self.is_in_use()
 
     def snapshot(
         self,
@@ -530,6 +537,7 @@ class Store:
             if gap is BreakCause.OTHER_DIRECTORY:
                 self._refuse_unused_directory()
             name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
+            exact = exact and not self._is_just_restored()
             habits = self._options.habits
             is_busy = bool(habits.job_directories) and self.is_in_use()
             return self._take(
