@@ -27,6 +27,7 @@ from hadelect.replication.files.file_tree import Root, Tree
 from hadelect.replication.files.manifest import (
     BLOCK,
     BUCKETS,
+    DIGEST,
     RUN,
     EntryChange,
     EntryKind,
@@ -74,7 +75,7 @@ class Tally:
 
     def __init__(self) -> None:
         self.entries = self.size = 0
-        self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS)]
+        self._buckets = [bytearray() for _ in range(BUCKETS)]  # Lists would take twice the memory.
         # The bucket and the hasher of the last entry, whose content may still follow.
         self._open: tuple[int, blake3] | None = None
 
@@ -89,13 +90,17 @@ class Tally:
 
     def _close(self) -> None:
         if self._open is not None:
-            self._buckets[self._open[0]].append(self._open[1].digest())
+            self._buckets[self._open[0]] += self._open[1].digest()
         self._open = None
 
     def content(self) -> Content:
         self._close()
-        buckets = b"".join(bucket_digest(sorted(bucket)) for bucket in self._buckets)
+        buckets = b"".join(bucket_digest(_sorted_digests(bucket)) for bucket in self._buckets)
         return Content(version_digest(buckets), self.entries, self.size)
+
+
+def _sorted_digests(bucket: bytearray) -> list[bytes]:
+    return sorted(bytes(bucket[at : at + DIGEST]) for at in range(0, len(bucket), DIGEST))
 
 
 # --- Reading, in the thread of the read-only store ---

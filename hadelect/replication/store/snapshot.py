@@ -461,7 +461,8 @@ class SnapshotTaker:
             self.pending.rewind_to(self.held)
         self.trees = trees or [root.live for root in parts.roots]
         self.skipped: set[EntryPath] = set()
-        self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
+        fresh: OnNewBlock = parts.block_cache.put if trees is None else lambda *_: None
+        self._collector = Collector(self.pending, self.side, self.trees, fresh)
         self._collector.early_copies = early_copies
         self._collector.is_live = trees is None
         # The last round has read a file with several hard links. inotify reports only one of its

@@ -174,7 +174,8 @@ class Side:
         self.close()
         if time.monotonic() >= self.retry_at:
             self.fd, self.tops = inotify.create(), _directories_of(trees)
-            self._watch_all(trees, {(root, b"") for root in range(len(trees))})
+            for _ in self._watch_all(trees, {(root, b"") for root in range(len(trees))}):
+                pass
 
     def _read(self, trees: Sequence[Tree], events: Events, left_out: LeftOut) -> None:
         new, self._locked = self._locked, set()
@@ -204,13 +205,13 @@ class Side:
                     self.is_partial = True
                 else:
                     new.add(entry)
-        events.directories = self._watch_all(trees, new)
+        events.directories = set(self._watch_all(trees, new))
 
-    def _watch_all(self, trees: Sequence[Tree], tops: set[EntryPath]) -> set[EntryPath]:
-        """Watch the directories `tops` and all directories below them, and return their paths."""
+    def _watch_all(self, trees: Sequence[Tree], tops: set[EntryPath]) -> Iterator[EntryPath]:
+        """Watch the directories `tops` and all directories below them, and yield their paths."""
         for tree in trees:
             tree.forget()
-        waiting, found = sorted(top for top in tops if not too_long(top[1])), set()
+        waiting = sorted(top for top in tops if not too_long(top[1]))
         while waiting:
             root, path = waiting.pop()
             try:
@@ -223,8 +224,7 @@ class Side:
             except PermissionError:
                 self._locked.add((root, path))
                 continue
-            found.add((root, path))
-        return found
+            yield root, path
 
     def _unwatch_all(self, top: EntryPath) -> None:
         """Remove the watches on the directory `top` and on all directories below it.
