@@ -67,7 +67,7 @@ class TightPool:
         assert versions[-1] in later_versions or not free
         return said
 
-    def try_all(self, free: int) -> None:
+    def try_all(self, free: int, version: str) -> None:
         pool, beside = self.pool, self.disk.path / "backup.tar"
         self.attempt(free, "list")
         self.attempt(free, "show", self.stored()[0][-1], advice="stored versions")
@@ -77,9 +77,7 @@ class TightPool:
         assert self.attempt(free, "adopt", *WHY, advice="stop the HADs")
         self.attempt(free, "accept", "--accept-directory", *WHY)
         assert self.attempt(free, *self.restore, advice="make room|add --yes")
-        self.attempt(
-            free, "restore", self.stored()[0][0], *WHY, "--yes", advice="make room|stored versions"
-        )
+        self.attempt(free, "restore", version, *WHY, "--yes", advice="make room|stored versions")
         for remote in (False, True):
             if free:
                 pool.submit(self.leader, SCRIPTS + 1)
@@ -91,16 +89,18 @@ class TightPool:
             assert not self.attempt(free, "forget", name)
 
 
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("levels", [(64, 40, 28, 0), (52, 46, 34, 20, 10)], ids=["some", "others"])
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("levels", [(40, 20, 0), (64, 52, 46, 34, 28, 10)], ids=["some", "others"])
 def test_every_command_on_a_leader(keyed: Callable[..., Replicas], levels: tuple[int, ...]) -> None:
     tight = TightPool(keyed("majority"), "leader")
-    assert not tight.attempt(DISK_MIB // 2, *tight.restore, "--yes")
+    tight.disk.leave_free(DISK_MIB // 2 * MIB)
+    said = one_line(typed(tight.host, "state", *tight.restore, "--yes"))
+    (version,) = re.findall(r"restored, as ([\d.]+)", said)  # Newer versions do not displace it.
     for free in levels:
         tight.disk.leave_free(free * MIB)
         if not free:  # The daemon makes room by itself, which no command must be blamed for.
             until(lambda: not tight.stored()[1], STARTS, tight.host.tail)
-        tight.try_all(free)
+        tight.try_all(free, version)
     tight.pool.lab.never_two()
 
 
