@@ -104,6 +104,24 @@ def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
     in_a_namespace(story)
 
 
+@pytest.mark.full
+def test_without_a_second_copy_a_small_file_is_sent_although_it_was_rewritten(place):
+    """TORQUE rewrites serverdb for every job."""
+
+    def story():
+        leader, standby = with_few_inodes(place), Member(place / "standby")
+        with with_slurm(leader, JOBS):
+            for number in range(3):
+                (leader.spool / "serverdb").write_text(f"job {number}")
+                leader.snap()
+                assert not shadow_of(leader).exists()
+                (leader.spool / "serverdb").write_text("a later job")
+                replicate(leader, standby)
+                assert (standby.spool / "serverdb").read_text() == f"job {number}"
+
+    in_a_namespace(story)
+
+
 def with_a_large_state(place):
     """Return a head node that has a saved copy with an alarm."""
     leader = Member(mount(place / "small", options=b"size=%d" % (128 * MIB)))

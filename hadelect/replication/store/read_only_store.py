@@ -173,9 +173,10 @@ class ReadOnlyStore:
         for row, old in _with_old_rows(rows, number, base):
             if row.kind != EntryKind.FILE:
                 yield change_of(row)
-            elif old is None and (small := self._small_files.get(row.digest)):
+            elif small := self._small_files.get(row.digest):
                 self._listed[number, BlockRef(row.root, row.path, 0)] = row.digest
-                yield replace(change_of(row), blocks=small.block_digest)
+                blocks = _changed_blocks(rows, row, number, old, base)
+                yield from _file_changes(row, blocks if old else [(0, small.block_digest)])
             else:
                 yield from _file_changes(row, _changed_blocks(rows, row, number, old, base))
 

@@ -38,7 +38,14 @@ from hadelect.replication.files.blocks import (
     Piece,
     pieces,
 )
-from hadelect.replication.files.catalog import CHUNK, PendingFile, PendingVersion, Row, Sign
+from hadelect.replication.files.catalog import (
+    CHUNK,
+    PendingFile,
+    PendingVersion,
+    Row,
+    Sign,
+    is_content_of,
+)
 from hadelect.replication.files.disk import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.files.file_tree import (
     NOT_PERMITTED,
@@ -290,7 +297,16 @@ class Collector:
             changed = signature(os.fstat(fd)) != signature(stat)
             if changed or not known.copy.is_complete:
                 self.early_copies.drop(entry)
-        return blocks.end(self._file_header(fd, stat, found, size), sign)
+        is_changed = blocks.end(self._file_header(fd, stat, found, size), sign)
+        if is_changed and 0 < size <= BLOCK:
+            self._remember(entry, os.pread(fd, size, 0))
+        return is_changed
+
+    def _remember(self, entry: EntryPath, content: bytes) -> None:
+        """Keep a small file for the peers, because the shadow copy may have no room for it."""
+        row = self.pending.at(*entry)
+        if row is not None and is_content_of(row, content):
+            self.pending.catalog.small_files.put(row.digest, SmallFile(digest_of(content), content))
 
     def _read_new_block(
         self, fd: int, stat: os.stat_result, found: ScannedEntry, sign: Sign
