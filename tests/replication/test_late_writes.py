@@ -137,6 +137,7 @@ def test_a_file_that_was_only_touched_is_not_saved(source, target, monkeypatch) 
 
 def test_without_room_the_loss_is_named(source: Member, target: Member, monkeypatch) -> None:
     monkeypatch.setattr(room, "LEAST_MARGIN", 1 << 60)
+    monkeypatch.setattr(room, "MOST_MARGIN", 1 << 60)
     just_before_the_switch(monkeypatch, lambda: new_file(target))
     install(source, target)
     assert same(source, target)
