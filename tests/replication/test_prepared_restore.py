@@ -150,6 +150,12 @@ def test_a_preparation_that_is_given_up_changes_nothing(member):
     assert member.snap() is None
 
 
+def test_nothing_is_prepared_while_the_scheduler_writes_to_the_second_copy(member):
+    member.store.why_unsafe = lambda replaces: "" if replaces else "through a bind mount"
+    with pytest.raises(disk.StoreError, match="bind mount"):
+        member.store.prepare_restore("1.1")
+
+
 def test_the_start_waits_for_no_further_reading_of_the_jobs(member, monkeypatch):
     member.store.prepare_restore("1.1")
     member.store.restore("1.1", member.lineage_of(1))

@@ -845,6 +845,7 @@ class Store:
         method raises StoreError.
         """
         self._refuse_if_unsafe(replaces=True)
+        self._refuse_if_unsafe(replaces=False)  # The scheduler may be writing to the shadow copy.
         self.catch_up(math.inf)
         self._end_unfinished_work()
         with store_errors("STATE_FILE or its second copy"):
