@@ -128,8 +128,11 @@ METHOD = """- Each machine is a network namespace on one kernel. A real network 
   journal of 200 MB, a new line costs 1.1 times the CPU time and 1.2 times the reading that it costs
   with 2 MB. At ten lines a second, a line reaches the standby in 36 ms (median). It takes 56 ms
   during a comparison of 100,000 other files, which lasts 102 s.
-- **A first copy** costs about 0.6 ms of CPU time for each small file. The leader's second copy
-  causes a fifth of that time.
+- **Many small files** (the store's CPU time for a job of one directory and two files, with 2,000
+  jobs on ext4). `cp -a` and a sync take 0.2 ms. A backup takes 0.14 ms. A first copy takes 1.6 ms,
+  of which the leader's snapshot takes half. A restore takes 0.7 ms to unpack and verify the backup,
+  2.9 ms to [prepare](replication.md#the-preparation), and 0.02 ms while no scheduler runs. The
+  kernel uses a third of these times. The rest is spread over Python and SQLite.
 - **Locked memory** (`/proc/PID/smaps_rollup`, with Python 3.11). The supervisor, the init and the
   daemon have 21, 21 and 73 MB resident, against 13, 11 and 58 MB without the lock. Most of the
   difference is shared code."""
