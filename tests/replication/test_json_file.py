@@ -1,5 +1,7 @@
 """The small files that the replication daemon writes in the background."""
 
+import asyncio
+
 import pytest
 
 from hadelect.core.replication.effects import Note
@@ -25,7 +27,9 @@ async def test_a_clean_stop_writes_the_note_that_still_waits(tmp_path, monkeypat
         stop = server.stop
 
         async def stop_with_a_last_note(grace):
-            await stop(grace)
+            await asyncio.gather(stop(grace), one.daemon._socket_server.stop(grace))
+            notes.keep(Note(None, Millis(0)))
+            await asyncio.sleep(0)  # That write begins, so the next one must wait.
             notes.keep(Note(None, Millis(0), Term(64)))
 
         monkeypatch.setattr(server, "stop", stop_with_a_last_note)
