@@ -51,7 +51,7 @@ def measure(amount: Amount) -> list[Row]:
 
 
 @contextmanager
-def pool(stop: str = "") -> Iterator[tuple[Lab, SlurmWriter, tuple[Host, Host]]]:
+def pool(stop: str = "", **more: object) -> Iterator[tuple[Lab, SlurmWriter, tuple[Host, Host]]]:
     """The shell command `stop` runs in the leader's directory when its scheduler is stopped."""
     with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
         leader, standby, witness = lab.hosts
@@ -61,7 +61,7 @@ def pool(stop: str = "") -> Iterator[tuple[Lab, SlurmWriter, tuple[Host, Host]]]
             if stop:
                 (host.home / "stop").write_text(f"cd {host.home} && {stop}\n")
                 settings["HAD_PRE_STOP"] = f"/bin/sh {host.home}/stop"
-            host.configure(settings)
+            host.configure(settings | more)
         writer = SlurmWriter(state_of(leader))
         writer.save()
         leader.start_replication(*with_own_watches(leader), *with_module("slurm"))

@@ -24,7 +24,9 @@ MEMORY = Goal(p99=200)
 
 def measure(jobs: int) -> Iterator[Row]:
     name = f"{jobs:,} jobs"
-    with bench_burst.pool(stop="cp job_state spool/state/job_state") as (lab, _, heads):
+    stop = "cp job_state spool/state/job_state"
+    # With many jobs, one periodic comparison follows the other, and the daemons never rest.
+    with bench_burst.pool(stop, REPLICATION_INTERVAL=86400) as (lab, _, heads):
         leader, standby = heads
         (leader.home / "job_state").write_bytes(os.urandom(jobs * JOB_STATE_BYTES))
         state, backup, plain = state_of(leader), leader.home / "backup.tar", leader.home / "plain"
