@@ -7,12 +7,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import grpc.aio
 import pytest
 
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.view_watch import ViewTiming
 from tests import needs
 from tests.mounting import bound
@@ -172,6 +174,31 @@ async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path
             shell.end()
             await until(lambda: warned(one, "saved_copy_alarm"))
             assert journals(one) == ["old\nprecious\n"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("written", ["precious", ""])
+async def test_no_restore_is_prepared_in_a_second_copy_that_the_scheduler_uses(
+    tmp_path: Path, written: str
+) -> None:
+    (tmp_path / "jail").mkdir()
+    async with running(alone(tmp_path)) as one, Had(one.daemon) as had:
+        one.daemon.view.timing, settings = QUICK, one.daemon.config
+        (copy := one.store.copies.path / "earlier/0.live0").mkdir(parents=True)
+        (copy / "journal").write_text("earlier")
+        with scheduler(settings.state_dir, tmp_path) as shell:
+            shell.gets_own_mounts()
+            shell.does("echo old >live0/journal")
+            await had.leads(7)
+            await until(lambda: one.store.held)
+            shell.does("mount --bind .live0.hadelect jail")
+            await until(lambda: warned(one, "detached_file"))
+            shell.does(f"printf '{written}' >>jail/journal")
+            async with grpc.aio.insecure_channel(f"unix:{settings.replication_socket}") as channel:
+                call = StateStub(channel).PrepareRestore()
+                await call.write(pb.RestoreRequest(version="earlier"))
+                await call.read()
+                assert (tmp_path / ".live0.hadelect/journal").read_text() == f"old\n{written}"
 
 
 async def test_settings_that_discard_the_state_hinder(tmp_path: Path) -> None:

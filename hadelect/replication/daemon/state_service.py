@@ -65,6 +65,7 @@ class StateSources:
     answered: AnsweredAlarms
     backups: Backups
     files: FileWork
+    is_shadow_in_use: Callable[[], bool]  # By the scheduler, through a bind mount.
     work_done: Callable[[], None]
     state_dir: Path
     reload: Callable[[str], Awaitable[pb.ReloadDaemonReply]]
@@ -308,6 +309,7 @@ class StateService(StateServicer):
         self._answered = sources.answered
         self._backups = sources.backups
         self._files, self._work_done = sources.files, sources.work_done
+        self._is_shadow_in_use = sources.is_shadow_in_use
         self._preparation = asyncio.Lock()  # Locked while a call of PrepareRestore lasts.
         self._is_release_due = False
         self.finder.exchange.forgotten = self._on_forgotten
@@ -384,10 +386,14 @@ class StateService(StateServicer):
                 await asyncio.shield(self._end_preparation())
 
     async def _prepare(self, name: str) -> pb.OrderReply:
-        store = self._store
+        def prepare() -> None:
+            if self._is_shadow_in_use():
+                raise StoreError("the scheduler uses the second copy of STATE_FILE")
+            self._store.prepare_restore(self._store.source_named(name))
+
         await self._files.suspend()
         try:
-            await self._worker.do(lambda: store.prepare_restore(store.source_named(name)))
+            await self._worker.do(prepare)
         except StoreError as error:
             self._log(f"the restore is not prepared, so the scheduler stops for longer: {error}")
             await self._end_preparation()

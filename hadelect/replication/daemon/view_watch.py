@@ -220,6 +220,9 @@ class ViewWatch:
 
     # --- The saved copy ---
 
+    def is_shadow_in_use(self) -> bool:
+        return any(one.file.is_second_copy for one in self._sightings.copy().values())
+
     def why_unsafe(self, replaces: bool) -> str:
         """Return why the store must not overwrite the shadow now, or "" if it may.
 
@@ -227,8 +230,7 @@ class ViewWatch:
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
-        is_used = any(one.file.is_second_copy for one in self._sightings.copy().values())
-        if is_used and not replaces and self._deps.store.second_copy_was_written():
+        if self.is_shadow_in_use() and not replaces and self._deps.store.second_copy_was_written():
             return "the scheduler writes to the second copy of STATE_FILE, through a bind mount"
         return ""
 
