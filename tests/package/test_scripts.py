@@ -74,7 +74,8 @@ def test_purging_keeps_and_names_whatever_may_be_a_copy(tmp_path: Path, state: s
         *("replication/aside/7.42/jobs", "replication.old/aside/3.1/jobs", "lost-jobs/4403.sh"),
         *("drill.tar", "drill.tar.old", "my backup.tgz", "history.tar"),
     }
-    for name in (*copies, "election.record", "flight/00000001.jsonl.gz", "replication/packs/1"):
+    in_store = "replication/packs/1", "replication/drafts/7.42/jobs"
+    for name in (*copies, "election.record", "flight/00000001.jsonl.gz", *in_store):
         write(tmp_path / state, name)
     printed = ran(tmp_path, "postrm", "purge")
     left = (path for path in (tmp_path / state).rglob("*") if path.is_file())
