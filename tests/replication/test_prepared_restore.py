@@ -11,7 +11,10 @@ import pytest
 from hadelect.replication.files import disk
 from hadelect.replication.store import prepared_restore
 from hadelect.replication.watching import watches
+from tests import needs
 from tests.replication.machines import Member, files_of, fill, saved_files, tree
+from tests.replication.test_room import leave_free
+from tests.replication.test_small_disks import in_a_namespace, mount
 
 JOBS = 12
 
@@ -154,6 +157,20 @@ def test_nothing_is_prepared_while_the_scheduler_writes_to_the_second_copy(membe
     member.store.why_unsafe = lambda replaces: "" if replaces else "through a bind mount"
     with pytest.raises(disk.StoreError, match="bind mount"):
         member.store.prepare_restore("1.1")
+
+
+@pytest.mark.ci
+@needs.NAMESPACES.mark
+def test_drafts_that_fill_the_disk_do_not_keep_the_store_from_opening(place):
+    def story() -> None:
+        member = Member(mount(place / "small", options=b"size=64m"))
+        member.queue.write_bytes(os.urandom(1 << 20))
+        member.store.prepare_restore(member.snap().version)
+        member.store.close()
+        leave_free(member, 0)
+        member.open().close()
+
+    in_a_namespace(story)
 
 
 def test_the_start_waits_for_no_further_reading_of_the_jobs(member, monkeypatch):

@@ -15,6 +15,7 @@ import dataclasses
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import saving
@@ -153,8 +154,8 @@ def prepare(
     return PreparedRestore(parts, source, held, pending, *copies)
 
 
-def remove_drafts(parts: StoreParts) -> None:
-    fd = os.open(parts.copies.path.parent, os.O_RDONLY | os.O_DIRECTORY)
+def remove_drafts(store: Path) -> None:
+    fd = os.open(store, os.O_RDONLY | os.O_DIRECTORY)
     try:
         disk.remove_tree(fd, DRAFTS.encode())
     finally:

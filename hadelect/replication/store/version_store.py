@@ -143,6 +143,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     lock = _lock_store(directory)
     with ExitStack() as held:
         held.callback(os.close, lock)
+        prepared_restore.remove_drafts(directory)  # The catalog may need their room.
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
         held.callback(catalog.close)
         if options.habits.append_only or options.habits.job_directories:
@@ -164,7 +165,6 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         recover_catch_up(parts)
         for number in catalog.unfinished():
             parts.abandon(number)
-        prepared_restore.remove_drafts(parts)
         held.pop_all()  # The store owns the lock and the parts from here on.
     return parts, lock
 
@@ -849,7 +849,7 @@ class Store:
         self.catch_up(math.inf)
         self._end_unfinished_work()
         with store_errors("STATE_FILE or its second copy"):
-            prepared_restore.remove_drafts(self._parts)
+            prepared_restore.remove_drafts(self._directory)
             self._prepared = prepared_restore.prepare(
                 self._parts, self._saver, self._last_writes, self._stored(source)
             )
@@ -858,7 +858,7 @@ class Store:
         """Remove what is left of prepare_restore(). An unused preparation is undone."""
         parts, self._prepared, self._is_start_near = self._parts, None, False
         with store_errors("the second copy of STATE_FILE"):
-            prepared_restore.remove_drafts(parts)
+            prepared_restore.remove_drafts(self._directory)
             if self._incoming is None and parts.catalog.unfinished():
                 self._end_unfinished_work()
                 if parts.catalog.shadow_number == parts.catalog.live_number:
@@ -899,7 +899,7 @@ class Store:
             self._replacing("STATE_FILE or its second copy", unsaved=unsaved),
             self._parts.room.for_restore(),
         ):
-            prepared_restore.remove_drafts(self._parts)
+            prepared_restore.remove_drafts(self._directory)
             self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
             return restore(self._parts, wanted, name)
 
