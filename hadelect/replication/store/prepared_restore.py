@@ -22,11 +22,11 @@ from hadelect.core.replication import saving
 from hadelect.core.replication.room import Amount
 from hadelect.core.replication.versions import BreakCause, Lineage
 from hadelect.replication.files import disk
-from hadelect.replication.files.blocks import NOTHING_KNOWN, pieces
-from hadelect.replication.files.catalog import PendingVersion, VersionRow
+from hadelect.replication.files.blocks import NOTHING_KNOWN, OpenFile, pieces
+from hadelect.replication.files.catalog import PendingVersion, Row, VersionRow
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.file_tree import EntryPath, ScannedEntry, Tree, TreeScan, kind_of
-from hadelect.replication.files.manifest import EntryKind, header_hash
+from hadelect.replication.files.manifest import BLOCK, DIGEST, EntryKind, digest_of, header_hash
 from hadelect.replication.store import late_writes
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.restorations import Position
@@ -88,7 +88,7 @@ class PreparedRestore:
 
     def _changes(self, *, exact: bool) -> Changes:
         changes, most = Changes(), max(FEW, self.held.entries // 2)
-        with self.parts.catalog.reading():
+        with self.parts.catalog.transaction():
             for entry in _suspects(self.parts, exact=exact):
                 found, row = entry.stat, entry.row
                 if found is not None and kind_of(found) is not EntryKind.DIRECTORY:
@@ -98,11 +98,31 @@ class PreparedRestore:
                         changes.has_new_content = True
                     elif row.mtime_ns == found.st_mtime_ns:
                         continue
+                if row is not None and row.kind == EntryKind.FILE:
+                    self._preserve(row)
                 if changes.paths is not EVERYWHERE and len(changes.paths) < most:
                     changes.paths.add((entry.root, entry.path))
                 else:
                     changes.paths = EVERYWHERE
+            self.parts.packs.sync()
         return changes
+
+    def _preserve(self, row: Row) -> None:
+        """Pack the blocks of a held file that only the restored version still has.
+
+        Older versions need them, and the scheduler may overwrite them as soon as it starts.
+        """
+        root, packs = self.parts.roots[row.root], self.parts.packs
+        with contextlib.closing(OpenFile()) as live, contextlib.closing(OpenFile()) as restored:
+            for start, digests in self.parts.reader.rows.digests(row.file, self.held.id):
+                for index, offset in enumerate(range(0, len(digests), DIGEST), start):
+                    digest = digests[offset : offset + DIGEST]
+                    if packs.has(digest, self.held.id):
+                        continue
+                    block = row.path, index * BLOCK, min(BLOCK, row.size - index * BLOCK)
+                    data = restored.read(root.shadow, *block)
+                    if data != live.read(root.live, *block) and digest_of(data) == digest:
+                        packs.add(self.pending.number, digest, data)
 
     def _update_copy_of_files(self, paths: Paths) -> bool:
         if paths is EVERYWHERE:
