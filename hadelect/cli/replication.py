@@ -364,6 +364,8 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
     else:
         if not fetched.ok:
             return pb.OrderReply(ok=False, text=fetched.text)
+        if fetched.warning:
+            print_line(f"hadelect: {fetched.warning}", err=True)
         name = fetched.name
     return await _send(source, pb.RestoreRequest(version=name, reason=request.reason))
 

@@ -26,6 +26,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
+from hadelect.replication.store.restore_check import UNSAVED
 from tests import needs
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.test_backup_file import ITEMS, backup_of
@@ -103,6 +104,14 @@ async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) ->
         assert described(new / "b") == described(old / "journal")
         (saved,) = second.store.saved_copies()
         assert (saved.path / "0.a/job").read_bytes() == b"replaced"
+
+
+@pytest.mark.ci
+async def test_a_restore_without_a_leader_warns_of_short_room(one, file, monkeypatch) -> None:
+    await typed(one, "backup", str(file))
+    monkeypatch.setattr(one.store.restore_check, "run", lambda *_, **__: UNSAVED)
+    answer = await typed(one, "restore", str(file), "--accept-unsaved", "--reason", "a test")
+    assert (answer.exit_code, UNSAVED in answer.stderr) == (0, True)
 
 
 TOP, JOB = ITEMS[:2]
