@@ -21,8 +21,8 @@ class Exemption(Enum):
         " one of them."
     )
     LEADER_STAYED = (
-        "In mode none, the start continues a member that still led, without a scheduler, when the"
-        " other leader's scheduler last ran."
+        "In mode none, the start continues a member that led when the other leader's scheduler last"
+        " ran, and that has no scheduler now."
     )
     END_UNTOLD = (
         "In mode none, the leader made the lost writes after the others last heard it, and its HAD"

@@ -205,7 +205,8 @@ class RefereeOfStarts:
         """Return the leaderships without a scheduler that were still heard when `last` ended."""
         since = max(last.began_at, last.until - self._evidence.grace_ms)
         others = [one for one in self._history.begun if one.name != last.name and one.tree is None]
-        return [one for one in others if one.heard_at >= since and self._may_split(name)]
+        beside = [one for one in others if one.began_at <= last.until and one.heard_at >= since]
+        return beside if self._may_split(name) else []
 
     def _rivals(self, name: Name, last: Leadership) -> list[Leadership]:
         """Return the other leaderships whose scheduler ran, and from which nobody took over."""

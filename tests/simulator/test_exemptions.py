@@ -241,6 +241,19 @@ def test_a_leader_without_a_scheduler_is_continued_only_while_it_is_heard() -> N
         start(pool, CM2, copy)
 
 
+def test_a_later_leader_without_a_scheduler_excuses_no_loss():
+    pool = pool_with(mode=Arbitration.NONE)
+    history, copy = pool.referees.history, pool.stores[CM2].live
+    pool.world.run_for(4_000)
+    pool.world.machines[CM1].power_off()
+    pool.world.run_for(100)
+    later = history.leadership(CM3, Term(66))
+    history.starts(later, copy, None)
+    later.heard_at = pool.world.now
+    with pytest.raises(BrokenPromise, match=LOSES):
+        start(pool, CM2, copy)
+
+
 def test_the_old_leaders_replication_daemon_can_tell_the_end_of_its_term() -> None:
     pool = pool_with(size=2, mode=Arbitration.NONE)
     world = pool.world
