@@ -30,7 +30,9 @@ SECONDS = 3600.0
 REQUEST_BYTES = 120 << 10  # Must stay below MAX_REQUEST of the replication daemon.
 NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
 # The names that `status` may advise. A file in the working directory must not take their place.
-COPY_NAME = re.compile(r"(\d+\.\d+|earlier-files|none-written)(-files|-written)?(-\d+)?")
+COPY_NAME = re.compile(
+    r"((drill-|precaution-)?\d+\.\d+|earlier-files|none-written)(-files|-written)?(-\d+)?"
+)
 
 
 def is_backup(name: str) -> bool:
