@@ -129,7 +129,7 @@ METHOD = """- Each machine is a network namespace on one kernel. A real network 
   with 2 MB. At ten lines a second, a line reaches the standby in 36 ms (median). It takes 56 ms
   during a comparison of 100,000 other files, which lasts 102 s.
 - **Many small files** (the store's CPU time for a job of one directory and two files, with 2,000
-  jobs on ext4). `cp -a` and a sync take 0.2 ms. A backup takes 0.14 ms. A first copy takes 1.6 ms,
+  jobs on ext4). `cp -a` and a sync take 0.2 ms. A first copy takes 1.6 ms,
   of which the leader's snapshot takes half. A restore takes 0.7 ms to unpack and verify the backup,
   2.9 ms to [prepare](replication.md#the-preparation), and 0.02 ms while no scheduler runs. The
   kernel uses a third of these times. The rest is spread over Python and SQLite.

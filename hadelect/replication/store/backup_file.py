@@ -10,9 +10,8 @@ Writing and reading both use streams, so the memory needed hardly depends on the
 import contextlib
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache, partial
 from pathlib import PurePath
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any
 
 import msgspec
 from blake3 import blake3
@@ -96,12 +95,10 @@ def _body(manifest: Manifest, items: Iterable[Item]) -> Iterator[bytes]:
     text = msgspec.json.format(msgspec.json.encode(manifest)) + b"\n"
     yield _own_member(manifest, MANIFEST, text)
     tally, tops = Tally(), manifest.tops
-    template = lru_cache(maxsize=64)(partial(_template, manifest))
     for item in items:
         tally.add(item)
         if isinstance(item, EntryChange):
-            top, alike = tops[item.root], template(item.kind, item.mode, item.uid, item.gid)
-            yield _filled_in(alike, manifest, top, item) or _header(manifest, top, item)
+            yield _header(manifest, tops[item.root], item)
         else:  # Only the last piece of a file needs padding.
             yield item + _padding(len(item))
     if tally.content() != manifest.content:
@@ -120,44 +117,9 @@ def _header(manifest: Manifest, top: str, entry: EntryChange) -> bytes:
     info.mode = 0o777 if entry.kind is EntryKind.SYMLINK else entry.mode
     info.uid, info.uname = entry.uid, _name_of(entry.uid, manifest.users)
     info.gid, info.gname = entry.gid, _name_of(entry.gid, manifest.groups)
-    info.mtime = _seconds(manifest, entry)
-    return info.tobuf(tarfile.PAX_FORMAT, "utf-8")
-
-
-def _seconds(manifest: Manifest, entry: EntryChange) -> int:
     # Whole seconds only. A fraction needs an extended header, which takes 1 KiB for each file.
-    return entry.mtime_ns // NANOSECONDS if entry.kind is EntryKind.FILE else manifest.made_at
-
-
-# tarfile needs longer for a header than we need to read and verify a small file. So it makes one
-# header for each kind, mode and owner, and we fill in the name, the size, the time and the sum.
-
-
-class _Template(NamedTuple):
-    access: bytes  # The fields between the name and the size.
-    rest: bytes  # The fields after the checksum.
-    total: int  # The sum of these bytes. The checksum's own field counts as blanks.
-
-
-def _template(
-    manifest: Manifest, kind: EntryKind, mode: int, uid: int, gid: int
-) -> _Template | None:
-    header = _header(manifest, "top", EntryChange(0, b"", kind, mode, uid, gid))
-    if len(header) != tarfile.BLOCKSIZE or kind is EntryKind.SYMLINK:
-        return None
-    access, rest = header[100:124], header[156:]
-    return _Template(access, rest, sum(access + b" " * 8 + rest))
-
-
-def _filled_in(alike: _Template | None, manifest: Manifest, top: str, entry: EntryChange) -> bytes:
-    """Return what _header() returns, or b"" unless the entry fits into the template."""
-    name = b"%b/%b%b" % (_bytes(top), entry.path, b"/" * (entry.kind is EntryKind.DIRECTORY))
-    numbers = b"%011o\0%011o\0" % (entry.size, _seconds(manifest, entry))
-    fits = len(name) <= 100 and name.isascii() and len(numbers) == 24 and entry.mtime_ns >= 0
-    if alike is None or not entry.path or not fits:
-        return b""
-    total = alike.total + sum(name + numbers)
-    return b"%b%b%b%06o\0 %b" % (name.ljust(100, b"\0"), alike.access, numbers, total, alike.rest)
+    info.mtime = entry.mtime_ns // NANOSECONDS if entry.kind is EntryKind.FILE else manifest.made_at
+    return info.tobuf(tarfile.PAX_FORMAT, "utf-8")
 
 
 def _text(name: bytes) -> str:
