@@ -143,6 +143,31 @@ def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
     cluster.node_works()
 
 
+SAVES = """
+trap 'sleep 90; echo >> /shared/saved; exit' TERM
+echo >> /shared/saves; while :; do sleep 1; done
+"""
+
+
+def test_no_advice_kills_a_removed_or_held_job_that_saves_its_work(judge, cluster):
+    login = cluster.login
+    login.write("/shared/saves.sh", SAVES)
+    text = description("saves", ". /shared/saves.sh", "want_graceful_removal = true")
+    command = cluster.alice(f"echo {text} | condor_submit -terse")
+    removed, held = (login.sh(command).split()[-1] for _ in range(2))
+    login.wait_for("[ $(wc -l < /shared/saves) = 2 ]")
+    with judge.fault([], may_lose=False):
+        cluster.controllers.leader().sh(f"{SCHEDD} handover")
+    login.sh(cluster.alice(f"condor_rm {removed}; condor_hold {held}"))
+
+    def both_have_saved():
+        judge.type_advice()
+        return login.tried("cat /shared/saved").stdout == "\n\n"
+
+    until(both_have_saved, 150, lambda: "a job was killed while it saved its work")
+    login.sh(cluster.alice(f"condor_rm {held}"))
+
+
 def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, cluster):
     """The first run of the job is cut off from the next schedd."""
     login, (standby,) = cluster.login, cluster.controllers.standbys()

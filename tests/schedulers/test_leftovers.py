@@ -14,7 +14,7 @@ START = 1_800_000_000
 # The file POOL has the old claims at that collector, and POOL-newer the slots that have changed.
 STATUS = 'case $4 in member*) cat "$HOME/$2-newer";; *) cat "$HOME/$2";; esac'
 CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/"'
-QUEUE = 'case $5 in JobStatus) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'
+QUEUE = 'case $5 in RemoteHost) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'
 
 
 class Pool:
@@ -55,8 +55,13 @@ def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_look(po
 
 def test_a_preempting_slot_is_named_unless_a_job_of_the_queue_may_be_saving_its_work(pool):
     slots = "lost 9.0 Preempting\nevicted 5.0 Preempting\nheld 6.0 Preempting\n"
-    pool.has(cm2=slots, queue=f"5.0 {START - 9} undefined t\n", leaving="6.0 5\n")
+    pool.has(cm2=slots, queue=f"5.0 {START - 9} undefined t\n", leaving="6.0 undefined\n")
     assert [pool.look(), pool.look()] == [[], ["cm2 lost"]]
+
+
+def test_the_slot_of_a_held_job_is_named_only_when_the_schedd_has_left_it(pool):
+    pool.has(cm2="saves 5.0\nleft 6.0\n", leaving="5.0 saves\n6.0 undefined\n")
+    assert [pool.look(), pool.look()] == [[], ["cm2 left"]]
 
 
 def test_a_slot_is_not_named_if_another_collector_knows_better(pool):

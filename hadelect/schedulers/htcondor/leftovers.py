@@ -124,9 +124,11 @@ class Leftovers:
         old = [row for row in rows if _number(row[1]) <= self._started_at]
         attempts = {row[0]: _number(row[2]) for row in old}
         is_leaving = f"member(JobStatus, {{3, 5}}) && JobCurrentStartDate <= {self._started_at}"
-        leaving = _rows(tools, (*JOBS, is_leaving, "-af:j", "JobStatus"), 2, SCHEDD_HOST=endpoint)
+        leaving = _rows(tools, (*JOBS, is_leaving, "-af:j", "RemoteHost"), 2, SCHEDD_HOST=endpoint)
         owners = {row[0]: row[4] for row in old}
-        return Queue({row[3] for row in rows}, attempts, owners, {row[0] for row in leaving})
+        # The slot stays Claimed while such a job saves its work, and RemoteHost names it so long.
+        slots = {row[3] for row in rows} | {row[1] for row in leaving}
+        return Queue(slots, attempts, owners, {row[0] for row in leaving})
 
     def _blocked(
         self, tools: Tools, collectors: Sequence[str], name: str, queue: Queue
