@@ -12,6 +12,7 @@ import pytest
 
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ServiceAddress
 from hadelect.core.frozen import replace
+from hadelect.core.replication import room
 from hadelect.core.vocabulary import Outcome
 from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
@@ -90,7 +91,7 @@ def head_in(home, monkeypatch):
     head = Head(home)
     monkeypatch.setattr(fitness, "PROCESSES", home / "proc")
     monkeypatch.setattr(machine, "UNITS", home / "units")
-    monkeypatch.setattr(machine, "AMPLE_ROOM", 0)
+    monkeypatch.setattr(room, "AMPLE_BYTES", 0)
     fitness.destination_of.cache_clear()
     try:
         head.start("trqauthd", "pbs_sched", "pbs_server")
