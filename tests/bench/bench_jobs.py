@@ -103,8 +103,8 @@ def _restore(lab: Lab, leader: Host, backup: Path) -> tuple[float, float]:
     before = lab.ran().pid
     whole = _typed(leader, "state", "restore", str(backup), "--yes", "--reason", "bench")
     _await(lambda: lab.ran().pid != before, leader)
-    ended = next(run.last for run in lab.journal.runs() if run.pid == before)
-    return whole, (lab.ran().first - ended) / 1e9
+    runs = {run.pid: run for run in lab.journal.runs()}  # ran() reads only the journal's end.
+    return whole, (runs[lab.ran().pid].first - runs[before].last) / 1e9
 
 
 def _typed(host: Host, *words: str) -> float:
