@@ -36,6 +36,7 @@ from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapsho
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.store.switch import build_restored, switch_to
 from hadelect.replication.watching.watches import EVERYWHERE, FEW, Paths
+from hadelect.system.paths import exists
 
 DRAFTS = "drafts"  # This directory lies beside the saved copies.
 HOW = saving.before_break(BreakCause.RESTORED)
@@ -71,7 +72,7 @@ class PreparedRestore:
     def finish(self, saver: Saver, writes: LastWrites, lineage_of: LineageOf) -> Lineage:
         """Save and replace the live files, within exclusive_lock(). May raise UnusableError."""
         try:
-            if _is_shadow_changed(self.parts, self.pending) or not self.copy_of_held.path.exists():
+            if _is_shadow_changed(self.parts, self.pending) or not exists(self.copy_of_held.path):
                 raise UnusableError
             changes = self._changes(exact=not writes.note_suspects())
         except OSError as error:
