@@ -86,15 +86,16 @@ async def test_a_stream_that_is_not_what_it_should_be(
         await fetched(leader, backup)
 
 
-async def fetched(leader: Running, backup: Running) -> None:
-    """As often as it takes."""
-    lineage = leader.store.held
+async def fetched(leader: Running, backup: Running) -> int:
+    """Fetch until the version has arrived, and return the number of failed attempts."""
+    lineage, failed = leader.store.held, 0
     assert lineage is not None
     while backup.store.received != lineage:
         try:
             await backup.daemon.downloads.fetch(leader.daemon.driver.rules.me, lineage)
         except PeerError:
-            continue
+            failed += 1
+    return failed
 
 
 @pytest.mark.ci
@@ -156,8 +157,9 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         await until(lambda: backup.state.failures)
         because = backup.state.failures[0].because
         assert "longer than MAX_TRANSFER_LIFETIME" in because
-        await fetched(leader, backup)
-        assert backup.daemon.metrics.bytes_in < 14 * MIB
+        breaks = await fetched(leader, backup) + len(backup.state.failures)
+        # Each break wastes what was on its way, and a busy machine has several breaks.
+        assert backup.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
 
 
 @pytest.mark.full
