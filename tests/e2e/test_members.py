@@ -92,6 +92,7 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
         members.append(new)
         lists(lab, new, *members)
         new.start()
+        until(new.status, 60, new.tail)
         said = member(first, "add", new.name, "--reason", "more of them")
         assert f"write this on {first.name}" in said, "its file is to be corrected"
     agree_on(lab, *lab.hosts)
@@ -136,6 +137,7 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     now = [leader, other, new]
     lists(lab, new, *now)
     new.start()
+    until(new.status, 60, new.tail)
     member(other, "replace", dead.name, new.name, "--reason", "its board has burnt")
     agree_on(lab, *now)
     assert lab.settled(*now) is leader
@@ -190,6 +192,7 @@ def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
     for new in members[1:]:
         lists(lab, new, *members)
         new.start()
+        until(new.status, 60, new.tail)
         member(first, "add", new.name)
     agree_on(lab, *members)
     first.power_off()
