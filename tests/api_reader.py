@@ -10,7 +10,8 @@ from pathlib import Path
 
 from tests import needs
 from tests.ports import free_ports
-from tests.processes import PATIENCE_S, ROOT, our_environment, until
+from tests.processes import ROOT, our_environment
+from tests.waiting import PATIENCE_S, wait_until
 
 PAGE = (ROOT / "docs/reference/api.md").read_text()
 PORTS = ("7451", "7452", "7453", "7461", "7462", "7463")
@@ -76,7 +77,9 @@ class Reader:
         first, *_ = [self.start_member(number) for number in (1, 2, 3)]
         ask = "hadelect status >status 2>&1 && hadelect leader --wait 30 || true"
         status = self.home / "status"
-        until(lambda: self.type(ask) == self.here("127.0.0.1:7451\n"), otherwise=status.read_text)
+        wait_until(
+            lambda: self.type(ask) == self.here("127.0.0.1:7451\n"), otherwise=status.read_text
+        )
         return first
 
     def close(self):
@@ -95,4 +98,4 @@ def split(transcript):
 
 
 def wait_for_text(output, text):
-    until(lambda: text in output.read_text(), otherwise=output.read_text)
+    wait_until(lambda: text in output.read_text(), otherwise=output.read_text)

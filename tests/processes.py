@@ -1,4 +1,4 @@
-"""hadelect as a process: how tests start it, wait for it and look at it.
+"""hadelect as a process: how tests start it and look at it.
 
 Whole pools are in other places, one for each kind of test:
 
@@ -15,33 +15,13 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
 ROOT = Path(__file__).parent.parent
 QUOTED_PYTHON = shlex.quote(sys.executable)
 # The kernel splits this line at a blank, so it names the Python outside the virtual environment.
 SHEBANG = f"#!{Path(sys.executable).resolve()} -IS"
-PATIENCE_S = float(os.environ.get("HADELECT_TEST_PATIENCE", "60"))  # Mutants are given less.
-
-
-def until(
-    ask: Callable[[], T], patience_s: float = PATIENCE_S, otherwise: Callable[[], str] = str
-) -> T:
-    """The first true answer; fails if there is none in time, with what `otherwise` says.
-
-    Asking takes a fifth of the time at most: most questions go through all of /proc.
-    """
-    end = time.monotonic() + patience_s
-    while True:
-        asked = time.monotonic()
-        if answer := ask():
-            return answer
-        assert asked < end, f"not within {patience_s:g} s {otherwise()}"
-        time.sleep(min(max(0.002, 4 * (time.monotonic() - asked)), 0.05))
 
 
 # --- Start ---

@@ -6,8 +6,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.processes import children, is_alive, our_environment, signal_each, until
+from tests.processes import children, is_alive, our_environment, signal_each
 from tests.real.walkthrough import Block, Command, steps_of
+from tests.waiting import wait_until
 
 END = "The command has ended with"
 
@@ -40,7 +41,9 @@ class Shell:
     def follow(self, command: Command) -> None:
         """A command with an output is a question, and is repeated until it prints that output."""
         if command.shown:
-            until(lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__)
+            wait_until(
+                lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__
+            )
         elif not command.text.startswith("sleep "):  # The next question waits instead.
             assert self.type(command.text) == (0, []), command.text
 
@@ -61,4 +64,4 @@ def bash_in(directory: Path, **environment: str) -> Iterator[Shell]:
         finally:
             left = [bash.pid, *descendants(bash.pid)]
             signal_each(left, signal.SIGKILL)
-            until(lambda: not any(map(is_alive, left)))
+            wait_until(lambda: not any(map(is_alive, left)))

@@ -9,7 +9,7 @@ import pytest
 
 from tests import needs
 from tests.api_reader import Reader, split, wait_for_text
-from tests.processes import PATIENCE_S, until
+from tests.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.ci
 
@@ -44,7 +44,7 @@ def test_a_member_without_a_majority_names_no_leader(reader):
     reader.find_grpcurl()
     reader.start_member(3)
     by_command, by_http, by_grpc = split(*reader.blocks("Ask for the leader"))[0].splitlines()
-    until(lambda: reader.type(by_http) == reader.type(by_grpc) == "null\n")
+    wait_until(lambda: reader.type(by_http) == reader.type(by_grpc) == "null\n")
     reader.type(by_command, code=1)
 
 

@@ -9,7 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from hadelect.demo.journal import judge, recent
 from hadelect.demo.pool import Blow, DemoPool
 from tests.ports import free_ports
-from tests.processes import PATIENCE_S, ROOT, typed, until
+from tests.processes import ROOT, typed
+from tests.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture
@@ -54,14 +55,14 @@ def test_a_pool_elects_fails_over_and_returns_to_its_primary(pool):
         return "".join(f"\n{file}:\n{file.read_text()}" for file in files)
 
     pool.start()
-    until(lambda: one_leads_of([primary]), otherwise=logs)
+    wait_until(lambda: one_leads_of([primary]), otherwise=logs)
 
     primary.hit(Blow.KILL_SUPERVISOR)
     primary.process.wait(PATIENCE_S)
-    until(lambda: one_leads_of(others) and primary.daemon() is None, otherwise=logs)
+    wait_until(lambda: one_leads_of(others) and primary.daemon() is None, otherwise=logs)
 
     primary.start()
-    until(lambda: one_leads_of([primary]), otherwise=logs)
+    wait_until(lambda: one_leads_of([primary]), otherwise=logs)
 
     pool.end()
     assert judge(pool.journal.read_text()).overlaps == (), logs()

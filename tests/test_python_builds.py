@@ -11,15 +11,8 @@ import pytest
 
 from tests.certificates import certify
 from tests.ports import free_ports
-from tests.processes import (
-    PATIENCE_S,
-    ROOT,
-    command_line,
-    configure,
-    our_environment,
-    typed,
-    until,
-)
+from tests.processes import ROOT, command_line, configure, our_environment, typed
+from tests.waiting import PATIENCE_S, wait_until
 
 RHEL = our_environment(PYTHONPATH=f"{ROOT / 'tests/rhel_python'}:{ROOT}")
 FIPS = {**RHEL, "IMITATE_FIPS": "1"}
@@ -106,7 +99,7 @@ def test_a_member_runs_and_writes_digests_that_another_python_confirms(
     }
     configure(conf, settings)
     with running("replication", conf, environment), running("had", conf, environment):
-        until((home / "started").exists, otherwise=(home / "log").read_text)
+        wait_until((home / "started").exists, otherwise=(home / "log").read_text)
     assert "Traceback" not in (home / "log").read_text()
     replayed = typed("replay", "--strict", "--config", conf)
     assert replayed.returncode == 0, replayed.stdout + replayed.stderr

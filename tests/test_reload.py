@@ -25,9 +25,10 @@ from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, 
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.status.status_json import status_dict
 from tests.certificates import certify
-from tests.had.members import LONG, Running, addresses, config_of, led, pool_of, until
+from tests.had.members import LONG, Running, addresses, config_of, led, pool_of
 from tests.had.test_member import get, unix
 from tests.net.test_tls import spoiled
+from tests.waiting import async_wait_until
 
 
 def written(config: Config, **texts: str) -> Config:
@@ -74,15 +75,15 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
             assert lease.outcome in {"applied", "proposed"}, "proposed: all have yet to agree"
             assert running.member.driver.own.lease_ms == 120_000
             assert running.supervisor.adjusted is not None
-        await until(lambda: all(r.member.driver.rules.lease_ms == 120_000 for r in pool))
+        await async_wait_until(lambda: all(r.member.driver.rules.lease_ms == 120_000 for r in pool))
         assert [facts(running) for running in pool] == before
         peer = leader.member.rules.peers[0]
-        await until(lambda: leader.member.peers.link(peer).config_digest == "f00d")
+        await async_wait_until(lambda: leader.member.peers.link(peer).config_digest == "f00d")
         assert leader.member.status().members[0].config_digest == "f00d"
         heard = leader.supervisor.extends
-        await until(lambda: leader.supervisor.extends > heard + 5)
+        await async_wait_until(lambda: leader.supervisor.extends > heard + 5)
         history = leader.config.state_dir / "history"
-        await until(lambda: "HAD_LEASE_DURATION: unset -> 120, " in history.read_text())
+        await async_wait_until(lambda: "HAD_LEASE_DURATION: unset -> 120, " in history.read_text())
         await asyncio.sleep(1.5)
         assert [facts(running) for running in pool] == before
 
@@ -111,7 +112,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
         )
         log = running.config.log.path
         assert log is not None
-        await until(lambda: "warning: LEADER" in log.read_text())
+        await async_wait_until(lambda: "warning: LEADER" in log.read_text())
         assert "the old configuration stays in use: a.conf:7: no" in log.read_text()
         running.file = lambda: running.config
         assert (await asked(running)).ok
@@ -260,7 +261,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
         assert running.supervisor.adjusted is not None
         assert running.supervisor.adjusted.actions == actions
         assert running.member.in_force.command_timeout() == patience + 3 * 20.0
-        await until(lambda: running.member.driver.state.check.passed)
+        await async_wait_until(lambda: running.member.driver.state.check.passed)
         own = status_dict(running.member.status())["members"][0]["controllee"]
         assert own["check"] == {"state": "passing", "failures": 0, "because": ""}
         assert facts(running) == before
@@ -325,7 +326,7 @@ async def test_the_history_names_who_asked(tmp_path: Path) -> None:
             lines = [json.loads(line) for line in history.read_text().splitlines()]
             return [line for line in lines if line["because"].startswith("reload")]
 
-        await until(lambda: len(told()) == 3)
+        await async_wait_until(lambda: len(told()) == 3)
         assert [line["operator"] for line in told()] == ["alice", "alice", "mal\\nlory"]
         taken, refused, odd = (line["because"] for line in told())
         assert taken == "reload: nothing has changed (alice)"
@@ -345,20 +346,24 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
         assert path is not None
         path.rename(path.with_suffix(".1"))
         await asked(running)
-        await until(lambda: path.exists() and "nothing has changed" in path.read_text())
+        await async_wait_until(lambda: path.exists() and "nothing has changed" in path.read_text())
         running.member.log.debug("no detail")
         other = LogSpec(path=tmp_path / "new" / "other", json=True, debug=True)
         running.file = lambda: replace(running.config, log=other)
         await asked(running)
         assert other.path is not None
         running.member.log.debug("a detail")
-        await until(lambda: other.path is not None and "a detail" in other.path.read_text())
+        await async_wait_until(
+            lambda: other.path is not None and "a detail" in other.path.read_text()
+        )
         assert '"message"' in other.path.read_text()
         running.file = lambda: replace(running.config, log=replace(other, debug=False))
         await asked(running)
         running.member.log.debug("another detail")
         running.member.log.info("the end")
-        await until(lambda: other.path is not None and "the end" in other.path.read_text())
+        await async_wait_until(
+            lambda: other.path is not None and "the end" in other.path.read_text()
+        )
         assert "another detail" not in other.path.read_text()
         running.file = lambda: replace(running.config, log=LogSpec(path=path / "log"))
         reply = await asked(running)
@@ -384,9 +389,9 @@ async def test_a_file_that_hangs_delays_nothing(
 
         leader.file = hangs
         call = asyncio.create_task(asked(leader))
-        await until(lambda: failed(leader) == 1)
+        await async_wait_until(lambda: failed(leader) == 1)
         heard = leader.supervisor.extends
-        await until(lambda: leader.supervisor.extends > heard + 10)
+        await async_wait_until(lambda: leader.supervisor.extends > heard + 10)
         released.set()
         assert (await call).ok
         assert (failed(leader), facts(leader)) == (0, before)
@@ -471,7 +476,9 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
         assert session is not None
         session.end("so that it is made anew")
-        await until(lambda: leader.member.peers.link(peer).session not in (None, session))
+        await async_wait_until(
+            lambda: leader.member.peers.link(peer).session not in (None, session)
+        )
         assert [facts(running) for running in pool] == before
 
 
@@ -536,7 +543,7 @@ async def test_a_standby_counts_all_that_agreed_on_a_lease(
     monkeypatch.setattr(commands, "REPORT_SECONDS", LONG)
     async with pool_of(tmp_path, 3, written) as pool:
         leader = await led(pool)
-        await until(lambda: all(one.member.driver.state.record.config for one in pool))
+        await async_wait_until(lambda: all(one.member.driver.state.record.config for one in pool))
         standby = next(one for one in pool if one is not leader)
         longer = replace(written(standby.config, HAD_LEASE_DURATION="12"), lease=12)
         standby.file = lambda: longer

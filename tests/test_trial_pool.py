@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.processes import ROOT, children, command_line, command_of, script, until
+from tests.processes import ROOT, children, command_line, command_of, script
 from tests.shell import bash_in, descendants, local_blocks
+from tests.waiting import wait_until
 
 pytestmark = needs.program("bash").mark
 PORT_START = re.compile("(?<=:)74[56]")
@@ -76,10 +77,10 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
             for command in (command for block in blocks for command in block.commands):
                 if shutil.which("curl") or not command.text.startswith("curl"):
                     shell.follow(command)
-            until(lambda: members_with_a_scheduler(shell) == scheduler_on)
+            wait_until(lambda: members_with_a_scheduler(shell) == scheduler_on)
 
         follow(start, ask, scheduler_on=[1])
-        until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
+        wait_until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
         assert shell.type("hadelect had --set N=1")[0] == 78
         follow(kill, scheduler_on=[2])
         _, status = shell.type("hadelect status --set N=1")
@@ -94,7 +95,7 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
 
 def follow_recipe(shell, command):
     if command.text.endswith("cable down"):  # A reader waits some seconds, so all members are up.
-        until(lambda: shell.type("hadelect status")[0] == 0)
+        wait_until(lambda: shell.type("hadelect status")[0] == 0)
     shell.follow(command)
 
 
@@ -108,8 +109,8 @@ def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
         assert shell.type("echo $$") == (0, ["1"]), "the shell is not in its own namespaces"
         for command in commands:
             follow_recipe(shell, command)
-        until(lambda: shell.type("hadelect status | grep '^note.*split'")[0] == 0)
-        until(lambda: shell.type("grep 'split brain' /run/none/2/log")[0] == 0)
+        wait_until(lambda: shell.type("hadelect status | grep '^note.*split'")[0] == 0)
+        wait_until(lambda: shell.type("grep 'split brain' /run/none/2/log")[0] == 0)
 
         shell.type("(while true; do pgrep --count sleep; done >/run/counts &)")
         for block in local_blocks(majority):

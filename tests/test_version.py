@@ -13,7 +13,8 @@ from hadelect.build import ARCHIVED
 from hadelect.config.model import Config
 from hadelect.had import member
 from tests import needs
-from tests.had.members import led, pool_of, until
+from tests.had.members import led, pool_of
+from tests.waiting import async_wait_until
 
 ROOT = Path(__file__).parent.parent
 RELEASE = "0.6.0"
@@ -150,7 +151,7 @@ async def test_members_of_different_builds_elect_together(
 
     async with pool_of(tmp_path, 3, of_the_next_build) as pool:
         leader = await led(pool)
-        await until(lambda: all(row.reachable for row in leader.member.status().members))
+        await async_wait_until(lambda: all(row.reachable for row in leader.member.status().members))
         status = leader.member.status()
         assert len({row.version for row in status.members}) == 3
         assert sum(" runs version 0." in text for text in status.warnings) == 2

@@ -14,9 +14,10 @@ from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
 from tests.e2e.journals import with_module
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import replicating
 from tests.replication.slurm_writer import SlurmWriter, directory_of
+from tests.waiting import wait_until
 
 SAVE_SECONDS = 5
 SHARES = 4  # The costs of the first and of the last such share of the jobs are compared.
@@ -69,7 +70,7 @@ def pool(stop: str = "", **more: object) -> Iterator[tuple[Lab, SlurmWriter, tup
         lab.settled(leader, witness, within=SETTLING)
         standby.start_replication(*with_own_watches(standby), *with_module("slurm"))
         lab.start(standby)
-        until((state_of(standby) / "job_state").exists, PATIENCE, standby.tail)
+        wait_until((state_of(standby) / "job_state").exists, PATIENCE, standby.tail)
         yield lab, writer, (leader, standby)
 
 

@@ -10,7 +10,7 @@ from tests.bench.system_hadelect import running, shipped
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e import lan
 from tests.e2e.host import Host
-from tests.e2e.lab import until
+from tests.waiting import wait_until
 
 CPU_GOAL, MEMORY_GOAL = Goal(median=1.2), Goal(median=1.5)
 
@@ -128,7 +128,7 @@ def start(trials: int) -> list[Row]:
             standby.end()
             began = time.monotonic()
             standby.start()
-            until(lambda: _ready(standby), 30, lambda: "never ready")
+            wait_until(lambda: _ready(standby), 30, lambda: "never ready")
             took.append((time.monotonic() - began) * 1000)
             lab.settled(within=60)
     return [row("start -> /ready", "ms", took)]

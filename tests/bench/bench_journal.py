@@ -22,8 +22,9 @@ from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, socket_to
 from tests.e2e.journals import JOURNAL, WITH_MODULE
-from tests.e2e.lab import Pool, until
+from tests.e2e.lab import Pool
 from tests.e2e.replicas import replicating
+from tests.waiting import wait_until
 
 HTTP_PORT = 9470
 MB = 1_000_000
@@ -124,7 +125,7 @@ def _pool(size: int, files: int, interval: int) -> Iterator[tuple[Host, Host]]:
         lab.settled(leader, witness, within=SETTLING + PATIENCE)
         standby.start_replication(*with_own_watches(standby), *WITH_MODULE)
         lab.start(standby)
-        until((state_of(standby) / JOURNAL).exists, 2 * PATIENCE, standby.tail)
+        wait_until((state_of(standby) / JOURNAL).exists, 2 * PATIENCE, standby.tail)
         yield leader, standby
 
 

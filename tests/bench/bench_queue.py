@@ -14,8 +14,9 @@ from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import replicating
+from tests.waiting import wait_until
 
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
 FEW = 1000  # Jobs.
@@ -125,12 +126,12 @@ def _at_rest(lab: Lab) -> None:
         return sum(map(cpu_ms, lab.hosts[:2])) - before < 2 * IDLE_SHARE * 1000
 
     time.sleep(max(0.0, 11 - (time.monotonic_ns() - lab.ran().first) / 1e9))
-    until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
+    wait_until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
 
 
 def _arrives(leader: Host, standby: Host, number: int) -> None:
     submit(state_of(leader), number)
-    until(job_script(state_of(standby), number).exists, PATIENCE, standby.tail)
+    wait_until(job_script(state_of(standby), number).exists, PATIENCE, standby.tail)
 
 
 def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:

@@ -22,8 +22,9 @@ from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, environment
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import PORT, replicating
+from tests.waiting import wait_until
 
 RSYNC_PORT = 41873
 MIB = 1 << 20
@@ -111,7 +112,7 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     leader.start_replication()
     lab.start(leader, witness)
     lab.settled(leader, witness, within=SETTLING)
-    until(lambda: _version(leader), PATIENCE, leader.tail)
+    wait_until(lambda: _version(leader), PATIENCE, leader.tail)
     standby.start_replication()
     lab.start(standby)
     _await(state_of(standby) / "first", amount.size // SMALLER * MIB)
@@ -174,7 +175,7 @@ def _first_copy(standby: Host, name: Path, found: Found) -> None:
     """From the moment in which the file is there on the leader to that in which it is live here."""
     began = time.monotonic()
     shadow, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
-    until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
+    wait_until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
     came = time.monotonic()
     _await(live, found.size * MIB)
     ended = time.monotonic()
@@ -292,7 +293,7 @@ def rsync_daemon(host: Host) -> Iterator[str]:
         [*host.inside(), *words], stdin=subprocess.DEVNULL, env=environment()
     ) as daemon:
         try:
-            until(lambda: not _refused(host), 30.0, lambda: "no rsync daemon")
+            wait_until(lambda: not _refused(host), 30.0, lambda: "no rsync daemon")
             yield f"rsync://{host.address}:{RSYNC_PORT}/spool"
         finally:
             daemon.terminate()

@@ -13,7 +13,7 @@ from tests.bench.bench_jobs import MEMORY, PATIENCE
 from tests.bench.bench_queue import cpu_ms, cpu_ms_of
 from tests.bench.bench_replication import job_script, peak_mb, state_of
 from tests.bench.table import Goal, Row, main_goal, row
-from tests.e2e.lab import until
+from tests.waiting import wait_until
 
 USERS = 3
 SBATCH = "sbatch -Q --hold -o /dev/null --wrap true"
@@ -42,11 +42,11 @@ def measure(jobs: int) -> Iterator[Row]:
         settings.write_text(SETTINGS.format(state=state_of(leader), home=leader.home))
         slurm = "env", f"SLURM_CONF={settings}"
         pid = leader.service(*slurm, "slurmctld", "-D", "-c", "-i").pid
-        until((state_of(leader) / "clustername").exists, 60, leader.tail)
+        wait_until((state_of(leader) / "clustername").exists, 60, leader.tail)
         before = cpu_ms(leader), cpu_ms_of(pid)
         burst = f"seq {jobs} | xargs -P {USERS} -I NUMBER {SBATCH}"
         subprocess.run([*leader.inside(), *slurm, "sh", "-c", burst], check=True)
-        until(job_script(state_of(standby), jobs).exists, PATIENCE, standby.tail)
+        wait_until(job_script(state_of(standby), jobs).exists, PATIENCE, standby.tail)
         ours, theirs = cpu_ms(leader) - before[0], cpu_ms_of(pid) - before[1]
         memory = [peak_mb(leader), peak_mb(standby)]
     name = f"{jobs:,} times sbatch"

@@ -10,7 +10,8 @@ import time
 from pathlib import Path
 
 from tests.bench.table import Goal, Row, render, row
-from tests.supervisor.harness import Had, until
+from tests.supervisor.harness import Had
+from tests.waiting import wait_until
 
 
 def measure(trials: int) -> list[Row]:
@@ -43,7 +44,7 @@ def crash() -> tuple[float, float]:
         birth = time.perf_counter() - asked
         had.order("start", term=1, for_ms=30_000)
         had.expect_up(1)
-        until(lambda: len(had.living()) == 5)
+        wait_until(lambda: len(had.living()) == 5)
         killed = time.perf_counter()
         had.kill(had.daemon)
         had.expect_notice()

@@ -17,8 +17,8 @@ from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import environment
 from tests.e2e.judge import Journal
-from tests.e2e.lab import until
 from tests.processes import is_alive
+from tests.waiting import wait_until
 
 NODES = 3
 SUITS = frozenset({Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.TERM, Blow.DAEMON_FROZEN})
@@ -83,7 +83,9 @@ class Peers(ABC):
         def settled() -> bool:
             return len(self.schedulers.living()) == 1 and all(map(self.ready, self.nodes))
 
-        until(settled, SETTLING, lambda: f"{self.name} did not settle: {self.schedulers.living()}")
+        wait_until(
+            settled, SETTLING, lambda: f"{self.name} did not settle: {self.schedulers.living()}"
+        )
 
     def phase(self) -> float:
         return DICE.uniform(0.1 + self.period, 0.1 + 2 * self.period)

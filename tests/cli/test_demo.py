@@ -19,7 +19,8 @@ from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge
 from hadelect.demo.pool import Blow, DemoPool
 from hadelect.supervisor import previous_run
-from tests.processes import command_line, our_environment, processes, typed, until
+from tests.processes import command_line, our_environment, processes, typed
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -114,7 +115,7 @@ def demo_that_has_said(text: str, *words: str) -> Iterator[tuple[subprocess.Pope
 @pytest.mark.parametrize("moment", ["cm1.conf", "SIGKILL", "SIGSTOP"])
 def test_ctrl_c_leaves_nothing_behind_however_often_it_is_pressed(moment: str) -> None:
     with demo_that_has_said(moment) as (demo, told):
-        until(lambda: not directory_in(told).exists() or demo.send_signal(signal.SIGINT))
+        wait_until(lambda: not directory_in(told).exists() or demo.send_signal(signal.SIGINT))
         assert demo.wait(60) == Exit.INTERRUPTED
     assert_nothing_is_left(told)
 
@@ -162,7 +163,7 @@ def settled(demo_pool: DemoPool) -> str:
         answer = typed(*asked)
         return json.loads(answer.stdout)["leader"] if answer.returncode == Exit.OK else None
 
-    return str(until(leader, SETTLED_SECONDS))
+    return str(wait_until(leader, SETTLED_SECONDS))
 
 
 def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
@@ -179,7 +180,7 @@ def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
     assert typed("leader", "--config", configs[2]).stdout == f"{after}\n"
     drained = typed("drain", after, "--reason", "test", "--config", configs[1])
     assert drained.returncode == Exit.OK, drained.stderr
-    until(
+    wait_until(
         lambda: typed("leader", "--config", configs[0]).stdout.strip() not in ("", after),
         SETTLED_SECONDS,
     )
@@ -188,7 +189,7 @@ def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
         status = typed("status", "--config", configs[0])
         return status.returncode == Exit.DEGRADED and f"{after} is drained" in status.stdout
 
-    until(is_drained, SETTLED_SECONDS)
+    wait_until(is_drained, SETTLED_SECONDS)
     refused = typed("handover", "--to", after, "--config", configs[0])
     assert refused.returncode == Exit.REFUSED
     assert refused.stderr.startswith("hadelect: refused: ")
@@ -230,7 +231,7 @@ def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
         known = roles_of_others(answer, last.name) == DEAD
         return answer.stdout if answer.returncode == Exit.NO_LEADER and known else None
 
-    assert json.loads(until(told, SETTLED_SECONDS))["answered_by"] == last.name
+    assert json.loads(wait_until(told, SETTLED_SECONDS))["answered_by"] == last.name
 
 
 def test_the_cgroup_of_a_killed_member_is_removed(demo_pool: DemoPool) -> None:

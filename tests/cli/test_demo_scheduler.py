@@ -9,7 +9,8 @@ from pathlib import Path
 
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge, lines_of
-from tests.processes import completed, until
+from tests.processes import completed
+from tests.waiting import wait_until
 
 
 def test_writes_who_it_is_until_sigterm(tmp_path: Path) -> None:
@@ -19,7 +20,7 @@ def test_writes_who_it_is_until_sigterm(tmp_path: Path) -> None:
         [sys.executable, "-I", "-S", toy_scheduler.__file__, str(journal)],
         env=os.environ | {"HADELECT_TERM": "65", "HADELECT_MEMBER": "cm2:51450"},
     )
-    until(lambda: journal.exists() and journal.read_text().count("\n") >= 30)
+    wait_until(lambda: journal.exists() and journal.read_text().count("\n") >= 30)
     assert scheduler.poll() is None
     scheduler.send_signal(signal.SIGTERM)
     asked = time.monotonic_ns()

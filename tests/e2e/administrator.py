@@ -7,7 +7,8 @@ import time
 from collections.abc import Sequence
 
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
+from tests.waiting import wait_until
 
 BOTH_COMMANDS = ("hadelect state restore", "hadelect state forget")
 
@@ -50,7 +51,7 @@ def warning(host: Host, *parts: str) -> str:
     def found() -> str | None:
         return next((text for text in warnings(host) if all(part in text for part in parts)), None)
 
-    return until(found, STARTS, lambda: f"{host} does not warn of {parts}: {warnings(host)}")
+    return wait_until(found, STARTS, lambda: f"{host} does not warn of {parts}: {warnings(host)}")
 
 
 def not_ok(host: Host, *parts: str) -> str:
@@ -68,8 +69,8 @@ def status_ok(hosts: Sequence[Host]) -> None:
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)
 
-    until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
-    until(lambda: not hosts[0].cli("status").returncode, STARTS, hosts[0].tail)
+    wait_until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
+    wait_until(lambda: not hosts[0].cli("status").returncode, STARTS, hosts[0].tail)
 
 
 def all_ok(hosts: Sequence[Host]) -> None:
@@ -100,10 +101,10 @@ def says(host: Host, *parts: str) -> str:
         printed[0] = one_line(host.cli("status").stdout)
         return printed[0] if all(part in printed[0] for part in parts) else None
 
-    return until(found, STARTS, lambda: f"{host} does not say {parts}: {printed[0]}")
+    return wait_until(found, STARTS, lambda: f"{host} does not say {parts}: {printed[0]}")
 
 
 def follow(host: Host, text: str, beginning: str) -> None:
     """Type the command that this text names, again while it is too early for it."""
     words = [word.replace("…", "a trial") for word in command_in(text, beginning)]
-    until(lambda: not host.cli(*words).returncode, STARTS, lambda: host.cli(*words).stderr)
+    wait_until(lambda: not host.cli(*words).returncode, STARTS, lambda: host.cli(*words).stderr)

@@ -9,8 +9,9 @@ from typing import Any
 from hadelect.config.schema import VARIABLES, Change, UsedBy
 from tests.e2e.administrator import typed
 from tests.e2e.host import PATIENCE, Host
-from tests.e2e.lab import Lab, until
+from tests.e2e.lab import Lab
 from tests.e2e.replicas import Replicas
+from tests.waiting import wait_until
 
 ROWS = {row.name.replace("<X>", "NEGOTIATOR"): row for row in VARIABLES}
 OUTCOMES = {
@@ -122,7 +123,7 @@ class ChangingPool:
     # --- Effects ---
 
     def wait(self, condition: Callable[[], Any], within: float = PATIENCE) -> None:
-        until(condition, within, lambda: "the new value has no effect")
+        wait_until(condition, within, lambda: "the new value has no effect")
 
     def program(self, name: str, then: str = "") -> Path:
         """Return a script that counts its runs for `runs`, and then runs the commands `then`."""

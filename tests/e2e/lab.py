@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -20,10 +20,10 @@ from tests.e2e.host import HTTP_PORT, PATIENCE, Host, Part
 from tests.e2e.judge import Journal, never_none_for, never_two, terms_rise, told
 from tests.e2e.lan import Lan
 from tests.e2e.weather import StormyLan, Weather
+from tests.waiting import wait_until
 
 SCHEDULER = Path(__file__).with_name("scheduler.py")
 REMAINING = "hadelect_lease_remaining_seconds"
-T = TypeVar("T")
 STORY = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
 LABS = pytest.StashKey[list["Lab"]]()  # Where it happened.
 # What a busy machine may add to the start of ten processes at once, before a wait is given up.
@@ -137,7 +137,9 @@ class Lab:
             views[:] = [host.status() for host in chosen]
             return self._agreed(chosen, views)
 
-        return until(agree, self.pool.bound if within is None else within, self._puzzled(views))
+        return wait_until(
+            agree, self.pool.bound if within is None else within, self._puzzled(views)
+        )
 
     def calm(self, *among: Host, lease: float = CALM) -> Host:
         """Settled; and all have taken a long lease, live. For stories in which nobody may move: by
@@ -157,7 +159,7 @@ class Lab:
             is_newest = among or self.ran().member == leader.name
             return leader if is_newest and leader.metric(REMAINING) > lease / 2 else None
 
-        return until(patient, self.pool.bound, lambda: "no leader has a long lease")
+        return wait_until(patient, self.pool.bound, lambda: "no leader has a long lease")
 
     @property
     def lease(self) -> float:
@@ -212,7 +214,7 @@ class Lab:
 
         longer = self.lease - self.pool.lease
         limit = self.pool.takeover + longer if within is None else within
-        return until(begun, limit, lambda: f"no scheduler began within {limit:.1f} s")
+        return wait_until(begun, limit, lambda: f"no scheduler began within {limit:.1f} s")
 
     def one(self, *among: Host, still: float | None = None) -> Host:
         """Exactly one scheduler in the end: settled, then one lease without a change. One of the
@@ -241,7 +243,9 @@ class Lab:
             writing = self.journal.running()
             return writing[0] if len(writing) == 1 and writing[0].last > asked else None
 
-        return until(only, self.pool.bound, lambda: f"not one scheduler: {self.journal.running()}")
+        return wait_until(
+            only, self.pool.bound, lambda: f"not one scheduler: {self.journal.running()}"
+        )
 
     def never_none_for(self, seconds: float) -> None:
         """Between any two schedulers of the journal passed less than this."""
@@ -259,21 +263,6 @@ class Lab:
     def story(self) -> str:
         logs = (f"--- {host} ---\n{host.tail()}" for host in self.hosts)
         return "\n".join([told(self.journal.verdict()), *logs])
-
-
-def until(condition: Callable[[], T | None], within: float, otherwise: Callable[[], str]) -> T:
-    """Wait for a condition to give something; fail after `within` seconds with what is wrong.
-
-    Asking takes a tenth of the time at most: a pool that is asked without a pause starts slowly.
-    Who slept through the deadline looks once more.
-    """
-    deadline = time.monotonic() + within
-    while True:
-        asked = time.monotonic()
-        if found := condition():
-            return found
-        assert asked < deadline, f"after {within:.1f} s: {otherwise()}"
-        time.sleep(min(max(0.02, 9 * (time.monotonic() - asked)), 0.5))
 
 
 def _brief(view: dict[str, Any] | None) -> str:

@@ -18,9 +18,10 @@ from typing import Any
 from tests import needs
 from tests.e2e import lan
 from tests.e2e.host import END, Host
-from tests.e2e.lab import Lab, until
+from tests.e2e.lab import Lab
 from tests.e2e.scheduler import JOB_PERIOD
 from tests.processes import frozen, signal_each
+from tests.waiting import wait_until
 
 PORT = 41450
 
@@ -260,7 +261,7 @@ class Replicas:
             )
 
         bound = self.lab.pool.bound if within is None else within
-        until(fresh, bound, lambda: f"copies are late: {self.copies(leader)}")
+        wait_until(fresh, bound, lambda: f"copies are late: {self.copies(leader)}")
         return leader
 
     def grown(self, jobs: int = 3) -> int:
@@ -270,7 +271,9 @@ class Replicas:
         def enough() -> bool:
             return self.ledger.taken() >= before + jobs
 
-        until(enough, self.lab.pool.bound + jobs * JOB_PERIOD, lambda: f"no job after {before}")
+        wait_until(
+            enough, self.lab.pool.bound + jobs * JOB_PERIOD, lambda: f"no job after {before}"
+        )
         return self.ledger.taken()
 
     def saved(self, *hosts: Host) -> list[SavedCopy]:
@@ -296,7 +299,9 @@ class Replicas:
             return [scripts_in(self.state(host)) for host in hosts or self.lab.hosts]
 
         bound = self.lab.pool.bound
-        until(lambda: set(found()) == {count}, bound, lambda: f"not {count} scripts: {found()}")
+        wait_until(
+            lambda: set(found()) == {count}, bound, lambda: f"not {count} scripts: {found()}"
+        )
 
     def listed(self, host: Host) -> dict[str, Any]:
         """`hadelect state list` there."""
@@ -339,7 +344,7 @@ class Replicas:
             last = self.ledger.began()[-1]
             return last if (last.term, last.member) == (run.term, run.member) else None
 
-        return until(told, self.lab.pool.bound, lambda: f"{run} did not say what it found")
+        return wait_until(told, self.lab.pool.bound, lambda: f"{run} did not say what it found")
 
     @contextlib.contextmanager
     def quiet(self, *among: Host) -> Iterator[tuple[str, int]]:
@@ -358,7 +363,7 @@ class Replicas:
             return f"copies differ: {self.copies(hosts[0])}"
 
         with frozen(*self.lab.controllees()):
-            yield until(alike, self.lab.pool.bound, differ)
+            yield wait_until(alike, self.lab.pool.bound, differ)
 
     def everywhere(self, known: int) -> None:
         """Wait until the live files of all hosts have this job."""
@@ -367,7 +372,7 @@ class Replicas:
             return all(self.jobs(host) >= known for host in self.lab.hosts)
 
         found = lambda: f"{known} is not in all of {[self.jobs(h) for h in self.lab.hosts]}"  # noqa: E731
-        until(there, self.lab.pool.bound, found)
+        wait_until(there, self.lab.pool.bound, found)
 
     def torn(self, host: Host) -> str:
         """What in the live files there is a mixture of two versions; empty = nothing."""

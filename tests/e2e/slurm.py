@@ -17,9 +17,10 @@ from pathlib import Path
 from tests.certificates import certify
 from tests.e2e import lan
 from tests.e2e.host import ROOT, Host, environment
-from tests.e2e.lab import PATIENCE, until
+from tests.e2e.lab import PATIENCE
 from tests.e2e.lan import Lan
 from tests.processes import is_alive, name_of
+from tests.waiting import wait_until
 
 DEPLOY = ROOT / "deploy" / "slurm"
 PROGRAMS = ("slurmctld", "slurmd", "sbatch", "munged", "arping")
@@ -146,7 +147,7 @@ class Head(Machine):
         super().boot()
         self.start_replication()
         self.start()
-        until(self.status, 10 + PATIENCE, lambda: f"{self.name} does not answer")
+        wait_until(self.status, 10 + PATIENCE, lambda: f"{self.name} does not answer")
 
     def scripts(self) -> int:
         """How many job scripts are in the state on this machine's own disk."""
@@ -192,7 +193,7 @@ class Pool:
             answers = bool(found) and not found[0].attempt("scontrol", "ping").returncode
             return found[0] if answers else None
 
-        return until(agreed, 20 + PATIENCE, lambda: f"no slurmctld of one leader: {named}")
+        return wait_until(agreed, 20 + PATIENCE, lambda: f"no slurmctld of one leader: {named}")
 
     def led_by(self, head: Head) -> None:
         """It leads, if need be by a handover: on a busy machine another one may have been first."""
@@ -223,7 +224,7 @@ class Pool:
         def held() -> bool:
             return all(head.next_job() > job for head in among)
 
-        until(held, 12 + PATIENCE, lambda: f"{[head.next_job() for head in among]} <= {job}")
+        wait_until(held, 12 + PATIENCE, lambda: f"{[head.next_job() for head in among]} <= {job}")
 
     def story(self) -> str:
         machines: Sequence[Machine] = (*self.heads, self.node)

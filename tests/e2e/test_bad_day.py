@@ -19,8 +19,9 @@ import pytest
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.processes import frozen
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 Fault = Callable[["Day", Host], None]
@@ -197,7 +198,7 @@ def test_a_bad_day_for_members(build: Build) -> None:
     lab.settled()
     evening = time.monotonic() + LENGTH
     while time.monotonic() < evening:
-        until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
+        wait_until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
         one_fault(day, (change_members, change_members, kill_part, power_off, cut))
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
 
@@ -210,7 +211,7 @@ def test_a_bad_day_for_members(build: Build) -> None:
             typed(leader, "member", "add", name)
         return not missing
 
-    until(all_are_members, 120, lab.story)
+    wait_until(all_are_members, 120, lab.story)
     lab.settled(within=lab.pool.bound + 2 * 15)
     lab.never_two()
 
@@ -230,7 +231,7 @@ def test_a_bad_day_for_disks(build: Build) -> None:
     evening = time.monotonic() + LENGTH
     while time.monotonic() < evening:
         # Each fault finds a scheduler that runs; it may take two of the longest leases to have one.
-        until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
+        wait_until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
         one_fault(day, faults)
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
     lab.settled(within=lab.pool.bound + 2 * 15)
@@ -275,6 +276,6 @@ def test_a_bad_day_for_a_held_pool(build: Build) -> None:
             typed(lab.hosts[0], "resume")
         return all(view.get("leader") and not view["paused"] for view in views)
 
-    until(is_free, 120, lab.story)
+    wait_until(is_free, 120, lab.story)
     lab.settled(within=lab.pool.bound + 2 * 15)
     lab.never_two()

@@ -10,7 +10,8 @@ import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -62,7 +63,11 @@ def test_the_wall_clock_jumps(build: Build, mode: str) -> None:
         set_clock(clock, ahead)
         for host in lab.hosts:
             host.signal(signal.SIGHUP, Part.SUPERVISOR)  # It says so in its log.
-            until(lambda: has_its_hour(host, ahead), lab.pool.bound, lambda: f"{host}: no jump")  # noqa: B023
+            wait_until(
+                lambda: has_its_hour(host, ahead),  # noqa: B023
+                lab.pool.bound,
+                lambda: f"{host}: no jump",  # noqa: B023
+            )
         time.sleep(2 * lab.lease)
     assert lab.one() is leader
     assert lab.ran().pid == before.pid

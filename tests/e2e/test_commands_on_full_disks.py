@@ -10,8 +10,9 @@ import pytest
 from hadelect.pb.replication_pb2 import StateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from tests.e2e.administrator import one_line, status_ok, typed, warning
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.replicas import Replicas, scripts_in
+from tests.waiting import wait_until
 
 MIB = 1 << 20
 DISK_MIB, LARGE_FILES, SCRIPTS = 128, 12, 200
@@ -55,7 +56,7 @@ class TightPool:
         print(f"{free} MiB free: {' '.join(words)}: {done.returncode}: {said[:600]}")
         if free:  # The scheduler cannot write to a full disk.
             last = pool.ledger.taken()
-            until(lambda: pool.ledger.taken() != last, STARTS, lambda: said)
+            wait_until(lambda: pool.ledger.taken() != last, STARTS, lambda: said)
         if not done.returncode:
             return ""
         assert re.search(advice, said)
@@ -99,7 +100,7 @@ def test_every_command_on_a_leader(keyed: Callable[..., Replicas], levels: tuple
     for free in levels:
         tight.disk.leave_free(free * MIB)
         if not free:  # The daemon makes room by itself, which no command must be blamed for.
-            until(lambda: not tight.stored()[1], STARTS, tight.host.tail)
+            wait_until(lambda: not tight.stored()[1], STARTS, tight.host.tail)
         tight.try_all(free, version)
     tight.pool.lab.never_two()
 

@@ -13,8 +13,9 @@ from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.scheduler import HUGE
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -38,7 +39,9 @@ def test_a_big_tree_dies_with_its_daemon(build: Build, mode: str, manner: str) -
     lab.start()
     leader = lab.calm()
     if manner == "huge":
-        until(lambda: resident(leader) > HUGE, 90, lambda: f"it has only {resident(leader)} bytes")
+        wait_until(
+            lambda: resident(leader) > HUGE, 90, lambda: f"it has only {resident(leader)} bytes"
+        )
     before, doomed = lab.ran(), set(leader.controllees())
     leader.kill(Part.DAEMON)
     assert lab.moved(before, HowLong.LEASE.within(lab.pool)).member != leader.name
@@ -77,7 +80,7 @@ def test_a_crash_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
     # The new one hangs on the same disk soon, but it began.
     assert lab.moved(before, HowLong.LEASE.within(lab.pool)).member != leader.name
     assert doomed & set(leader.controllees()), "it should be in state D"
-    until(lambda: says_stop_failed(leader), lab.pool.bound, lambda: f"{leader} says nothing")
+    wait_until(lambda: says_stop_failed(leader), lab.pool.bound, lambda: f"{leader} says nothing")
     disk.repair()
     lab.one()
     lab.never_two()
@@ -95,7 +98,9 @@ def test_a_handover_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )
-    until(lambda: says_stop_failed(leader), 15 + lab.pool.bound, lambda: f"{leader} says nothing")
+    wait_until(
+        lambda: says_stop_failed(leader), 15 + lab.pool.bound, lambda: f"{leader} says nothing"
+    )
     time.sleep(2 * lab.lease)
     assert lab.ran().pid == before.pid, "nobody starts beside it"
     disk.repair()

@@ -13,8 +13,9 @@ from hadelect.had.replication_client import SILENT_SECONDS
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.net.reflection_client import methods_at
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -107,7 +108,7 @@ def test_a_controllee_ends_on_a_failed_disk(build: Build, mode: str, failure: Fa
     else:
         assert after.member != leader.name
         said = "cannot be started here again"
-        until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
+        wait_until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
     lab.alone()
     lab.never_two()
 

@@ -12,8 +12,9 @@ import pytest
 
 from tests.e2e.administrator import says, status_ok, typed
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
+from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool
 from tests.e2e.replicas import Replicas
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 DRILL = ("drill", "--yes", "--stay", "1")
@@ -69,7 +70,7 @@ def test_a_replicated_pool_passes(keyed: Callable[..., Replicas]) -> None:
 def test_two_members_in_mode_majority_can_be_drilled(build: Build) -> None:
     lab = build(Pool("majority", hosts=2, preset=""))
     lab.start()
-    until(lambda: "[needs_both_members]" in lab[0].cli("status").stdout, STARTS, lab.story)
+    wait_until(lambda: "[needs_both_members]" in lab[0].cli("status").stdout, STARTS, lab.story)
     assert verdicts(drill(lab[0])) == ["passed", "passed"]
     lab.never_two()
 
@@ -80,7 +81,7 @@ def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
     more = (("HAD_USE_PRIMARY", "true"), ("STATE_FILE", tmp_path / "jobs"))
     lab = build(Pool("majority", hosts=4, witnesses=1, more=more))
     lab.start()
-    until(lambda: lab.calm() is lab[0], STARTS, lab.story)
+    wait_until(lambda: lab.calm() is lab[0], STARTS, lab.story)
     earlier = len(places(lab))
     assert "OK: 3 head nodes passed" in typed(lab[3], *DRILL)
     assert places(lab)[earlier:] == [lab[1].name, lab[2].name, lab[0].name]
@@ -183,7 +184,7 @@ def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, prima
     lab = begun(build, HAD_USE_PRIMARY=primary)
     command = lab[2].command("drill", "--yes", "--stay", "600")
     running = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-    until(lambda: lab.ran().member == lab[1].name, STARTS, lab.story)
+    wait_until(lambda: lab.ran().member == lab[1].name, STARTS, lab.story)
     assert "drill is under way" in drill(lab[0], code=3)["summary"]
     running.send_signal(signal.SIGINT if end == "ctrl-c" else signal.SIGKILL)
     if end == "killed with its member":
@@ -192,7 +193,7 @@ def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, prima
     if end == "ctrl-c":
         assert running.returncode == 130
         assert f"returns to {lab[0].name}" in printed.splitlines()[-1]
-    until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
+    wait_until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
     status_ok(lab.hosts)
     lab.never_two()
 
@@ -232,7 +233,7 @@ def test_a_dead_member_is_blamed_only_for_its_own_trial(
     lab = begun(build)
     report = during_a_trial(lab, lambda: lab[dead].kill(Part.DAEMON))
     assert verdicts(report) == [first, "not tried", "not tried"]
-    until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
+    wait_until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
     lab.never_two()
 
 

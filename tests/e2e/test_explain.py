@@ -5,7 +5,8 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -29,16 +30,18 @@ def test_what_holds_a_failover_back_is_said(build: Build) -> None:
     lab.start()
     leader = lab.calm(lease=5)
     one, two = lab.peers(leader)
-    successor = until(lambda: says(leader, "successor"), lab.pool.bound, lambda: "nobody could")
+    successor = wait_until(
+        lambda: says(leader, "successor"), lab.pool.bound, lambda: "nobody could"
+    )
     assert successor["facts"]["successor"] in {one.name, two.name}
     assert explained(one, leader.name)["answered_by"] == leader.name
     two.power_off()
-    held = until(
+    held = wait_until(
         lambda: says(leader, "no_successor"), lab.pool.bound, lambda: "nobody could take over"
     )
     assert held["holds_back"]
     leader.power_off()
-    missing = until(lambda: says(one, "majority_missing"), lab.pool.bound, lambda: "too few")
+    missing = wait_until(lambda: says(one, "majority_missing"), lab.pool.bound, lambda: "too few")
     assert missing["facts"] == {"count": 1, "voters": 3, "needed": 2}
     dead = explained(one, leader.name)
     assert (dead["answered_by"], dead["lines"][0]["topic"]) == (one.name, "hearsay")

@@ -15,10 +15,11 @@ from tests import needs
 from tests.e2e import lan
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
+from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool
 from tests.e2e.test_life import PROBE, check_of
 from tests.processes import command_of
 from tests.supervisor.harness import remove_cgroup
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 MANAGER = Path(__file__).parents[1] / "supervisor" / "other_manager.py"
@@ -46,7 +47,9 @@ class Outside:
             self._cgroups.append(cgroup)
         service = [*PYTHON, str(SCHEDULER), str(self.lab.journal.path), "plain"]
         host.service(*PYTHON, str(MANAGER), "serve", str(home), cgroup or "-", *service)
-        until((home / "socket").exists, STARTS, lambda: f"no manager on {host}:\n{host.tail()}")
+        wait_until(
+            (home / "socket").exists, STARTS, lambda: f"no manager on {host}:\n{host.tail()}"
+        )
         words = {
             name: " ".join([*PYTHON, str(MANAGER), word, str(home)])
             for name, word in (("START", "start"), ("STOP", "stop"), ("STATUS", "status"))
@@ -163,7 +166,7 @@ def test_a_probe(outside: Outside) -> None:
     text = "".join(f"NEGOTIATOR_{name} = {value}\n" for name, value in lines.items())
     leader.config.write_text(f"{leader.config.read_text()}\n{text}")
     assert leader.cli("reload").returncode == 0
-    until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
+    wait_until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
     assert lab.ran().pid == before.pid
     manager = outside.pid(leader)
     for pid in leader.controllees():
@@ -172,7 +175,7 @@ def test_a_probe(outside: Outside) -> None:
     again = lab.moved(before)
     assert (again.member, again.term) == (before.member, before.term)
     said = "NEGOTIATOR hangs: 2 probes in a row failed"
-    until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
     assert leader.metric("hadelect_controllee_restarts_total", cause="check") == 1
     lab.one()
 
@@ -190,7 +193,7 @@ def test_started_by_hand_on_a_standby(outside: Outside) -> None:
     def is_killed() -> bool:
         return "although this member does not lead" in standby.log.read_text()
 
-    until(is_killed, lab.pool.bound, lambda: "nobody noticed")
+    wait_until(is_killed, lab.pool.bound, lambda: "nobody noticed")
     assert lab.one() is leader
     assert lab.alone().pid == before.pid
     lab.journal.forget()  # Until it was noticed two did run: that is the mistake.
@@ -204,7 +207,7 @@ def test_the_leader_is_cut_off(outside: Outside) -> None:
     leader, before = lab.settled(), lab.ran()
     lab.net.cut(leader.number)
     lab.moved(before)
-    until(lambda: "(was LEADER)" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: "(was LEADER)" in leader.log.read_text(), lab.pool.bound, leader.tail)
     assert "cause unfit" not in leader.cli("history").stdout
     lab.net.mend(leader.number)
     leader, before = lab.settled(), lab.ran()

@@ -7,7 +7,8 @@ import pytest
 
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -39,7 +40,7 @@ def test_all_frames_of_one_direction_are_lost(build: Build, mode: str, outwards:
     if mode == "majority":
         assert lab.alone().member != leader.name
     else:
-        until(lab.journal.running, lab.pool.bound, lambda: "nobody runs")
+        wait_until(lab.journal.running, lab.pool.bound, lambda: "nobody runs")
     for source, target in ways:
         lab.net.unblock(source, target)
     lab.one()

@@ -25,8 +25,9 @@ from tests.e2e import junk_bytes as junk
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, Part
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.replicas import PORT, Replicas
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
@@ -191,7 +192,7 @@ def endure(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) ->
     warm, began = Size.of(target, pid), time.monotonic()
     lan.within_namespace(sender.namespace, partial(pour, PIECES))
     took = time.monotonic() - began
-    until(
+    wait_until(
         lambda: Size.of(target, pid).descriptors <= idle.descriptors,
         STARTS,
         lambda: f"{idle.descriptors} descriptors before, now {Size.of(target, pid).descriptors}",

@@ -8,7 +8,8 @@ import pytest
 from tests.e2e.administrator import typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -21,7 +22,7 @@ def kept_by(lab: Lab, holder: Host) -> None:
         views = [host.status() or {} for host in up]
         return all(view.get("leader") == holder.name for view in views) and len(running(lab)) == 1
 
-    until(kept, lab.pool.bound, lab.story)
+    wait_until(kept, lab.pool.bound, lab.story)
     assert running(lab) == [holder.name], lab.story()
 
 
@@ -79,7 +80,7 @@ def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> Non
     def given_up() -> bool:
         return other.cli("resume", "--lost", leader.name).returncode == 0
 
-    until(given_up, 60, lab.story)
+    wait_until(given_up, 60, lab.story)
     survivor = lab.moved(before)
     leader.start()
     assert lab.settled().name == survivor.member
@@ -114,7 +115,7 @@ def test_a_pause_ends_by_itself(build: Build) -> None:
     lab.start()
     leader = lab.settled()
     typed(leader, "pause", "--for", "2s", "--reason", "a short one")
-    until(lambda: (leader.status() or {"paused": 1})["paused"] is None, 30, lab.story)
+    wait_until(lambda: (leader.status() or {"paused": 1})["paused"] is None, 30, lab.story)
     assert lab.settled() is leader
     lab.never_none_for(HowLong.STOP.seconds)
     lab.never_two()
@@ -129,9 +130,9 @@ def test_a_pause_runs_out_though_its_holder_is_cut_off(build: Build) -> None:
     before = lab.ran()
     typed(leader, "pause", "--for", "10s", "--reason", "a new switch")
     lab.net.cut(leader.number)
-    until(lambda: set(running(lab)) - {leader.name}, HowLong.PAUSE.within(lab.pool), lab.story)
+    wait_until(lambda: set(running(lab)) - {leader.name}, HowLong.PAUSE.within(lab.pool), lab.story)
     successor = lab.moved(before)
     lab.net.mend(leader.number)
     assert lab.settled().name == successor.member
-    until(lambda: leader.metric("hadelect_paused") == 0, lab.pool.bound, lab.story)
+    wait_until(lambda: leader.metric("hadelect_paused") == 0, lab.pool.bound, lab.story)
     lab.never_two()

@@ -15,8 +15,9 @@ import pytest
 from tests.certificates import certify
 from tests.e2e.host import ROOT, Host, environment
 from tests.e2e.judge import Journal, never_two, told
-from tests.e2e.lab import PATIENCE, SCHEDULER, STORY, until
+from tests.e2e.lab import PATIENCE, SCHEDULER, STORY
 from tests.e2e.lan import Lan
+from tests.waiting import wait_until
 
 DEPLOY = ROOT / "deploy" / "htcondor"
 MASTER = Path(__file__).with_name("condor_master.py")
@@ -76,7 +77,9 @@ class CentralManager(Host):
         self.accounting.write_text(f"{'new' if leads else 'old'} priorities\n")
         self.leads(leads)
         self.service(sys.executable, str(MASTER), str(self.home / "condor"))
-        until((self.home / "condor/master.pid").exists, PATIENCE, lambda: f"no master on {self}")
+        wait_until(
+            (self.home / "condor/master.pid").exists, PATIENCE, lambda: f"no master on {self}"
+        )
 
     def leads(self, whether: bool) -> None:
         mark = self.home / "condor" / "leads"
@@ -121,7 +124,7 @@ def leader_of(managers: list[CentralManager]) -> CentralManager:
         found = [one for one in chosen if {one.name} == named and one.controllees()]
         return found[0] if found else None
 
-    return until(agreed, 20 + PATIENCE, lambda: "no leader with a negotiator")
+    return wait_until(agreed, 20 + PATIENCE, lambda: "no leader with a negotiator")
 
 
 def test_a_living_pool_moves_to_hadelect_and_back(
@@ -132,12 +135,12 @@ def test_a_living_pool_moves_to_hadelect_and_back(
     one, old_leader, three = managers
     for manager in managers:
         manager.boot(leads=manager is old_leader)
-    until(journal.running, PATIENCE, lambda: "HTCondor's negotiator does not run")
+    wait_until(journal.running, PATIENCE, lambda: "HTCondor's negotiator does not run")
 
     for manager in (one, three, old_leader):
         shutil.copy(DEPLOY / "99-hadelect.config", manager.home / "condor" / "config.d")
         manager.reconfig()
-    until(lambda: not old_leader.controllees(), PATIENCE, lambda: "the old negotiator runs on")
+    wait_until(lambda: not old_leader.controllees(), PATIENCE, lambda: "the old negotiator runs on")
     for manager in (one, three):
         shutil.copy(old_leader.accounting, manager.accounting)
     for manager in managers:
@@ -145,7 +148,7 @@ def test_a_living_pool_moves_to_hadelect_and_back(
         manager.start()
     leader = leader_of(managers)
     assert leader.accounting.read_text().startswith("new priorities\nused by HTCondor\nused by cm")
-    until(
+    wait_until(
         lambda: [manager.is_active() for manager in managers] == [m is leader for m in managers],
         PATIENCE,
         lambda: "the collectors do not know who leads",
@@ -160,6 +163,6 @@ def test_a_living_pool_moves_to_hadelect_and_back(
         manager.leads(manager is last)
         (manager.home / "condor" / "config.d" / "99-hadelect.config").unlink()
         manager.reconfig()
-    until(last.controllees, PATIENCE, lambda: "HTCondor runs no negotiator")
+    wait_until(last.controllees, PATIENCE, lambda: "HTCondor runs no negotiator")
     assert last.accounting.read_text().startswith(leader.accounting.read_text())
     never_two(journal)

@@ -4,7 +4,8 @@ import sys
 from collections.abc import Callable
 
 from tests.e2e.host import CONSOLE_SCRIPT, Host
-from tests.e2e.lab import SCHEDULER, Lab, Pool, until
+from tests.e2e.lab import SCHEDULER, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -76,7 +77,7 @@ def test_the_sample_of_the_tutorial(build: Build) -> None:
         host.name = name
     for host in lab.hosts:
         start_sample(host)
-    until(
+    wait_until(
         lambda: [run.member for run in lab.journal.running()] == [lab[0].name],
         30,
         lambda: "the primary does not lead",

@@ -8,9 +8,9 @@ import pytest
 from hadelect.replication.files.manifest import BLOCK
 from tests.e2e.host import Host
 from tests.e2e.journals import JOURNAL, WITH_MODULE
-from tests.e2e.lab import until
 from tests.e2e.replicas import Replicas
 from tests.replication.journal_writer import Writer
+from tests.waiting import wait_until
 
 MIDDLE = 20 * BLOCK
 WARNING = f"{JOURNAL} was changed in place"
@@ -30,7 +30,7 @@ def is_everywhere(pool: Replicas, writer: Writer) -> None:
         wanted = writer.path.read_bytes()
         return [name for name, it in copies.items() if not it.exists() or it.read_bytes() != wanted]
 
-    until(lambda: not differing(), pool.lab.pool.bound, lambda: f"it differs on {differing()}")
+    wait_until(lambda: not differing(), pool.lab.pool.bound, lambda: f"it differs on {differing()}")
 
 
 def lines(pool: Replicas, writer: Writer) -> None:
@@ -54,6 +54,6 @@ def test_a_change_in_the_middle_arrives(replicated: Callable[..., Replicas], fou
             assert answer.returncode == 0, answer.stderr
             assert pool.current() is not leader
         is_everywhere(pool, writer)
-    until(lambda: WARNING in leader.log.read_text(), pool.lab.pool.bound, leader.tail)
+    wait_until(lambda: WARNING in leader.log.read_text(), pool.lab.pool.bound, leader.tail)
     assert not pool.saved()
     pool.lab.never_two()

@@ -13,8 +13,9 @@ import pytest
 
 from hadelect.demo.pool import processes_with
 from tests.e2e.judge import Journal, never_two, terms_rise
-from tests.e2e.lab import SCHEDULER, STARTS, until
+from tests.e2e.lab import SCHEDULER, STARTS
 from tests.e2e.scheduler import MANNERS
+from tests.waiting import wait_until
 
 Begin = Callable[[str, int], int]
 
@@ -46,7 +47,7 @@ def begin(journal: Journal) -> Iterator[Begin]:
 
 
 def writing(journal: Journal, count: int) -> None:
-    until(lambda: len(journal.running()) == count, STARTS, lambda: f"not {count} schedulers")
+    wait_until(lambda: len(journal.running()) == count, STARTS, lambda: f"not {count} schedulers")
 
 
 def test_one_after_the_other_is_no_overlap(journal: Journal, begin: Begin) -> None:
@@ -76,7 +77,7 @@ def test_two_at_once_are_seen(journal: Journal, begin: Begin) -> None:
             return str(error)
         return ""  # The first has not written again yet.
 
-    assert "two schedulers at once" in until(objection, STARTS, lambda: "no overlap is seen")
+    assert "two schedulers at once" in wait_until(objection, STARTS, lambda: "no overlap is seen")
 
 
 def test_a_term_that_falls_is_seen(journal: Journal, begin: Begin) -> None:
@@ -106,7 +107,7 @@ def test_every_manner_writes(journal: Journal, begin: Begin, manner: str) -> Non
     if manner == "changes_uid":
         assert Path(f"/proc/{first}").stat().st_uid == pwd.getpwnam("nobody").pw_uid
     if manner == "daemonises":
-        until(
+        wait_until(
             lambda: first not in processes_with(journal.path),
             STARTS,
             lambda: "its first process stays",
@@ -115,6 +116,8 @@ def test_every_manner_writes(journal: Journal, begin: Begin, manner: str) -> Non
         os.kill(first, signal.SIGTERM)
     if manner in ("stubborn", "double_forks", "daemonises"):
         asked = time.monotonic_ns()
-        until(lambda: journal.newest().last > asked + 10**8, STARTS, lambda: "all gone")
+        wait_until(lambda: journal.newest().last > asked + 10**8, STARTS, lambda: "all gone")
     else:
-        until(lambda: not processes_with(journal.path), STARTS, lambda: "does not end when asked")
+        wait_until(
+            lambda: not processes_with(journal.path), STARTS, lambda: "does not end when asked"
+        )

@@ -10,7 +10,8 @@ from typing import Any
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, socket_to
-from tests.e2e.lab import PATIENCE, Lab, Pool, until
+from tests.e2e.lab import PATIENCE, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 DICE = random.Random(51450)
@@ -71,7 +72,7 @@ def refusals(host: Host) -> float:
 
 
 def counts_more(host: Host, before: float) -> None:
-    until(lambda: refusals(host) > before, PATIENCE, lambda: f"{host} counted nothing")
+    wait_until(lambda: refusals(host) > before, PATIENCE, lambda: f"{host} counted nothing")
 
 
 @proves("junk")

@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 from tests.e2e.administrator import one_line, status_ok, typed
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.test_external import Outside
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 KILLED = "was killed during its stop"
@@ -24,7 +25,7 @@ def all_note(hosts: list[Host], killer: Host) -> None:
         named = f"on {killer.name}, NEGOTIATOR {KILLED}"
         return all([named in note for note in notes(host)] == [True] for host in hosts)
 
-    until(noted, STARTS, lambda: f"{[notes(host) for host in hosts]}")
+    wait_until(noted, STARTS, lambda: f"{[notes(host) for host in hosts]}")
 
 
 def stubborn_pool(build: Build) -> tuple[Lab, Host]:

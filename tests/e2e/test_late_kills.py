@@ -15,12 +15,13 @@ from hadelect.had.admin.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.linux import children_of
 from tests import needs
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.releases import LAST_RELEASE, unpacked
 from tests.e2e.test_clocks import set_clock, with_clock
 from tests.e2e.test_external import Outside
 from tests.e2e.test_prometheus import moves, note_of
 from tests.processes import frozen, signal_each
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 GUARDS = (Part.INIT, Part.SUPERVISOR, Part.DAEMON)
@@ -47,11 +48,13 @@ def kinds_in(host: Host) -> list[str]:
 
 
 def wait_for_line(host: Host, kind: str) -> None:
-    until(lambda: kind in kinds_in(host), STARTS, lambda: f"no {kind} in {kinds_in(host)}")
+    wait_until(lambda: kind in kinds_in(host), STARTS, lambda: f"no {kind} in {kinds_in(host)}")
 
 
 def wait_for_schedulers(lab: Lab, count: int) -> None:
-    until(lambda: len(lab.journal.running()) == count, STARTS, lambda: f"not {count} schedulers")
+    wait_until(
+        lambda: len(lab.journal.running()) == count, STARTS, lambda: f"not {count} schedulers"
+    )
 
 
 def takeover_from(old: Host, new: Host) -> dict[str, Any]:
@@ -62,7 +65,7 @@ def takeover_from(old: Host, new: Host) -> dict[str, Any]:
 def assert_reported(lab: Lab, old: Host) -> dict[str, Any]:
     new = lab.settled()
     assert lab.journal.verdict().overlaps
-    until(lambda: all(map(note_of, lab.hosts)), STARTS, lambda: "a member has no note")
+    wait_until(lambda: all(map(note_of, lab.hosts)), STARTS, lambda: "a member has no note")
     assert old.name in note_of(new)
     assert 'name="split_brain_ended"' in new.get("/metrics")[1]
     assert "two schedulers" in new.cli("monitor", "--since", "1h").stdout
@@ -125,7 +128,9 @@ def test_a_kill_that_fails_is_reported_while_it_fails_and_afterwards(build: Buil
         wait_for_schedulers(lab, 2)
         wait_for_line(old, "outlives_lease")
         lab.net.mend(old.number)
-        split = until(lambda: takeover_from(old, lab.peers(old)[0])["split"], STARTS, lab.story)
+        split = wait_until(
+            lambda: takeover_from(old, lab.peers(old)[0])["split"], STARTS, lab.story
+        )
         assert split["lasts"]
         manners.unlink()
         assert_reported(lab, old)

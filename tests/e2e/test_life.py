@@ -9,7 +9,8 @@ from typing import Any
 
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -89,12 +90,12 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
     assert "NEGOTIATOR hangs: 2 probes in a row failed" in leader.tail(400)
     assert leader.metric("hadelect_controllee_restarts_total", cause="check") == 1
     assert leader.metric("hadelect_controllee_check_failures_total") >= 2
-    until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
+    wait_until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
     gone.unlink()  # It was there at the reload, else that would have been refused.
     assert leader.cli("handover", "--to", unable.name, "--wait", "20").returncode == 0
     assert lab.settled() is unable
     moved = lab.ran()
-    until(lambda: "gave no result" in check_of(unable)["because"], lab.pool.bound, unable.tail)
+    wait_until(lambda: "gave no result" in check_of(unable)["because"], lab.pool.bound, unable.tail)
     time.sleep(2)  # Several probes.
     assert lab.alone().pid == moved.pid
     assert check_of(unable)["failures"] == 0
@@ -119,7 +120,7 @@ def test_negotiator_churn(build: Build, mode: str) -> None:
             return False
         return any(why in m["unfit_because"] for m in view["members"] if m["member"] == first.name)
 
-    until(unfit, 2 * lab.pool.bound, lambda: f"{others[0].status()}")
+    wait_until(unfit, 2 * lab.pool.bound, lambda: f"{others[0].status()}")
     assert lab.calm(*others, lease=5) in others
     run = lab.alone()
     time.sleep(3 * lab.lease)
@@ -145,11 +146,11 @@ def test_hooks_of_a_handover(build: Build, mode: str) -> None:
 
     lab.calm()
     lab.led_by(old)
-    until(lambda: begun_on(old), lab.pool.bound, told.read_text)
+    wait_until(lambda: begun_on(old), lab.pool.bound, told.read_text)
     begun = len(hooks_told(told, *HOOKS[:4]))
     assert old.cli("handover", "--to", new.name, "--wait", "20").returncode == 0
     lab.settled()
-    until(lambda: begun_on(new), lab.pool.bound, told.read_text)
+    wait_until(lambda: begun_on(new), lab.pool.bound, told.read_text)
     assert [(line[0], line[-1]) for line in hooks_told(told, *HOOKS[:4])[begun:]] == [
         ("HAD_PRE_STOP", old.name),
         ("HAD_POST_STOP", old.name),
@@ -208,7 +209,7 @@ def test_fence_command(build: Build) -> None:
     leader.power_off()
     refused = "HAD_FENCE_COMMAND failed"
     others = lab.peers(leader)
-    until(lambda: any(refused in host.tail(400) for host in others), lab.pool.bound, lab.story)
+    wait_until(lambda: any(refused in host.tail(400) for host in others), lab.pool.bound, lab.story)
     time.sleep(2 * lab.pool.lease)
     assert lab.ran().pid == before.pid
     for host in others:

@@ -10,9 +10,10 @@ import pytest
 from tests.e2e import nfs
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.nfs import Nfs
 from tests.e2e.test_bad_day import LENGTH, SEED, Day, cut, freeze_part, kill_part, one_fault, stop
+from tests.waiting import wait_until
 
 
 @pytest.fixture
@@ -38,7 +39,7 @@ def test_the_server_comes_back_without_its_locks(shared: tuple[Lab, Nfs]) -> Non
     """It is away for two leases, and knows nobody when it returns."""
     lab, server = shared
     server.crash()
-    until(
+    wait_until(
         lambda: not lab.controllees(), lab.pool.bound, lambda: "a scheduler runs without the lock"
     )
     server.start()
@@ -50,7 +51,7 @@ def test_a_leader_that_is_cut_from_the_server_gives_way(shared: tuple[Lab, Nfs])
     leader = lab.settled()
     other = lab.peers(leader)[0]
     lab.net.part(leader.number, lab.servers[0].number)
-    until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
     assert not leader.controllees()
     lab.net.join(leader.number, lab.servers[0].number)
     assert lab.settled() is other
@@ -69,10 +70,10 @@ def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
         rows = {row["member"]: row["reachable"] for row in view["members"]} if view else {}
         return view is not None and view["leader"] == leader.name and not rows[leader.name]
 
-    until(knows, lab.lease + lab.pool.bound, lambda: str(other.status()))
+    wait_until(knows, lab.lease + lab.pool.bound, lambda: str(other.status()))
     assert [run.pid for run in lab.journal.running()] == [scheduler]
     leader.power_off()
-    until(other.controllees, lab.lease + lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.lease + lab.pool.bound, lambda: "nobody takes over")
 
 
 def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> None:
@@ -81,9 +82,11 @@ def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> Non
     scheduler = lab.ran().pid
     renewals = lambda: leader.metric("hadelect_lease_remaining_seconds")  # noqa: E731
     server.stop()
-    until(lambda: renewals() < lab.lease * 0.7, lab.lease, lambda: "it is renewed all the same")
+    wait_until(
+        lambda: renewals() < lab.lease * 0.7, lab.lease, lambda: "it is renewed all the same"
+    )
     server.go_on()
-    until(lambda: renewals() > lab.lease * 0.8, lab.lease, lambda: "it is not renewed")
+    wait_until(lambda: renewals() > lab.lease * 0.8, lab.lease, lambda: "it is not renewed")
     assert [run.pid for run in lab.journal.running()] == [scheduler]
 
 
@@ -93,7 +96,7 @@ def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
     leader: Host = lab.settled()
     leader.signal(signal.SIGKILL, part)
     other = lab.peers(leader)[0]
-    until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
 
 
 @pytest.mark.timeout(LENGTH + 240)

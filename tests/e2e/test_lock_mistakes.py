@@ -7,9 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from tests.e2e.administrator import follow, says, typed
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.share import Share, two_heads
 from tests.e2e.test_mistakes import SILENCE, WHY
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -24,7 +25,7 @@ def test_a_head_alone_makes_no_lock(build: Build) -> None:
     assert "mount the shared file system" in typed(second, "lock", "create", code=1)
     assert not lab.controllees()
     follow(first, advice, "lock create")
-    until(first.controllees, STARTS, first.tail)
+    wait_until(first.controllees, STARTS, first.tail)
     says(first, f"{second.name} is not fit", "is not there")
     assert "leads" in typed(second, "lock", "create", "--exported", code=1)
     share.mount(second)

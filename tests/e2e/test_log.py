@@ -9,8 +9,9 @@ from itertools import pairwise
 from pathlib import Path
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import replicating
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -120,7 +121,7 @@ def started(build: Build) -> tuple[Lab, Log, Host]:
     def current() -> bool:
         return all(log.of(b).exists() and log.numbers(b) and lag(b) < FRESH for b in backups)
 
-    until(current, lab.pool.bound, lambda: f"lag {[lag(b) for b in backups]}\n{lab.story()}")
+    wait_until(current, lab.pool.bound, lambda: f"lag {[lag(b) for b in backups]}\n{lab.story()}")
     return lab, log, leader
 
 

@@ -15,8 +15,9 @@ from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply, StatusRe
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.replicas import Replicas, replicating
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 ENOUGH = 20  # Jobs: a copy would have had some of them.
@@ -37,7 +38,9 @@ def member(host: Host, *words: str, code: int = 0) -> str:
 
 def says(host: Host, words: str) -> None:
     """Wait until `member list` says this of a file: a busy member may not answer at once."""
-    until(lambda: words in member(host, "list", code=1), 60, lambda: f"it does not say {words}")
+    wait_until(
+        lambda: words in member(host, "list", code=1), 60, lambda: f"it does not say {words}"
+    )
 
 
 def agreed(host: Host) -> dict[str, Any]:
@@ -58,7 +61,7 @@ def agree_on(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
         numbers = {(each["term"], each["number"]) for each in known}
         return len(numbers) == 1 and all(set(each["now"]["members"]) == wanted for each in known)
 
-    until(same, lab.pool.bound, lambda: f"they know {[agreed(host) for host in members]}")
+    wait_until(same, lab.pool.bound, lambda: f"they know {[agreed(host) for host in members]}")
 
 
 def begun(build: Build, among: int, hosts: int, mode: str = "majority") -> tuple[Lab, list[Host]]:
@@ -92,7 +95,7 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
         members.append(new)
         lists(lab, new, *members)
         new.start()
-        until(new.status, 60, new.tail)
+        wait_until(new.status, 60, new.tail)
         said = member(first, "add", new.name, "--reason", "more of them")
         assert f"write this on {first.name}" in said, "its file is to be corrected"
     agree_on(lab, *lab.hosts)
@@ -137,7 +140,7 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     now = [leader, other, new]
     lists(lab, new, *now)
     new.start()
-    until(new.status, 60, new.tail)
+    wait_until(new.status, 60, new.tail)
     member(other, "replace", dead.name, new.name, "--reason", "its board has burnt")
     agree_on(lab, *now)
     assert lab.settled(*now) is leader
@@ -173,13 +176,15 @@ def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> Non
     leader, new = lab.settled(*members), lab.hosts[2]
     lists(lab, new, *members, HAD_WITNESS_LIST=new.name)
     new.start()
-    until(lambda: (reply := order(leader, *members, new)) and reply.ok, lab.pool.bound, lab.story)
+    wait_until(
+        lambda: (reply := order(leader, *members, new)) and reply.ok, lab.pool.bound, lab.story
+    )
 
     def refused() -> bool:
         answer = leader.cli("handover", "--to", new.name, "--dry-run")
         return "it was started as a witness" in answer.stdout + answer.stderr
 
-    until(refused, lab.pool.bound, lab.story)
+    wait_until(refused, lab.pool.bound, lab.story)
     assert lives(lab) == 1, lab.story()
 
 
@@ -192,7 +197,7 @@ def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
     for new in members[1:]:
         lists(lab, new, *members)
         new.start()
-        until(new.status, 60, new.tail)
+        wait_until(new.status, 60, new.tail)
         member(first, "add", new.name)
     agree_on(lab, *members)
     first.power_off()
@@ -220,7 +225,7 @@ def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
     first.start()
     assert lab.settled(first) is first
     out = f"{lab.hosts[2].name} is not a member of this pool"
-    until(lambda: out in lab.hosts[2].cli("status").stdout, lab.pool.bound, lab.story)
+    wait_until(lambda: out in lab.hosts[2].cli("status").stdout, lab.pool.bound, lab.story)
     lab.never_two()
 
 
@@ -233,11 +238,11 @@ def test_two_sides_that_have_removed_each_other(build: Build) -> None:
     def both() -> bool:
         return {run.member for run in lab.journal.running()} == {one.name, other.name}
 
-    until(both, lab.pool.bound, lambda: "one side has no leader")
+    wait_until(both, lab.pool.bound, lambda: "one side has no leader")
     member(one, "remove", other.name, "--reason", "it is gone")
     member(other, "remove", one.name, "--reason", "it is gone")
     lab.net.mend(other.number)
-    until(lambda: len(lab.journal.running()) == 1, 30, lab.story)
+    wait_until(lambda: len(lab.journal.running()) == 1, 30, lab.story)
 
 
 @proves("members_changed", mode="none")
@@ -255,9 +260,9 @@ def test_a_member_is_removed_that_does_not_hear_the_leader(build: Build) -> None
             peer["member"] == gone.name and not peer["reachable"] for peer in told["members"]
         )
 
-    until(unheard, lab.pool.bound, lambda: "the leader still hears it")
+    wait_until(unheard, lab.pool.bound, lambda: "the leader still hears it")
     member(leader, "remove", gone.name, "--reason", "its network is bad")
-    until(lambda: gone.name not in agreed(gone)["now"]["members"], lab.pool.bound, gone.tail)
+    wait_until(lambda: gone.name not in agreed(gone)["now"]["members"], lab.pool.bound, gone.tail)
     assert lives(lab) == 1, lab.story()
 
 
@@ -321,7 +326,7 @@ def test_copies_of_the_state_follow_the_members(replicated: Callable[..., Replic
     assert pool.current() is new
     pool.lost_nothing()
     member(new, "remove", leader.name)
-    until(lambda: not pool.listed(leader)["peers"], lab.pool.bound, lambda: "it has peers")
+    wait_until(lambda: not pool.listed(leader)["peers"], lab.pool.bound, lambda: "it has peers")
     pool.grown()
     copied = pool.jobs(leader)
     pool.grown(ENOUGH)
@@ -344,7 +349,7 @@ def test_an_empty_disk_and_an_old_file_join_again(build: Build) -> None:
     agree_on(lab, *lab.hosts)
     says(leader, "another order")
     # The leader needs the new member's vote while the wiped one is mute.
-    until(lambda: "not yet" not in member(leader, "list", code=1), 60, lab.story)
+    wait_until(lambda: "not yet" not in member(leader, "list", code=1), 60, lab.story)
     standby = next(host for host in lab.hosts[:2] if host is not leader)
     standby.power_off()
     shutil.rmtree(standby.home / "state")
@@ -385,7 +390,7 @@ def test_one_reload_changes_the_lease_of_all(build: Build) -> None:
         def taken(wanted: float = lease) -> bool:
             return all(agreed(host)["now"]["lease_seconds"] == wanted for host in members)
 
-        until(taken, lab.pool.bound, lambda: f"{[agreed(host) for host in members]}")
+        wait_until(taken, lab.pool.bound, lambda: f"{[agreed(host) for host in members]}")
     says(leader, "HAD_LEASE_DURATION = 10")
     assert lab.settled() is leader
     assert lives(lab) == 1, lab.story()
@@ -457,10 +462,10 @@ def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
     def forced() -> bool:
         return survivor.cli("member", *words).returncode == 0
 
-    until(forced, lab.pool.bound + HowLong.SILENCE.seconds, lambda: member(survivor, *words))
+    wait_until(forced, lab.pool.bound + HowLong.SILENCE.seconds, lambda: member(survivor, *words))
     assert lab.moved(before, within=lab.pool.bound).member == survivor.name
     other.start()  # Its disk has the old list.
-    until(lambda: len(agreed(other).get("now", {}).get("members", [])) == 1, 60, other.tail)
+    wait_until(lambda: len(agreed(other).get("now", {}).get("members", [])) == 1, 60, other.tail)
     member(survivor, "add", other.name)
     assert lab.settled(survivor, other) is survivor
     assert lives(lab) == 2, lab.story()

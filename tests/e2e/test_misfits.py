@@ -12,7 +12,8 @@ from tests.certificates import certify
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
-from tests.e2e.lab import PATIENCE, Lab, Pool, until
+from tests.e2e.lab import PATIENCE, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -34,7 +35,7 @@ def warned(host: Host, *words: str) -> None:
     def unsaid() -> str:
         return f"{host}: no warning has {words}: {(host.status() or {})['warnings']}"
 
-    until(said, 2 + PATIENCE, unsaid)
+    wait_until(said, 2 + PATIENCE, unsaid)
 
 
 OTHER_CONTROLLEE: dict[str, object] = {
@@ -178,7 +179,7 @@ def test_a_stranger_is_refused(build: Build, mode: str) -> None:
     before = lab.ran()
     stranger.configure({**lab.settings(stranger), "HAD_LEASE_DURATION": lab.pool.lease})
     stranger.start()
-    until(stranger.status, lab.pool.bound, stranger.tail)
+    wait_until(stranger.status, lab.pool.bound, stranger.tail)
     with pytest.raises(AssertionError, match="did not settle"):
         lab.settled(stranger, within=4)
     assert lab.one(*members) is leader
@@ -216,14 +217,16 @@ def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> N
     double.start("--member", name)
     refusal = f"two HADs run under the name {name}"
     said = members[1].log
-    until(lambda: refusal in said.read_text(), lab.pool.bound, lambda: f"no word in {said}")
+    wait_until(lambda: refusal in said.read_text(), lab.pool.bound, lambda: f"no word in {said}")
     written = {host: lines(host) for host in lab.hosts}
     seconds = 3 * lab.lease
     time.sleep(seconds)
     for host, before_that in written.items():
         assert lines(host) - before_that < 10 * seconds, host.tail()
     asked = members[1]
-    until(lambda: refusal in str(asked.status()), lab.pool.bound, lambda: "status is silent on it")
+    wait_until(
+        lambda: refusal in str(asked.status()), lab.pool.bound, lambda: "status is silent on it"
+    )
     if mode == "majority":
         assert not double.controllees()
         assert lab.ran().pid == before.pid
@@ -245,7 +248,7 @@ def beside_a_twin(build: Build) -> Lab:
     lab.calm(first, second, witness, lease=3)
     twin.start("--member", witness.name)
     chosen = "only the vote of machine"
-    until(lambda: chosen in first.tail() + second.tail(), lab.pool.bound, first.tail)
+    wait_until(lambda: chosen in first.tail() + second.tail(), lab.pool.bound, first.tail)
     assert first.cli("status").returncode == 1
     return lab
 
@@ -275,7 +278,7 @@ def test_the_twin_counts_when_the_first_machine_stays_off(build: Build) -> None:
     lab = beside_a_twin(build)
     first, second, witness, _ = lab.hosts
     witness.power_off()
-    until(lambda: first.cli("status").returncode == 0, lab.pool.bound + 60, first.tail)
+    wait_until(lambda: first.cli("status").returncode == 0, lab.pool.bound + 60, first.tail)
     leader, before = lab.settled(first, second), lab.ran()
     leader.power_off()
     assert lab.moved(before).member != leader.name
@@ -309,7 +312,7 @@ def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
     before = lab.ran()
     newcomer.start()
     advice = "hadelect init --force --from"
-    until(lambda: advice in str(newcomer.status()), lab.pool.bound, newcomer.tail)
+    wait_until(lambda: advice in str(newcomer.status()), lab.pool.bound, newcomer.tail)
     time.sleep(20)  # A member that hears nobody would have started a scheduler by now.
     assert lab.alone().pid == before.pid
     leader.power_off()

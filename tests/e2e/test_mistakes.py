@@ -13,11 +13,12 @@ from tests.e2e.administrator import follow, one_line, says, typed
 from tests.e2e.disks import Failure
 from tests.e2e.host import Host, environment
 from tests.e2e.judge import never_two
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.releases import ROOT, WITHOUT_PROVENANCE, unpacked
 from tests.e2e.share import Share, two_heads
 from tests.e2e.test_hold import kept_by
 from tests.e2e.test_misfits import beside_three, comes_back_with
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 SILENCE = 17  # Seconds after which a member has stopped waiting for the others.
@@ -97,7 +98,7 @@ def start_clone(original: Host, clone: Host) -> None:
     (clone.home / "state").mkdir(mode=0o700)
     shutil.copy(original.home / "state/election.record", clone.home / "state")
     clone.start("--member", original.name)
-    until(
+    wait_until(
         lambda: "another HAD with this member's name" in clone.log.read_text(), STARTS, clone.tail
     )
 
@@ -146,7 +147,7 @@ def test_a_disable_that_has_ended_does_not_come_back(build: Build) -> None:
     record.write_bytes(backup)
     lab.net.cut(holder.number)
     holder.start()
-    until(holder.status, STARTS, holder.tail)
+    wait_until(holder.status, STARTS, holder.tail)
     time.sleep(5)
     lab.net.mend(holder.number)
     assert lab.settled().name == before.member
@@ -189,7 +190,7 @@ def test_ctrl_c_says_what_goes_on(build: Build) -> None:
     with lab.peers(leader)[0].suspended():
         command = leader.command("pause", *WHY)
         waits = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-        until(lambda: "keeps the scheduler" in leader.log.read_text(), STARTS, leader.tail)
+        wait_until(lambda: "keeps the scheduler" in leader.log.read_text(), STARTS, leader.tail)
         waits.send_signal(signal.SIGINT)
         _, printed = waits.communicate(timeout=STARTS)
     assert (waits.returncode, printed.count("\n")) == (130, 1)
@@ -204,7 +205,7 @@ def test_a_pause_whose_leader_dies_meanwhile_is_not_called_refused(build: Build)
     with slow.suspended():
         command = asker.command("pause", *WHY)
         waits = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-        until(lambda: (asker.status() or {}).get("paused"), STARTS, asker.tail)
+        wait_until(lambda: (asker.status() or {}).get("paused"), STARTS, asker.tail)
         leader.power_off()
         _, printed = waits.communicate(timeout=STARTS)
     assert "not known" in printed
@@ -227,7 +228,7 @@ def test_disable_while_the_file_server_is_gone(build: Build) -> None:
     assert "HAD_LOCK_FILE must answer" in typed(standby, "enable", code=1)
     for host in lab.hosts:
         share.mount(host)
-    until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
+    wait_until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
     lab.settled()
     assert lab.ran().pid == before.pid
     lab.never_two()
@@ -239,10 +240,10 @@ def test_a_new_file_server_during_a_disable(build: Build) -> None:
     typed(leader, "disable", *WHY)
     before = lab.ran()
     shutil.rmtree(share.lock.rename(share.path / "gone"))
-    until(lambda: standby.cli("enable", "--dry-run").returncode, STARTS, lab.story)
+    wait_until(lambda: standby.cli("enable", "--dry-run").returncode, STARTS, lab.story)
     assert "leads" in typed(standby, "lock", "create", "--exported", code=1)
     follow(leader, one_line(typed(standby, "enable", code=1)), "lock create")
-    until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
+    wait_until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
     assert lab.settled() is leader
     assert lab.ran().pid == before.pid
     lab.never_two()
@@ -254,7 +255,7 @@ def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> Non
     for host in lab.hosts:
         share.unmount(host)
     says(leader, "NO LEADER", "disable --on")
-    until(
+    wait_until(
         lambda: "jobs is not there" in leader.cli("disable", "--on", leader.name, *WHY).stderr,
         STARTS,
         leader.tail,
@@ -299,7 +300,7 @@ def test_status_says_why_had_has_refused_to_start(build: Build) -> None:
     for host in lab.peers(survivor):
         host.power_off()
     follow(survivor, says(survivor, "NO LEADER", "member force"), "member force")
-    until(survivor.controllees, STARTS, survivor.tail)
+    wait_until(survivor.controllees, STARTS, survivor.tail)
     survivor.power_off()
     survivor.new_boot()
     survivor.start()
@@ -311,7 +312,7 @@ def test_a_head_that_was_removed_goes_on_alone(build: Build) -> None:
     typed(leader, "member", "remove", standby.name)
     leader.power_off()
     follow(standby, says(standby, "NO LEADER", "member force"), "member force")
-    until(standby.controllees, STARTS, standby.tail)
+    wait_until(standby.controllees, STARTS, standby.tail)
     lab.never_two()
 
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from tests.e2e.administrator import typed
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -39,7 +40,7 @@ def announced(host: Host, home: Path, words: str, lab: Lab) -> str:
         mails.append(run(host, home))
         return mails[-1] if words in mails[-1] else None
 
-    return until(said, lab.pool.bound, lambda: f"{words!r} was not announced: {mails}")
+    return wait_until(said, lab.pool.bound, lambda: f"{words!r} was not announced: {mails}")
 
 
 def test_a_bad_night(build: Build, tmp_path: Path) -> None:
@@ -81,7 +82,7 @@ def test_two_schedulers_of_a_split_network(build: Build, tmp_path: Path) -> None
     assert "scheduler" not in run(one, tmp_path)
     lab.net.cut(lab.hosts.index(leader) + 1)
     lab.moved(before)
-    until(
+    wait_until(
         lambda: len(lab.journal.running()) == 2 or None,
         lab.pool.bound,
         lambda: "the sides do not both lead",
@@ -121,10 +122,10 @@ def test_the_last_day_of_very_long_histories(build: Build, tmp_path: Path) -> No
         timeline = json.loads(standby.get("/timeline.json")[1])
         return bool(timeline["leaders"]) and not timeline["missing"]
 
-    until(page_has_all, STARTS, lambda: standby.get("/timeline.json")[1])
+    wait_until(page_has_all, STARTS, lambda: standby.get("/timeline.json")[1])
     lines = typed(standby, "history", "--pool", "--since", "24h").splitlines()
     for host in lab.hosts:
         assert 850 < sum(host.name in line and "reload" in line for line in lines) <= 864
     assert leader.name in typed(standby, "history", "--moves", "--since", "24h")
-    until(lambda: not standby.cli("monitor", "--since", "1m").returncode, STARTS, standby.tail)
+    wait_until(lambda: not standby.cli("monitor", "--since", "1m").returncode, STARTS, standby.tail)
     assert lab.settled() is leader

@@ -9,7 +9,8 @@ import pytest
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.judge import terms_rise
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -21,7 +22,7 @@ def judged(lab: Lab) -> None:
 
 
 def nobody_runs_on(lab: Lab, host: Host) -> None:
-    until(
+    wait_until(
         lambda: not host.controllees(), lab.pool.bound, lambda: f"{host} still runs its scheduler"
     )
 
@@ -45,7 +46,7 @@ def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
         assert lab.one() is new, "who comes back follows"
     else:
         lab.settled(*lab.peers(old))
-        until(
+        wait_until(
             old.controllees, lab.pool.bound, lambda: "in mode none each side of a partition leads"
         )
         lab.net.mend(old.number)
@@ -119,7 +120,7 @@ def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
         writing = {run.member: run.pid for run in lab.journal.running()}
         return writing if writing.keys() == {old.name, low.name} else None
 
-    kept = until(both, lab.pool.bound, lambda: f"{low} does not lead its side")[high.name]
+    kept = wait_until(both, lab.pool.bound, lambda: f"{low} does not lead its side")[high.name]
     lab.net.mend(low.number)
     assert lab.one() is high
     assert lab.alone().pid == kept
@@ -183,7 +184,7 @@ def test_everybody_alone(build: Build, mode: str) -> None:
     for host in lab.hosts:
         lab.net.cut(host.number)
     wanted = 0 if mode == "majority" else 3
-    until(
+    wait_until(
         lambda: len(lab.controllees()) == wanted,
         lab.pool.bound,
         lambda: f"{len(lab.controllees())} schedulers, not {wanted}",
@@ -202,13 +203,15 @@ def test_the_returning_primary_takes_its_place(build: Build, mode: str) -> None:
     lab.start()
     primary = lab[0]
     if lab.settled() is not primary:  # It may have been the last to be up.
-        until(lambda: lab.ran().member == primary.name, lab.pool.bound, lambda: "not the primary")
+        wait_until(
+            lambda: lab.ran().member == primary.name, lab.pool.bound, lambda: "not the primary"
+        )
     before = lab.ran()
     primary.power_off()
     assert lab.moved(before).member != primary.name
     lab.calm()
     primary.start()
-    until(
+    wait_until(
         lambda: [run.member for run in lab.journal.running()] == [primary.name],
         lab.pool.bound,
         lambda: "the primary does not return",
@@ -226,7 +229,7 @@ def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -
     lab = build(Pool("majority", more=(("HAD_USE_PRIMARY", "true"), asks)))
     lab.start()
     primary = lab[0]
-    until(lambda: lab.settled() is primary, 60, lab.story)
+    wait_until(lambda: lab.settled() is primary, 60, lab.story)
     before = lab.ran()
     ready.unlink()
     primary.power_off()
@@ -236,10 +239,10 @@ def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -
     def waits() -> bool:
         return f"{primary.name} is not ready yet" in lab[1].cli("status").stdout
 
-    until(waits, lab.pool.bound, lab.story)
+    wait_until(waits, lab.pool.bound, lab.story)
     assert lab.ran().pid == other.pid
     ready.touch()
-    until(lambda: lab.ran().member == primary.name, 60, lab.story)
+    wait_until(lambda: lab.ran().member == primary.name, 60, lab.story)
     lab.never_two()
 
 

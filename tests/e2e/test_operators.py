@@ -12,8 +12,9 @@ from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, STARTS, Lab, Pool, until
+from tests.e2e.lab import PATIENCE, STARTS, Lab, Pool
 from tests.e2e.scheduler import SLOW_STOP
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -86,7 +87,7 @@ def test_a_handover_that_cannot_be_is_refused(build: Build, mode: str) -> None:
     rehearsal = leader.cli("handover", "--to", alive.name, "--dry-run")
     assert rehearsal.returncode == 0, rehearsal.stderr
     down.power_off()
-    until(
+    wait_until(
         lambda: not _member(leader.status(), down.name)["reachable"],
         lab.pool.bound,
         lambda: f"{down} still reachable",
@@ -122,7 +123,7 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
     lan.run("ip", "-n", able.namespace, "address", "add", "10.78.0.1/24", "dev", "eth0")
     lab.start()
     lab.led_by(able)
-    until(lambda: _member(able.status(), unable.name)["unready_because"], PATIENCE, able.tail)
+    wait_until(lambda: _member(able.status(), unable.name)["unready_because"], PATIENCE, able.tail)
     before = lab.ran()
     refused = able.cli("handover", "--force", "--reason", "a trial")
     assert (refused.returncode, lab.alone().pid) == (1, before.pid)
@@ -134,7 +135,7 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
     def is_back() -> bool:
         return [run.member for run in lab.journal.runs()].count(able.name) == 2
 
-    until(is_back, lab.pool.bound + 30, unable.tail)
+    wait_until(is_back, lab.pool.bound + 30, unable.tail)
     assert lab.one(still=10) is able
     assert is_back()
     assert unable.log.read_text().count("NEGOTIATOR runs, pid") == 1
@@ -152,7 +153,7 @@ def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
     assert answer.returncode == 0, answer.stderr
     assert lab.moved(before).member != drained.name
     second = lab.settled()
-    until(
+    wait_until(
         lambda: _member(second.status(), drained.name)["drained"],
         lab.pool.bound,
         lambda: f"{second} does not know that {drained} is drained",
@@ -197,7 +198,7 @@ def test_a_mistake_in_the_schedulers_configuration_is_repaired(build: Build) -> 
     before = lab.ran()
     mistake.touch()
     leader.kill(Part.CONTROLLEE)
-    until(
+    wait_until(
         lambda: sum("HAD_PRE_START" in _unfit(host) for host in lab.hosts) == 2,
         lab.pool.bound,
         lambda: f"not two are unfit: {list(map(_unfit, lab.hosts))}",
@@ -229,7 +230,9 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     lab.led_by(leader)
     before = lab.ran()
     by_hand = host.service(str(script))
-    until(lambda: "did not start it" in _unfit(host) or None, lab.pool.bound, lambda: _unfit(host))
+    wait_until(
+        lambda: "did not start it" in _unfit(host) or None, lab.pool.bound, lambda: _unfit(host)
+    )
     assert host.metric("hadelect_foreign_controllee") == 1
     refused = leader.cli("handover", "--to", host.name)
     assert refused.returncode == 1
@@ -238,7 +241,7 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     assert (check.returncode, "hadelect did not start it" in check.stdout) == (1, True)
     assert lab.ran().pid == before.pid
     by_hand.kill()
-    until(lambda: not _unfit(host) or None, lab.pool.bound, lambda: _unfit(host))
+    wait_until(lambda: not _unfit(host) or None, lab.pool.bound, lambda: _unfit(host))
     assert leader.cli("handover", "--to", host.name).returncode == 0
     assert lab.moved(before).member == host.name
     lab.never_two()
@@ -257,7 +260,7 @@ def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
     lab.calm()
     lab.led_by(first)
     by_hand = witness.service("env", "-C", str(witness.home), "./scheduler")
-    until(lambda: witness.metric("hadelect_foreign_controllee") or None, STARTS, witness.tail)
+    wait_until(lambda: witness.metric("hadelect_foreign_controllee") or None, STARTS, witness.tail)
     for host in (first, witness):
         says(host, f"scheduler runs on {witness.name} with pid", "hadelect did not start it")
         assert "did not start it" in typed(host, "check", "pool", code=1)
@@ -265,7 +268,9 @@ def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
     first.kill(Part.DAEMON)
     assert lab.moved(before).member == second.name  # This takes the witness's vote.
     by_hand.kill()
-    until(lambda: "did not start" not in second.cli("status").stdout or None, STARTS, witness.tail)
+    wait_until(
+        lambda: "did not start" not in second.cli("status").stdout or None, STARTS, witness.tail
+    )
     lab.never_two()
 
 
@@ -319,14 +324,14 @@ def test_status_with_two_of_three_down(build: Build) -> None:
     last = lab.peers(lab.settled())[0]
     for host in lab.peers(last):
         host.power_off()
-    until(
+    wait_until(
         lambda: (view := last.status()) is not None and not view["leader"],
         lab.pool.bound,
         lambda: "still sees a leader",
     )
     answer = last.cli("status", "--format", "json", within=6 + PATIENCE)
     assert answer.returncode == 2, answer.stderr
-    until(
+    wait_until(
         lambda: not lab.journal.running(),
         lab.pool.bound,
         lambda: "a majority is gone, and somebody runs",

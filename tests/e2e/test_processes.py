@@ -8,7 +8,8 @@ import pytest
 from tests import needs
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
-from tests.e2e.lab import CALM, Lab, Pool, until
+from tests.e2e.lab import CALM, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 
@@ -100,7 +101,7 @@ def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(
     with pool.frozen(one), pool.frozen(other):
         leader.kill(Part.SUPERVISOR)
         resigned = f"{leader.name} resigned from term {before.term}"
-        until(lambda: resigned in one.tail() + other.tail(), lab.pool.takeover, leader.tail)
+        wait_until(lambda: resigned in one.tail() + other.tail(), lab.pool.takeover, leader.tail)
     lab.moved(before)
     lab.never_two()
 
@@ -200,7 +201,7 @@ def test_two_of_three_are_enough_and_one_is_not(build: Build) -> None:
     """In mode majority one of three waits, two of three lead."""
     lab = build(Pool("majority"))
     lab.start(lab[2])
-    until(lab[2].status, lab.pool.bound, lab[2].tail)
+    wait_until(lab[2].status, lab.pool.bound, lab[2].tail)
     with pytest.raises(AssertionError, match="did not settle"):
         lab.settled(within=5 * lab.pool.lease)
     assert not lab.journal.runs()

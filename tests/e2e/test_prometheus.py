@@ -17,8 +17,9 @@ import pytest
 
 from tests.e2e import slurm
 from tests.e2e.host import Host, socket_to
-from tests.e2e.lab import CALM, STORY, Lab, Pool, until
+from tests.e2e.lab import CALM, STORY, Lab, Pool
 from tests.e2e.replicas import Replicas
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
@@ -135,7 +136,7 @@ def every_panel_has_data(seen: Prometheus) -> None:
 
 
 def becomes(holds: Callable[[], object], words: str, within: float = 30.0) -> None:
-    until(lambda: holds() or None, within, lambda: f"never {words}")
+    wait_until(lambda: holds() or None, within, lambda: f"never {words}")
 
 
 def test_three_members_are_scraped_and_a_standby_alone_raises_the_alarm(
@@ -245,7 +246,7 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
             return seen.labels("__name__", " or ".join(about))
 
         def is_forgotten(host: Host) -> None:
-            until(lambda: not series_of(host), ALERT_SECONDS, lambda: str(series_of(host)))
+            wait_until(lambda: not series_of(host), ALERT_SECONDS, lambda: str(series_of(host)))
 
         becomes(lambda: seen.value("sum(up)") == 8, "were all scraped")
         assert series_of(retired)
@@ -292,7 +293,7 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
 
         def healthy_leader() -> slurm.Head:
             status = partial(pool.heads[0].cli, "status", within=ALERT_SECONDS)
-            until(lambda: status().returncode == 0, ALERT_SECONDS, lambda: status().stdout)
+            wait_until(lambda: status().returncode == 0, ALERT_SECONDS, lambda: status().stdout)
             return pool.leader()
 
         def move() -> None:

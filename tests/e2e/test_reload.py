@@ -16,8 +16,9 @@ from tests.e2e import replicas
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.processes import ROOT
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 STORM = 100
@@ -114,7 +115,7 @@ def test_a_restart_takes_what_was_reloaded(build: Build, mode: str) -> None:
         last = leader.pid(Part.CONTROLLEE)
         done = lab.peers(leader)[0].cli("restart", "--reason", "it is to be green")
         assert done.returncode == 0, done.stderr
-        until(lambda p=last: leader.pid(Part.CONTROLLEE) not in (None, p), lab.pool.bound, str)  # type: ignore[misc]
+        wait_until(lambda p=last: leader.pid(Part.CONTROLLEE) not in (None, p), lab.pool.bound, str)  # type: ignore[misc]
         environment = Path(f"/proc/{leader.pid(Part.CONTROLLEE)}/environ").read_bytes()
         assert b"COLOUR=green" in environment.split(b"\0")
     status = leader.status()
@@ -188,7 +189,7 @@ def test_hooks_and_a_probe_come_live(build: Build, mode: str) -> None:
     rewrite(lab, leader, **new, HAD_PRE_STOP=leader.home / "hook")
     code, answer = reload(leader)
     assert (code, outcomes(answer)) == (0, dict.fromkeys([*new, "HAD_PRE_STOP"], "applied"))
-    until(probed.exists, lab.pool.bound, leader.tail)
+    wait_until(probed.exists, lab.pool.bound, leader.tail)
     assert lab.one() is leader
     assert facts(lab, leader) == before
     assert not told.exists()
@@ -215,7 +216,7 @@ def test_a_reload_with_the_state_directory_full_or_gone(
     disks[leader].fail(failure)
     rewrite(lab, leader, **states[leader], NEGOTIATOR_STOP_TIMEOUT=3)
     leader.signal(signal.SIGHUP, Part.SUPERVISOR)
-    until(lambda: ": reload" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: ": reload" in leader.log.read_text(), lab.pool.bound, leader.tail)
     time.sleep(2 * lab.lease)
     assert lab.alone().pid == before[-1]
     disks[leader].repair()
@@ -264,7 +265,7 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
     assert leader.metric(ends) > first
     assert lab.one() is leader
     assert facts(lab, leader) == before
-    until(lambda: "expired" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: "expired" in leader.log.read_text(), lab.pool.bound, leader.tail)
     lab.never_two()
 
 

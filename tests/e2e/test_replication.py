@@ -10,8 +10,9 @@ import pytest
 from tests.e2e.administrator import typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, STARTS, until
+from tests.e2e.lab import PATIENCE, STARTS
 from tests.e2e.replicas import PORT, Replicas
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 # Seconds of jobs that a crash may cost: the wait for a pause between jobs, a copy, a busy machine.
@@ -70,7 +71,7 @@ def goes_back(pool: Replicas, *members: Host) -> None:
     # The scheduler may have been frozen between a job and its number in `last`.
     assert pool.found() in {jobs, jobs + 1}, "not what the version held"
     why = "jobs were deleted by mistake"
-    until(lambda: why in standby.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
+    wait_until(lambda: why in standby.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
     pool.current(*members)
     assert [copy.concern for copy in pool.saved(*members)] == ["kept", "kept"]
 
@@ -120,7 +121,7 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
     copy = kept[0]
     host, jobs = copy.host, len((copy.files / "jobs").read_text().split())
     for name in ("hadelect_replica_conflicts_total", "hadelect_replica_asides"):
-        until(partial(host.metric, name), PATIENCE, lambda: "it is not counted")
+        wait_until(partial(host.metric, name), PATIENCE, lambda: "it is not counted")
     assert copy.name in typed(host, "history")
     if mode == "none":
         before = pool.lab.ran()
@@ -146,7 +147,9 @@ def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
     leader = pool.current()
     before, standby = pool.lab.ran(), pool.lab.peers(leader)[0]
     pool.kill(leader)
-    until(lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it does not answer")
+    wait_until(
+        lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it does not answer"
+    )
     assert leader.metric("hadelect_replica_problem") == 1
     check = standby.cli("check", "pool")
     assert check.returncode == 1
@@ -154,7 +157,7 @@ def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
     pool.start(leader)
     assert pool.current() is leader
     with pool.frozen(leader):
-        until(lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it hangs")
+        wait_until(lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it hangs")
     pool.kill(standby)
     pool.start(standby)
     standby.kill(Part.DAEMON)
@@ -173,7 +176,7 @@ def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Rep
     pool = replicated("majority")
     leader = pool.running()
     pool.kill(leader)
-    until(lambda: pool.problem(leader), PATIENCE + 3, leader.tail)
+    wait_until(lambda: pool.problem(leader), PATIENCE + 3, leader.tail)
     pool.grown()
     before = pool.lab.ran()
     leader.kill(Part.CONTROLLEE)
@@ -190,7 +193,7 @@ def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends)
     before, known = pool.lab.ran(), pool.grown()
     pool.everywhere(known)
     with pool.frozen(winner):
-        until(lambda: not pool.copies(winner)[winner.name]["ready"], STARTS, winner.tail)
+        wait_until(lambda: not pool.copies(winner)[winner.name]["ready"], STARTS, winner.tail)
         if ends == "a power cut":
             pool.power_cut(leader)
         else:
@@ -217,13 +220,13 @@ def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated,
         shutil.rmtree(host.home / "state")
         host.configure({**pool.lab.settings(host), **pool.settings(host), "HAD_PRE_START": hook})
     pool.start_all(*others)
-    until(began.exists, 60, others[0].tail)
+    wait_until(began.exists, 60, others[0].tail)
     pool.start(has_state)
 
     def all_know() -> bool:
         return all(copy and copy["known"] for copy in pool.copies(others[0]).values())
 
-    until(all_know, pool.lab.pool.bound, others[0].tail)
+    wait_until(all_know, pool.lab.pool.bound, others[0].tail)
     may_end.touch()
     pool.lab.moved(before, pool.lab.pool.bound)
     pool.lost_nothing()
@@ -276,7 +279,9 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     def named() -> bool:
         return all(way in str((host.status() or {}).get("warnings")) for host in pool.lab.hosts)
 
-    until(named, pool.lab.pool.bound, lambda: f"not every member names the way: {leader.status()}")
+    wait_until(
+        named, pool.lab.pool.bound, lambda: f"not every member names the way: {leader.status()}"
+    )
     refused = leader.cli("state", "accept", "--accept-empty-state", "--reason", "is it this?")
     assert refused.returncode == 1
     assert way in refused.stderr
@@ -306,7 +311,9 @@ def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mo
     pool.start_all()
     host = pool.lab.hosts[1]
     wants = "--accept-empty-state"
-    until(lambda: wants in pool.problem(host), pool.lab.pool.bound, lambda: f"{pool.copies(host)}")
+    wait_until(
+        lambda: wants in pool.problem(host), pool.lab.pool.bound, lambda: f"{pool.copies(host)}"
+    )
     assert pool.lab.ran().pid == before.pid, "it was started on nothing"
     assert wants in host.cli("explain").stdout
     assert host.cli("status").returncode == 2
@@ -315,7 +322,7 @@ def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mo
     pool.lab.moved(before)
     pool.current()
     assert pool.ledger.began()[-1].number == 0
-    until(lambda: "the array burnt" in host.log.read_text(), PATIENCE, host.tail)
+    wait_until(lambda: "the array burnt" in host.log.read_text(), PATIENCE, host.tail)
     pool.everywhere(pool.grown())
     pool.lab.never_two()
 
@@ -330,5 +337,5 @@ def test_status_shows_how_far_a_long_copy_is(replicated: Replicated, mode: str) 
     def percent() -> int | None:
         return pool.copies(leader)[pool.lab.peers(leader)[0].name]["fetched_percent"]
 
-    assert until(percent, pool.lab.pool.bound, leader.tail) < 100
+    assert wait_until(percent, pool.lab.pool.bound, leader.tail) < 100
     assert ", copying " in leader.cli("status").stdout

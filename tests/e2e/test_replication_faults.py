@@ -10,8 +10,9 @@ import pytest
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.lab import PATIENCE, until
+from tests.e2e.lab import PATIENCE
 from tests.e2e.replicas import PORT, Replicas
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 MAX_LAG = 2.0
@@ -33,7 +34,7 @@ def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
         assert leader.cli("handover", "--to", standbys[0].name, "--reason", "x").returncode == 1
         pool.power_off(leader)
     wants = "--accept-loss"
-    refusing = until(
+    refusing = wait_until(
         lambda: next((host for host in standbys if wants in host.cli("explain").stdout), None),
         pool.lab.pool.bound,
         lambda: f"nobody says so: {[host.cli('explain').stdout for host in standbys]}",
@@ -83,7 +84,7 @@ def test_a_disk_takes_no_copy(replicated: Replicated, mode: str) -> None:
 
 
 def says_it(pool: Replicas, host: Host, other: Host, said: str) -> None:
-    until(
+    wait_until(
         lambda: said in pool.trouble(host, other),
         pool.lab.pool.bound,
         lambda: f"it does not say it: {pool.listed(host)['peers']}",
@@ -93,14 +94,14 @@ def says_it(pool: Replicas, host: Host, other: Host, said: str) -> None:
 def stands(pool: Replicas, leader: Host, broken: Host, remedy: str) -> None:
     """One copy goes no further than it was, whole, and everybody can know it."""
     pool.grown()
-    until(
+    wait_until(
         lambda: remedy in pool.problem(broken),
         pool.lab.pool.bound + 10,
         lambda: f"it does not say it: {pool.copies(broken)}",
     )
     assert not pool.torn(broken)
     assert broken.metric("hadelect_replica_problem") == 1
-    until(
+    wait_until(
         lambda: leader.metric("hadelect_peer_replica_problem", peer=broken.name) == 1,
         PATIENCE,
         lambda: "its peers do not know",
@@ -118,7 +119,7 @@ def remount(path: Path, how: str) -> None:
         command = ["mount", "-o", f"remount,{how}", str(path)]
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
-    until(done, 10, lambda: f"{path} cannot be remounted {how}")
+    wait_until(done, 10, lambda: f"{path} cannot be remounted {how}")
 
 
 @proves("replication_key_differs")
@@ -163,7 +164,7 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
     apart, third = pool.lab.peers(leader)
     assert leader.cli("status").returncode == 0
     apart.net.close_port(apart.number, PORT)
-    until(lambda: pool.trouble(leader, apart), pool.lab.pool.bound, lambda: "still connected")
+    wait_until(lambda: pool.trouble(leader, apart), pool.lab.pool.bound, lambda: "still connected")
     before = pool.lab.ran()
     pool.grown()
     refused = leader.cli("handover", "--to", apart.name, "--reason", "maintenance")
@@ -178,7 +179,7 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
     pool.lost_nothing()
     before = pool.lab.ran()
     pool.kill(leader)
-    until(lambda: pool.trouble(third, leader), pool.lab.pool.bound, lambda: "still connected")
+    wait_until(lambda: pool.trouble(third, leader), pool.lab.pool.bound, lambda: "still connected")
     assert third.cli("drain", third.name).returncode == 1
     assert third.end() == 0
     pool.lab.moved(before)
@@ -196,4 +197,4 @@ def warned(host: Host, one: Host, other: Host) -> None:
         pair = f"replication daemons of {one.name} and {other.name} cannot talk"
         return all(pair in text for text in words) and {a.returncode for a in answers} == {1}
 
-    until(said, PATIENCE, lambda: host.cli("status").stdout + host.cli("check", "pool").stdout)
+    wait_until(said, PATIENCE, lambda: host.cli("status").stdout + host.cli("check", "pool").stdout)

@@ -11,10 +11,11 @@ import pytest
 
 from tests.e2e.administrator import alarm_of, command_in, one_line, says, status_ok, typed, warning
 from tests.e2e.host import Host, environment
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, delete_content, scripts_in, write_scripts
 from tests.e2e.test_saved_copies import end_scheduler
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 SCRIPTS = 40
@@ -219,7 +220,7 @@ def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_p
     assert (declined.returncode, stops.exists()) == (1, False)
     with subprocess.Popen(command, stdin=terminal, env=environment()) as interrupted:
         os.write(keyboard, b"y\n")
-        until(stops.exists, STARTS, leader.tail)
+        wait_until(stops.exists, STARTS, leader.tail)
         interrupted.send_signal(signal.SIGINT)
     for fd in (keyboard, terminal):
         os.close(fd)
@@ -238,7 +239,7 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
     pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
     leader, restore = after_rm_rf(pool)
     with subprocess.Popen(leader.command(*restore, "--yes"), env=environment()) as command:
-        until(stops.exists, STARTS, leader.tail)
+        wait_until(stops.exists, STARTS, leader.tail)
         hook.unlink()
         hook.touch()
         assert scripts_in(pool.state(leader).with_name(".state.hadelect")) == SCRIPTS
@@ -248,7 +249,7 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
         stops.unlink()
     if is_killed:
         pool.start(leader)
-        until(lambda: leader.cli(*restore, "--yes").returncode == 0, STARTS, leader.tail)
+        wait_until(lambda: leader.cli(*restore, "--yes").returncode == 0, STARTS, leader.tail)
     assert command.returncode == is_killed
     pool.have_scripts(SCRIPTS)
     saved = [file for copy in pool.saved(leader) for file in copy.files.glob("last")]

@@ -7,8 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.e2e.administrator import all_ok, command_in, not_ok, typed
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.replicas import Replicas, delete_content, scripts_in
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 
@@ -54,7 +55,7 @@ def test_replication_goes_on_after_its_store_is_deleted(keyed: Replicated, role:
     host = leader if role == "leader" else pool.lab.peers(leader)[0]
     before, store = pool.lab.ran(), host.home / "state/replication"
     shutil.rmtree(store.rename(host.home / "deleted"), ignore_errors=True)
-    until((store / "aside").exists, STARTS, host.tail)
+    wait_until((store / "aside").exists, STARTS, host.tail)
     pool.everywhere(pool.grown())
     all_ok(pool.lab.hosts)
     assert pool.lab.ran().pid == before.pid

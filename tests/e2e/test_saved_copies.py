@@ -19,8 +19,9 @@ from tests.e2e.administrator import (
 )
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.replicas import Replicas, delete_content, needs_rsync, rsync, scripts_in
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 LEFTOVERS = 3  # That a member keeps.
@@ -81,7 +82,7 @@ def end_scheduler(leader: Host) -> None:
         (me,) = [row for row in view["members"] if row["member"] == leader.name]
         return me["controllee"]["state"] != "running"
 
-    until(ended, STARTS, leader.tail)
+    wait_until(ended, STARTS, leader.tail)
 
 
 @proves("state_edited")
@@ -193,7 +194,7 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
         end_scheduler(leader)
         rsync(backup, pool.state(leader))
         typed(leader, "resume")
-        until(lambda: "state is not ready" in leader.log.read_text(), STARTS, leader.tail)
+        wait_until(lambda: "state is not ready" in leader.log.read_text(), STARTS, leader.tail)
         assert "hadelect-replication" in leader.cli("status").stdout
         assert pool.lab.ran().pid == before.pid
     if daemon == "killed":
@@ -218,7 +219,7 @@ def test_a_backup_is_copied_in_between_two_starts(keyed: Replicated, tmp_path, t
     if trouble == "is vetoed":
         veto.touch()
     leader.kill(Part.CONTROLLEE)
-    until(lambda: "is tried again here" in leader.log.read_text(), STARTS, leader.tail)
+    wait_until(lambda: "is tried again here" in leader.log.read_text(), STARTS, leader.tail)
     pool.everywhere(pool.jobs(leader))
     rsync(backup, pool.state(leader))
     veto.unlink(missing_ok=True)
@@ -304,7 +305,7 @@ def has_lost_none(pool: Replicas, host: Host, names: set[str]) -> None:
         return names - {path.name for place in places for path in place.iterdir()}
 
     assert names
-    until(lambda: not lost(), STARTS, lambda: f"lost: {sorted(lost())}")
+    wait_until(lambda: not lost(), STARTS, lambda: f"lost: {sorted(lost())}")
 
 
 @proves("standby_damaged")

@@ -19,8 +19,9 @@ from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.host import ROOT, Host, Part, environment
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.share import Share
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 V4, V6 = "10.77.0.100/24", "fd77::100/64"
@@ -66,11 +67,11 @@ def send_one_packet(client: Host, address: str) -> None:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with lan.socket_in(client.namespace, socket.SOCK_DGRAM, family) as link:
         link.sendto(b"", (address.partition("/")[0], 9))
-    until(lambda: neighbour(client, address), STARTS, lambda: "nobody answers for the address")
+    wait_until(lambda: neighbour(client, address), STARTS, lambda: "nobody answers for the address")
 
 
 def learns_of(client: Host, address: str, leader: Host) -> None:
-    until(lambda: neighbour(client, address) == leader.number, STARTS, leader.tail)
+    wait_until(lambda: neighbour(client, address) == leader.number, STARTS, leader.tail)
 
 
 @pytest.mark.parametrize("address", [V4, V6, f"{V4} dev eth0"])
@@ -135,7 +136,7 @@ def test_it_stays_while_the_pool_is_held(build: Build, hold: str) -> None:
     leader.kill(Part.CONTROLLEE)
     lab.net.cut(leader.number)
     renewals = leader.log.read_text().count(shown(V4)) + 10 * int(lab.lease)
-    until(lambda: leader.log.read_text().count(shown(V4)) > renewals, STARTS, leader.tail)
+    wait_until(lambda: leader.log.read_text().count(shown(V4)) > renewals, STARTS, leader.tail)
     monitor.terminate()
     assert "Deleted" not in leader.log.read_text()
     assert owners(lab) == [leader]
@@ -163,7 +164,7 @@ def test_another_machine_answers_for_it(build: Build, address: str) -> None:
     for host in (leader, lab.peers(leader)[0]):
         says(host, "more than one machine answers", f"00:{other.number:02x}")
     ip(other, "address", "delete", address, "dev", "eth0")
-    until(lambda: not (leader.status() or {})["warnings"], STARTS, leader.tail)
+    wait_until(lambda: not (leader.status() or {})["warnings"], STARTS, leader.tail)
 
 
 def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build) -> None:
@@ -171,10 +172,10 @@ def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build
     lab = started(build, address="10.77.0.100/25")
     leader = lab.calm()
     ip(leader, "address", "flush", "dev", "eth0")
-    until(lambda: has(leader), STARTS, leader.tail)
+    wait_until(lambda: has(leader), STARTS, leader.tail)
     ip(leader, "address", "add", f"{leader.address}/24", "dev", "eth0")
     assert f"src {leader.address} " in ip(leader, "route", "get", lab.servers[0].address)
-    until(lambda: not leader.cli("handover").returncode, STARTS, leader.tail)
+    wait_until(lambda: not leader.cli("handover").returncode, STARTS, leader.tail)
     assert has(leader, leader.address)
     assert not has(leader)
 
@@ -185,7 +186,7 @@ def test_a_member_without_ipv6_makes_way(build: Build) -> None:
     lan.run(*lab[0].inside(), "sysctl", "net.ipv6.conf.eth0.disable_ipv6=1")
     lab.start()
     says(lab[1], f"{lab[0].name} is not ready yet", "HAD_SERVICE_ADDRESS")
-    until(lambda: owners(lab, V6) == [lab.settled()], STARTS, lab.story)
+    wait_until(lambda: owners(lab, V6) == [lab.settled()], STARTS, lab.story)
 
 
 @pytest.mark.parametrize("lifetime", ["forever", "3600"], ids=["static", "by DHCP"])
@@ -244,7 +245,7 @@ def add_card(lab: Lab, host: Host, address: str, name: str = "eth1", last: int =
 
 def remembers(client: Host, address: str, last: int) -> None:
     """Wait until the client has this card in its table. It never asks by itself."""
-    until(lambda: neighbour(client, address) == last, STARTS, lambda: ip(client, "neighbour"))
+    wait_until(lambda: neighbour(client, address) == last, STARTS, lambda: ip(client, "neighbour"))
 
 
 def is_announcement(arp: bytes, address: str) -> bool:
@@ -357,9 +358,9 @@ def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build)
     def is_on(device: str) -> bool:
         return shown(users) in ip(leader, "address", "show", device)
 
-    until(lambda: is_on("eth1"), STARTS, leader.tail)
+    wait_until(lambda: is_on("eth1"), STARTS, leader.tail)
     lan.ip(lab.net.bridge, "link set eth1-1 down")
-    until(lambda: is_on("eth2") and not is_on("eth1"), STARTS, leader.tail)
+    wait_until(lambda: is_on("eth2") and not is_on("eth1"), STARTS, leader.tail)
 
 
 def test_an_address_that_becomes_fixed_on_the_leader_is_only_a_warning(build: Build) -> None:
@@ -396,7 +397,7 @@ def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
     first.configure(lab.settings(first))
     assert "would start, but no other head node would take" in check_config(first, names).stdout
     first.had = first.service(*with_names(first, names, "had"))
-    until(first.controllees, STARTS, first.tail)
+    wait_until(first.controllees, STARTS, first.tail)
     says(first, "it is the address of cm2:51450")
     assert not has(first, "10.77.0.2/24")
 
@@ -429,11 +430,11 @@ def test_a_thread_that_is_kept_waiting_does_not_keep_the_caller(build: Build) ->
     )
     holder.authority = (boottime_ms() + 600_000, 600_000)
     lan.within_namespace(host.namespace, lambda: holder.take(0.01))  # Its thread stays in there.
-    until(lambda: "does not answer" in holder.trouble, STARTS, lambda: holder.trouble)
+    wait_until(lambda: "does not answer" in holder.trouble, STARTS, lambda: holder.trouble)
     holder.release(0.01)
     holder.take(0.01)
     assert not has(host)
     goes_on.set()
-    until(lambda: has(host) and not holder.trouble, STARTS, lambda: holder.trouble)
+    wait_until(lambda: has(host) and not holder.trouble, STARTS, lambda: holder.trouble)
     holder.release(STARTS)
     assert not has(host)

@@ -12,7 +12,8 @@ from tests import needs
 from tests.api_reader import Reader, wait_for_text
 from tests.e2e.administrator import status_ok, typed
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool, until
+from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
@@ -75,7 +76,7 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
         newcomer, "--from", carried(first, newcomer)
     )
     newcomer.start()
-    until(newcomer.status, STARTS, newcomer.tail)
+    wait_until(newcomer.status, STARTS, newcomer.tail)
     typed(first, "member", "add", newcomer.name)
     status_ok(lab.hosts)
     shutil.rmtree(first.config.parent / "tls/issued")  # Only the agreed list has the newcomer now.
@@ -125,7 +126,7 @@ def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
     for host in lab.hosts:
         init(host, *options(lab))
     lab.start(first)
-    until(first.status, STARTS, first.tail)
+    wait_until(first.status, STARTS, first.tail)
     assert "another authority" in init(second, *options(lab), code=1)
     shutil.rmtree(second.home / "etc")
     assert "hadelect init --from" in init(second, *options(lab), "--force", code=1)
@@ -141,7 +142,7 @@ def test_a_running_pool_gets_tls(build: Build) -> None:
     lab = build(Pool("none", hosts=2))
     first, second = lab.hosts
     lab.start(first)
-    until(first.status, STARTS, first.tail)
+    wait_until(first.status, STARTS, first.tail)
     by_hand = second.config
     assert "copy hadelect.conf" in init(second, *options(lab), code=1)
     second.config = by_hand

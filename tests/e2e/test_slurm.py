@@ -19,9 +19,10 @@ from tests.e2e.administrator import (
     status_ok,
     typed,
 )
-from tests.e2e.lab import PATIENCE, STORY, until
+from tests.e2e.lab import PATIENCE, STORY
 from tests.e2e.replicas import delete_content
 from tests.e2e.slurm import Pool
+from tests.waiting import wait_until
 
 HELD = ("--hold", "--wrap=true")
 
@@ -110,7 +111,7 @@ def test_a_mistake_in_slurm_conf(pool: Pool) -> None:
 
     pool.replicated(max(jobs), leader)
     os.kill(before[0], signal.SIGKILL)
-    until(
+    wait_until(
         lambda: (
             leader.controllees() != before and not leader.attempt("scontrol", "ping").returncode
         ),
@@ -125,7 +126,7 @@ def have_scripts(pool: Pool, count: int) -> None:
     def found() -> list[int]:
         return [head.scripts() for head in pool.heads]
 
-    until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
+    wait_until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
 
 
 def test_a_deleted_queue_comes_back(pool: Pool) -> None:
@@ -165,7 +166,7 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     jobs = pool.submit(100, *HELD)
     have_scripts(pool, 100)
     pool.node.run("scancel", *map(str, jobs))
-    until(lambda: not leader.scripts(), 120 + PATIENCE, lambda: "slurmctld purges nothing")
+    wait_until(lambda: not leader.scripts(), 120 + PATIENCE, lambda: "slurmctld purges nothing")
     have_scripts(pool, 0)
     jobs = pool.submit(3, *HELD)
     typed(leader, "handover", "--wait", "30", "--reason", "kernel upgrade")
@@ -173,7 +174,7 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
     jobs += pool.submit(3, *HELD)
     typed(leader, "pause", "--reason", "a new slurmctld")
     leader.run("scontrol", "shutdown", "slurmctld")
-    until(lambda: not leader.controllees(), 20 + PATIENCE, lambda: "slurmctld does not end")
+    wait_until(lambda: not leader.controllees(), 20 + PATIENCE, lambda: "slurmctld does not end")
     typed(leader, "resume")
     pool.leader()
     assert set(pool.jobs()) == set(jobs)

@@ -9,8 +9,9 @@ import pytest
 from tests.e2e.administrator import all_ok, command_in, forget_alarms, not_ok, typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.replicas import Replicas
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 Accident = Callable[[Path], None]
@@ -91,7 +92,7 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
     leader = pool.running(scripts=SCRIPTS)
     armed.touch()
     typed(leader, "handover", "--reason", "trial")
-    until(lambda: not armed.exists(), STARTS, leader.tail)
+    wait_until(lambda: not armed.exists(), STARTS, leader.tail)
     return pool, leader
 
 
@@ -126,7 +127,7 @@ def test_odd_files_stop_nothing(keyed: Replicated) -> None:
     (state / "loop").symlink_to("loop")
     os.mkfifo(state / "pipe")
     copy = pool.state(standby)
-    until(lambda: all((copy / name).exists() for name in names), STARTS, standby.tail)
+    wait_until(lambda: all((copy / name).exists() for name in names), STARTS, standby.tail)
     (state / "changes type").unlink()
     (state / "changes type").mkdir()
     pool.submit(leader, 20)

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from tests.e2e.administrator import one_line, typed
 from tests.e2e.faults import proves
-from tests.e2e.lab import until
 from tests.e2e.replicas import Replicas, write_scripts
 from tests.e2e.test_log import ON_ITS_WAY_NS, lag
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 
@@ -32,7 +32,7 @@ def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str
         copies = pool.copies(leader).values()
         return [copy and copy["lag_seconds"] for copy in copies] == [0, 0, 0]
 
-    until(equal, pool.lab.pool.bound, lambda: f"{pool.copies(leader)}")
+    wait_until(equal, pool.lab.pool.bound, lambda: f"{pool.copies(leader)}")
     pool.have_scripts(3)
 
 
@@ -45,7 +45,7 @@ def test_writes_through_a_mapping_are_copied_and_counted(keyed: Replicated) -> N
     pool.start_all()
     standby = pool.lab.peers(pool.lab.calm())[0]
     counter = pool.state(standby) / "counter"
-    until(counter.exists, pool.lab.pool.bound, standby.tail)
+    wait_until(counter.exists, pool.lab.pool.bound, standby.tail)
     seen: set[int] = set()
 
     def went_on() -> bool:
@@ -55,4 +55,4 @@ def test_writes_through_a_mapping_are_copied_and_counted(keyed: Replicated) -> N
         seen.add(written)
         return len(seen) > 8
 
-    until(went_on, 10 + pool.lab.pool.bound, lambda: f"the copy stands still: {seen}")
+    wait_until(went_on, 10 + pool.lab.pool.bound, lambda: f"the copy stands still: {seen}")

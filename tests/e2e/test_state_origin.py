@@ -13,9 +13,10 @@ from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
 from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import STARTS, until
+from tests.e2e.lab import STARTS
 from tests.e2e.replicas import Replicas, needs_rsync, rsync, scripts_in, write_scripts
 from tests.processes import QUOTED_PYTHON
+from tests.waiting import wait_until
 
 Replicated = Callable[..., Replicas]
 
@@ -149,7 +150,7 @@ def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) 
         pool.kill(host)
         disk.mount()
         pool.start(host)
-        until(lambda: "hadelect state restore" in pool.problem(host), STARTS, host.tail)
+        wait_until(lambda: "hadelect state restore" in pool.problem(host), STARTS, host.tail)
         pool.have_scripts(20, *pool.lab.peers(host))
         if writes:
             write_scripts(pool.state(host), 11)
@@ -193,7 +194,9 @@ def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
     for host in (leader, standby):
         assert "stop the HADs" in typed(host, "state", "adopt", "--reason", "a backup", code=1)
     pool.stop_hads()
-    until(lambda: not pool.listed(standby)["leader"], STARTS, lambda: "it still knows a leader")
+    wait_until(
+        lambda: not pool.listed(standby)["leader"], STARTS, lambda: "it still knows a leader"
+    )
     rsync(backup, pool.state(standby))
     command_in(adopt(standby), "state restore")
     pool.lab.start()
@@ -268,13 +271,13 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
     else:
         program.write_text("#!/nonexistent\n")
     lab.net.cut(first.number)
-    until(lambda: "is tried again here" in first.log.read_text(), STARTS, first.tail)
+    wait_until(lambda: "is tried again here" in first.log.read_text(), STARTS, first.tail)
     typed(second, "handover", "--to", third.name, "--reason", "a higher term")
     typed(third, "handover", "--to", second.name, "--reason", "a higher term")
     write_scripts(pool.state(second), 12)
     pool.have_scripts(12, second, third)
     lab.net.mend(first.number)
-    until(lambda: "has not run" in first.log.read_text(), STARTS, first.tail)
+    wait_until(lambda: "has not run" in first.log.read_text(), STARTS, first.tail)
     program.write_text(works)
     program.chmod(0o755)
     pool.current()
@@ -293,7 +296,7 @@ def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tm
     veto.touch()
     leader.kill(Part.CONTROLLEE)
     others = pool.lab.peers(leader)
-    until(
+    wait_until(
         lambda: all("LEADER (was" in host.log.read_text() for host in others), STARTS, leader.tail
     )
     pool.stop_hads()

@@ -16,9 +16,10 @@ import pytest
 from hadelect.core.replication.events import UNKNOWN_MS
 from tests.e2e import lan
 from tests.e2e.host import END, Host, Part
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import FRESH, Log, lag, whole
 from tests.processes import command_of, is_alive
+from tests.waiting import wait_until
 
 Build = Callable[[Pool], Lab]
 APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`.
@@ -34,7 +35,9 @@ class Site:
         self.start(*lab.hosts)
         lab.calm()
         self.is_ok()
-        until(lambda: all(map(has_stored_its_lag, self.heads)), END, lambda: "no lag is stored")
+        wait_until(
+            lambda: all(map(has_stored_its_lag, self.heads)), END, lambda: "no lag is stored"
+        )
 
     def start(self, *hosts: Host) -> None:
         for host in hosts:
@@ -58,7 +61,7 @@ class Site:
         def healthy() -> bool:
             return fresh() and leader.cli("status").returncode == 0
 
-        until(healthy, self.lab.pool.bound, lambda: leader.cli("status").stdout)
+        wait_until(healthy, self.lab.pool.bound, lambda: leader.cli("status").stdout)
 
     def lost_nothing(self) -> None:
         """With all daemons started again, every line is there once, and nothing alarms."""
@@ -67,7 +70,7 @@ class Site:
         assert not self.log.lost()
         whole(self.log, self.lab.settled())
         self.lab.never_two()
-        until(lambda: not any(map(stand_ins, self.heads)), END, lambda: "a stand-in stays")
+        wait_until(lambda: not any(map(stand_ins, self.heads)), END, lambda: "a stand-in stays")
         self.is_ok()
         assert all(map(replicates, self.heads))
 
@@ -76,7 +79,7 @@ class Site:
         assert standby.replication is not None
         standby.replication.send_signal(signal.SIGSTOP)
         leader.signal(signal.SIGTERM, Part.SUPERVISOR)
-        until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+        wait_until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
 
 
 def has_stored_its_lag(host: Host) -> bool:
@@ -114,7 +117,7 @@ def test_replication_is_stopped_long_before_had(build: Build) -> None:
     site = Site(build)
     leader, standby = site.roles()
     stop(leader, "replication")
-    until(lambda: lag(standby) > FRESH, END, lambda: "the standby does not fall behind")
+    wait_until(lambda: lag(standby) > FRESH, END, lambda: "the standby does not fall behind")
     assert not stand_ins(leader)
     stop(leader, "had")
     assert not stand_ins(leader)
@@ -158,7 +161,7 @@ def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> 
     assert leader.replication is not None
     assert standby.replication is not None
     leader.replication.terminate()
-    until(
+    wait_until(
         lambda: "as soon as the last changes are copied" in leader.log.read_text(), END, leader.tail
     )
     standby.replication.send_signal(signal.SIGCONT)
@@ -178,7 +181,7 @@ def test_replication_is_killed_in_the_middle_of_the_last_copy(build: Build, then
     assert standby.replication is not None
     leader.replication.kill()
     leader.replication.wait(END)
-    until(lambda: stand_ins(leader), END, lambda: "no stand-in is started")
+    wait_until(lambda: stand_ins(leader), END, lambda: "no stand-in is started")
     if then == "is started again":
         leader.start_replication()
     standby.replication.send_signal(signal.SIGCONT)
@@ -219,23 +222,23 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
     def status() -> str:
         return standby.cli("status").stdout
 
-    until(lambda: warning in status(), 30 + END, status)  # It waits 30 s for the old leader.
+    wait_until(lambda: warning in status(), 30 + END, status)  # It waits 30 s for the old leader.
     assert standby.cli("status").returncode == 1
     if then == "it returns after a crash":
         standby.replication.kill()
         standby.replication.wait(END)
         written = len(site.log.receipts())
-        until(lambda: len(site.log.receipts()) > written, END, status)
+        wait_until(lambda: len(site.log.receipts()) > written, END, status)
         standby.power_off()
         site.start(standby)
         assert site.lab.settled() is standby
     if then != "it is given up":
         site.start(leader)
-        until(lambda: "a planned move did not copy the last writes" in status(), END, status)
+        wait_until(lambda: "a planned move did not copy the last writes" in status(), END, status)
     else:
         done = standby.cli("state", "accept", "--accept-loss", "--reason", "its disk is scrap")
         assert done.returncode == 0, done.stdout + done.stderr
-    until(lambda: warning not in status(), END, status)
+    wait_until(lambda: warning not in status(), END, status)
 
 
 def test_the_stand_in_dies_with_had(build: Build) -> None:
@@ -245,7 +248,7 @@ def test_the_stand_in_dies_with_had(build: Build) -> None:
     stop(leader, "replication")
     connections = leader.log.read_text().count("the HAD of this member is connected")
     site.hold_the_last_copy(leader, standby)
-    until(
+    wait_until(
         lambda: leader.log.read_text().count("the HAD of this member is connected") > connections,
         END,
         leader.tail,
@@ -253,7 +256,7 @@ def test_the_stand_in_dies_with_had(build: Build) -> None:
     (pid,) = stand_ins(leader)
     os.kill(pid, signal.SIGSTOP)
     leader.kill(Part.DAEMON)
-    until(lambda: not is_alive(pid), END, leader.processes)
+    wait_until(lambda: not is_alive(pid), END, leader.processes)
 
 
 @pytest.mark.parametrize("command", ["handover", "drain"])
@@ -272,7 +275,7 @@ def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str
         assert standby.cli("status").returncode != 0, "the stand-in is taken for a real daemon"
         return bool(standby.controllees()) and not stand_ins(leader)
 
-    until(has_ended, END, leader.processes)
+    wait_until(has_ended, END, leader.processes)
     leader.cli("undrain", leader.name)
     site.lost_nothing()
 
@@ -307,7 +310,7 @@ def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> No
     saves = site.log.saves()
     for host in (standby, *site.witnesses):
         stop(host, "replication", "had")
-    until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+    wait_until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
     assert site.log.saves() == saves + 1
     stop(leader, "replication", "had")
     site.lost_nothing()
@@ -320,6 +323,6 @@ def test_the_last_leader_is_started_last(build: Build) -> None:
     for host in (standby, leader, *site.witnesses):
         stop(host, "had", "replication")
     site.start(standby, *site.witnesses)
-    until(lambda: (standby.status() or {}).get("leader"), END, standby.tail)
+    wait_until(lambda: (standby.status() or {}).get("leader"), END, standby.tail)
     time.sleep(8)  # The story: its boot takes so much longer.
     site.lost_nothing()

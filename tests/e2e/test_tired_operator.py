@@ -17,9 +17,10 @@ import pytest
 from tests.e2e.administrator import one_line
 from tests.e2e.host import Host
 from tests.e2e.judge import never_two
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.share import Share
 from tests.e2e.test_bad_day import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
+from tests.waiting import wait_until
 
 WHY = ["--reason", "he is tired"]
 WAYS_OUT = re.compile("`hadelect ((?:resume|enable|undrain|retry)(?: [^-][^`]*)?)`")
@@ -118,6 +119,6 @@ def test_a_tired_operator(build: Callable[[Pool], Lab], mode: str) -> None:
             he.command()
             he.command()
             one_fault(day, faults)
-            until(he.follows_status, lab.pool.bound + 2 * 15, lab.story)
+            wait_until(he.follows_status, lab.pool.bound + 2 * 15, lab.story)
     never_two(lab.journal)
     assert he.codes[0]

@@ -11,9 +11,10 @@ import pytest
 
 from tests.e2e.administrator import typed
 from tests.e2e.host import END, Host
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import Lab, Pool
 from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
 from tests.e2e.test_log import Log, lag, whole
+from tests.waiting import wait_until
 
 EACH_RELEASE = [
     pytest.param(one, marks=() if one == LAST_RELEASE else pytest.mark.release) for one in RELEASES
@@ -41,7 +42,7 @@ class Site:
         def fresh() -> bool:
             return all(self.log.of(b).exists() and lag(b) < FRESH for b in backups)
 
-        until(fresh, self.lab.pool.bound, lambda: f"lag: {[lag(b) for b in backups]}")
+        wait_until(fresh, self.lab.pool.bound, lambda: f"lag: {[lag(b) for b in backups]}")
         return leader
 
     def install(self, host: Host, release: Path) -> None:
@@ -57,7 +58,7 @@ class Site:
         def healthy() -> bool:
             return host.cli("status").returncode == 0
 
-        until(healthy, self.lab.pool.bound, lambda: host.cli("status").stdout)
+        wait_until(healthy, self.lab.pool.bound, lambda: host.cli("status").stdout)
 
     def is_quiet(self) -> None:
         """No member has saved a copy, and `status` is OK on each."""
@@ -150,7 +151,7 @@ def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     whole(site.log, site.current())
     site.lab.never_two()
     for host in site.lab.hosts:
-        until(lambda host=host: host.cli("status").returncode == 0, END, host.tail)
+        wait_until(lambda host=host: host.cli("status").returncode == 0, END, host.tail)
 
 
 def changes_to(lab: Lab, host: Host, release: Path) -> None:

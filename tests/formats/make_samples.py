@@ -53,8 +53,8 @@ from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
 from tests.formats.test_record_files import BOOT, CHANGING, MARK, MARKED, VOTERS
-from tests.had.members import until
 from tests.replication.machines import Member
+from tests.waiting import async_wait_until
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
@@ -296,7 +296,7 @@ async def loss(into: Path) -> None:
     ids = ledger.Ledger(into, print)
     keeping = asyncio.create_task(ids.keep())
     ids.hear(JOB_IDS)
-    await until((into / ledger.FILE).exists)
+    await async_wait_until((into / ledger.FILE).exists)
     keeping.cancel()
     history = History(into / "history-loss", 0)
     for event in (

@@ -30,7 +30,8 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
-from tests.replication.daemons import Running, pool, until
+from tests.replication.daemons import Running, pool
+from tests.waiting import async_wait_until
 
 HERE = Path(__file__).parent
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
@@ -202,7 +203,7 @@ async def test_a_newer_protocol_is_refused_in_words(tmp_path: Path) -> None:
         await refused(one, newer.SerializeToString())
         log = one.daemon.config.log.path
         assert log is not None
-        await until(lambda: "speaks protocol 2 of a newer hadelect" in log.read_text())
+        await async_wait_until(lambda: "speaks protocol 2 of a newer hadelect" in log.read_text())
         assert "install the same release on both" in log.read_text()
 
 

@@ -5,11 +5,9 @@ one is a process of its own and has tests of its own.
 """
 
 import asyncio
-import contextlib
 import hashlib
 import secrets
 import socket
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
@@ -33,20 +31,10 @@ from hadelect.supervisor.packets import Body
 from hadelect.system.clock import boottime_ms
 from tests.configs import config_in
 from tests.ports import free_ports
+from tests.waiting import async_wait_until
 
 DEADLINE = 30.0
 LONG = 60.0  # A lease that outlasts any pause of this process, in which all members stand still.
-
-
-async def until(holds: Callable[[], object], seconds: float = DEADLINE) -> None:
-    """Wait for a condition, at most so long; a file that is being replaced is looked at again."""
-    deadline = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(FileNotFoundError):
-            if holds():
-                return
-        assert time.monotonic() < deadline, "it did not come true in time"
-        await asyncio.sleep(0.005)
 
 
 def addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
@@ -235,7 +223,7 @@ def leader_of(pool: list[Running]) -> Running | None:
 
 async def agreed(pool: list[Running]) -> Running:
     """The leader, once all agree. If this process pauses, another one may lead soon."""
-    await until(lambda: leader_of(pool))
+    await async_wait_until(lambda: leader_of(pool))
     leader = leader_of(pool)
     assert leader is not None
     return leader
@@ -246,7 +234,7 @@ async def led(pool: list[Running]) -> Running:
     await agreed(pool)
     for running in pool:
         running.relax()
-    await until(lambda: stays(leader_of(pool)))
+    await async_wait_until(lambda: stays(leader_of(pool)))
     return await agreed(pool)
 
 

@@ -6,7 +6,8 @@ import pytest
 
 from hadelect.had import boot_check
 from hadelect.had.boot_check import BootCheck, boot_warning
-from tests.had.members import led, pool_of, slower, until
+from tests.had.members import led, pool_of, slower
+from tests.waiting import async_wait_until
 
 
 def unit(state, wanted_by="", **more):
@@ -73,7 +74,7 @@ async def test_a_systemctl_that_fails_or_hangs_raises_no_alarm(
     calls, told = tmp_path / "calls", []
     systemctl("disabled", f"echo >>'{calls}'; {end}")
     checking = asyncio.create_task(BootCheck(told.append).keep(replicates=False))
-    await until(lambda: calls.exists() and calls.stat().st_size > 1)
+    await async_wait_until(lambda: calls.exists() and calls.stat().st_size > 1)
     checking.cancel()
     assert not told
 
@@ -87,6 +88,6 @@ async def test_each_member_shows_the_warnings_of_all(systemctl, tmp_path):
     systemctl("disabled")
     async with pool_of(tmp_path, 3, slower) as pool:
         await led(pool)
-        await until(lambda: all(len(warned(one)) == 3 for one in pool))
+        await async_wait_until(lambda: all(len(warned(one)) == 3 for one in pool))
         systemctl("enabled")
-        await until(lambda: not any(map(warned, pool)))
+        await async_wait_until(lambda: not any(map(warned, pool)))

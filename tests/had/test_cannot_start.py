@@ -15,7 +15,8 @@ from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.status.takeover import failures_survived
 from tests import needs
 from tests.faults.pools import pool as pool_state
-from tests.had.members import addresses, config_of, led, pool_of, until
+from tests.had.members import addresses, config_of, led, pool_of
+from tests.waiting import async_wait_until
 
 
 def test_what_a_start_needs(tmp_path):
@@ -49,11 +50,11 @@ async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatc
         def reasons():
             return [it.state.fitness.unready_name for it in drivers if it.state.fitness.unready]
 
-        await until(lambda: survives(1))
+        await async_wait_until(lambda: survives(1))
         program.chmod(0o644)
-        await until(lambda: survives(0) and reasons() == [FaultName.CANNOT_START] * 2)
+        await async_wait_until(lambda: survives(0) and reasons() == [FaultName.CANNOT_START] * 2)
         program.chmod(0o755)
-        await until(lambda: survives(1))
+        await async_wait_until(lambda: survives(1))
 
 
 @pytest.mark.parametrize(
@@ -107,13 +108,13 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
             fitness = voter.driver.state.fitness
             return fitness.unready_name == FaultName.STATE_DIR_FAILS or fitness.store
 
-        await until(lambda: survives(1))
+        await async_wait_until(lambda: survives(1))
         subprocess.run(["chattr", "+i", record], check=True)
         try:
-            await until(lambda: knows() and survives(0))
+            await async_wait_until(lambda: knows() and survives(0))
         finally:
             subprocess.run(["chattr", "-i", record], check=True)
-        await until(lambda: survives(1))
+        await async_wait_until(lambda: survives(1))
 
 
 async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):
@@ -123,8 +124,8 @@ async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):
     os.mkfifo(record := tmp_path / "record")
     told, (_, state) = [], pool_state()
     checking = asyncio.create_task(readiness.keep_checking_disk(record, lambda: state, told.append))
-    await until(lambda: "HAD_STATE_DIR does not answer" in told)
+    await async_wait_until(lambda: "HAD_STATE_DIR does not answer" in told)
     reader = os.open(record, os.O_RDONLY | os.O_NONBLOCK)
-    await until(lambda: told[-1] == "")
+    await async_wait_until(lambda: told[-1] == "")
     checking.cancel()
     os.close(reader)

@@ -12,8 +12,9 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
 from tests.certificates import certify
-from tests.had.members import Running, addresses, config_of, taken, until
+from tests.had.members import Running, addresses, config_of, taken
 from tests.ports import free_ports
+from tests.waiting import async_wait_until
 
 QUERY_INSTANCE = 60045
 
@@ -71,11 +72,11 @@ async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: b
 
     async with condor_had(members[1].port):
         await running.start()
-        await until(lambda: told() == [f"{other.name} is not connected: {RUNS}"])
-        await until(lambda: running.member.driver.state.leading)
+        await async_wait_until(lambda: told() == [f"{other.name} is not connected: {RUNS}"])
+        await async_wait_until(lambda: running.member.driver.state.leading)
         beside = f"this member leads beside {other.name}: {RUNS}"
-        await until(lambda: f"warning: {beside}" in log.read_text())
+        await async_wait_until(lambda: f"warning: {beside}" in log.read_text())
         assert f"warning: {other.name} is not connected: {RUNS}" in log.read_text()
         assert "HAD_TLS_CERT" not in log.read_text()
-    await until(lambda: RUNS not in "".join(told()))
+    await async_wait_until(lambda: RUNS not in "".join(told()))
     await running.vanish()

@@ -21,17 +21,18 @@ from hadelect.system import exits
 from tests import needs
 from tests.certificates import certify
 from tests.had.had import Had
-from tests.had.members import led, pool_of, until
+from tests.had.members import led, pool_of
 from tests.processes import children, completed, name_of
+from tests.waiting import async_wait_until
 
 
 @pytest.mark.ci
 async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
     """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
     had.start()
-    await until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
     had.process.send_signal(signal.SIGHUP)
-    await until(lambda: had.says("reload: nothing has changed"))
+    await async_wait_until(lambda: had.says("reload: nothing has changed"))
     had.process.send_signal(signal.SIGTERM)
     assert had.ends() == 0
     assert "Traceback" not in had.log.read_text()
@@ -70,7 +71,7 @@ async def test_systemd_has_patience(had: Had) -> None:
         assert not any(b"READY" in words for words in before)
         lives.unlink()
         hears(b"READY=1")
-        await until(lambda: had.says("NEGOTIATOR runs"))
+        await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
         had.process.send_signal(signal.SIGTERM)
         hears(b"STOPPING=1")
         assert hears(more_time)
@@ -83,7 +84,7 @@ async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: Had) -> None:
     """The daemon does not listen to signals yet: 0 all the same."""
     had.start()
     supervisor = had.process.pid
-    await until(lambda: bool(children(supervisor)))
+    await async_wait_until(lambda: bool(children(supervisor)))
     had.process.send_signal(signal.SIGTERM)
     assert had.ends() == 0
 
@@ -97,7 +98,7 @@ async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
         had.start()
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, given)
-    await until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
     supervisor = had.process.pid
     enough = min(given[1], child_process.MAX_OPEN_FILES)
     daemon, *inits = children(supervisor)
@@ -105,7 +106,7 @@ async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
     def controllees() -> list[int]:
         return [pid for init in inits for pid in children(init) if name_of(pid) == "sleep"]
 
-    await until(controllees)  # It may be in the middle of its exec.
+    await async_wait_until(controllees)  # It may be in the middle of its exec.
     (controllee,) = controllees()
     limits = [resource.prlimit(pid, resource.RLIMIT_NOFILE) for pid in (daemon, controllee)]
     assert limits == [(enough, given[1]), (1024, given[1])]
@@ -198,9 +199,9 @@ async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
     stubborn.chmod(0o755)
     had.settings.update({"NEGOTIATOR": str(stubborn), "NEGOTIATOR_STOP_TIMEOUT": "60"})
     had.start()
-    await until(lambda: had.says("deaf"))
+    await async_wait_until(lambda: had.says("deaf"))
     had.process.send_signal(signal.SIGTERM)
-    await until(lambda: had.says("stops its scheduler"))
+    await async_wait_until(lambda: had.says("stops its scheduler"))
     time.sleep(1.2)  # Signals closer together count as one.
     had.process.send_signal(signal.SIGTERM)
     assert had.ends() != 0
@@ -212,7 +213,7 @@ async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
     """SIGHUP again and again, from the supervisor's first moment on, ends nobody."""
     process = had.run(had.command())
     words = Path(f"/proc/{process.pid}/cmdline")
-    await until(lambda: b"hadelect.supervisor" in words.read_bytes())
+    await async_wait_until(lambda: b"hadelect.supervisor" in words.read_bytes())
     while not had.says("NEGOTIATOR runs"):
         process.send_signal(signal.SIGHUP)
         assert process.poll() is None
@@ -232,7 +233,7 @@ async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
                 return child
         return 0
 
-    await until(first)
+    await async_wait_until(first)
     os.kill(first(), signal.SIGTERM)
     assert had.ends() == 0
 
@@ -254,11 +255,11 @@ async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
         return False
 
     had.start()
-    await until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 5\n"))
-    await until(lambda: not is_read())
+    await async_wait_until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 5\n"))
+    await async_wait_until(lambda: not is_read())
     had.process.send_signal(signal.SIGHUP)
-    await until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 6\n"))
-    await until(lambda: had.says("reload: NEGOTIATOR_STOP_TIMEOUT"))
+    await async_wait_until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 6\n"))
+    await async_wait_until(lambda: had.says("reload: NEGOTIATOR_STOP_TIMEOUT"))
 
 
 @pytest.mark.full
@@ -277,7 +278,7 @@ async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
             leader.member.output("stdout", "x" * 100)
         assert leader.member.log.dropped > 0
         extends = leader.supervisor.extends
-        await until(lambda: leader.supervisor.extends > extends + 20)
+        await async_wait_until(lambda: leader.supervisor.extends > extends + 20)
         assert [r.role for r in pool].count(Role.LEADER) == 1
         assert leader.role is Role.LEADER
         reading = threading.Thread(target=read_all, args=(reader,))

@@ -18,7 +18,7 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
 from hadelect.had.driver import Driver, Observer, World
 from hadelect.system.clock import boottime_ms
-from tests.had.members import until
+from tests.waiting import async_wait_until
 
 A, B = Name("a:1"), Name("b:1")
 RULES = Rules(A, Identity("p", (A, B), (), Arbitration.NONE, "N"))
@@ -166,10 +166,10 @@ async def test_what_waits_for_the_disk_leaves_after_it() -> None:
     assert hands.done == []
     (first, written), (second, _) = hands.written
     written(first, "")
-    await until(lambda: core.events[-1] == Persisted(1))
+    await async_wait_until(lambda: core.events[-1] == Persisted(1))
     assert hands.done == [(B, Withdraw(Term(3)))]
     written(second, "no space left")
-    await until(lambda: core.events[-1] == PersistFailed(2, "no space left"))
+    await async_wait_until(lambda: core.events[-1] == PersistFailed(2, "no space left"))
     assert len(hands.done) == 1
 
 
@@ -186,7 +186,7 @@ async def test_a_disk_that_hangs_is_a_failed_write_until_it_returns() -> None:
     driver.disk_hangs("5 s")
     assert core.events[1:] == [PersistFailed(5, "4 s")]
     hands.written[0][1](5, "")
-    await until(lambda: core.events[-1] == Persisted(5))
+    await async_wait_until(lambda: core.events[-1] == Persisted(5))
     assert hands.done == []
 
 
@@ -197,7 +197,7 @@ async def test_a_tick_carries_when_it_was_due() -> None:
     due = core.wake = Millis(clock() + 30)
     driver.hear(WORD)
     clock.now = None
-    await until(lambda: len(core.events) == 2)
+    await async_wait_until(lambda: len(core.events) == 2)
     assert core.events[1] == Tick(due)
 
 
@@ -208,7 +208,7 @@ async def test_a_wish_in_the_past_is_no_stall() -> None:
     core.wake = Millis(5)
     before = boottime_ms()
     driver.hear(WORD)
-    await until(lambda: len(core.events) == 2)
+    await async_wait_until(lambda: len(core.events) == 2)
     tick = core.events[1]
     assert isinstance(tick, Tick)
     assert before <= tick.due <= boottime_ms()
@@ -231,7 +231,7 @@ async def test_after_a_stall_what_waits_is_read_first() -> None:
     loop.add_reader(ours, read)
     theirs.send(b"x")
     time.sleep(0.2)  # Nobody schedules us.
-    await until(lambda: any(isinstance(event, Tick) for event in core.events))
+    await async_wait_until(lambda: any(isinstance(event, Tick) for event in core.events))
     loop.remove_reader(ours)
     ours.close()
     theirs.close()

@@ -16,9 +16,9 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.had import foreign
 from hadelect.had.foreign import ForeignWatch, find_foreign
 from tests import needs
-from tests.had import members
 from tests.ordinary_user import set_uid_program, users_container, users_process
-from tests.processes import ROOT, SHEBANG, configure, processes, until
+from tests.processes import ROOT, SHEBANG, configure, processes
+from tests.waiting import async_wait_until, wait_until
 
 Start = Callable[..., int]
 NOBODY = pwd.getpwnam("nobody").pw_uid
@@ -36,7 +36,7 @@ def start() -> Iterator[Start]:
         words = tuple(map(str, words))
         running.append(subprocess.Popen(words, env=clean | environment, cwd=cwd, user=user))
         command = Path(f"/proc/{running[-1].pid}/cmdline")
-        until(lambda: str(words[-1]).encode() in command.read_bytes())
+        wait_until(lambda: str(words[-1]).encode() in command.read_bytes())
         return running[-1].pid
 
     yield go
@@ -96,7 +96,7 @@ def test_not_what_hadelect_has_started(start: Start, slurmctld: Path) -> None:
 def test_not_in_a_container(start: Start, slurmctld: Path) -> None:
     """Another PID namespace is another machine's business."""
     start("unshare", "--pid", "--fork", "--kill-child", slurmctld, "600")
-    until(lambda: any(words[0] == bytes(slurmctld) for _, words in processes("cmdline")))
+    wait_until(lambda: any(words[0] == bytes(slurmctld) for _, words in processes("cmdline")))
     assert found(slurmctld) == 0
 
 
@@ -119,7 +119,7 @@ def test_a_script(start: Start, tmp_path: Path, first: str) -> None:
     start(other, "x")
     assert found(script) == 0
     pid = start(script, "y")
-    until(lambda: found(script) == pid)  # `env` has to run first.
+    wait_until(lambda: found(script) == pid)  # `env` has to run first.
 
 
 @pytest.mark.parametrize("body", ["", "cd /"])
@@ -136,7 +136,7 @@ def test_a_script_typed_with_a_relative_path(start: Start, tmp_path: Path, typed
 
 
 def stopped(pid: int) -> int:
-    until(lambda: "State:\tT" in Path(f"/proc/{pid}/status").read_text())
+    wait_until(lambda: "State:\tT" in Path(f"/proc/{pid}/status").read_text())
     return pid
 
 
@@ -281,7 +281,7 @@ async def test_a_witness_looks_too(start: Start, slurmctld: Path, tmp_path: Path
     config, heard = witness(tmp_path, slurmctld), []
     pid = start(slurmctld, "600")
     watch = ForeignWatch(lambda: config, heard.append)
-    await members.until(lambda: watch.look() or heard)
+    await async_wait_until(lambda: watch.look() or heard)
     assert f"slurmctld runs on 127.0.0.1:51453 with pid {pid}" in str(heard[0])
 
 

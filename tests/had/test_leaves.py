@@ -31,7 +31,7 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.history.history_file import History
 from hadelect.log import QUEUED, Log, opened
 from hadelect.supervisor.linux import Notifier
-from tests.processes import until
+from tests.waiting import wait_until
 
 A, B, C = Name("cm1:1"), Name("cm2:1"), Name("cm3:1")
 RULES = Rules(A, Identity("pool", (A, B, C), (), Arbitration.MAJORITY, "NEGOTIATOR"))
@@ -170,7 +170,7 @@ def test_a_full_disk_costs_only_what_has_no_room(tmp_path: Path) -> None:
     path.symlink_to("/dev/full")
     log = Log(LogSpec(path=path), "cm1:1")
     log.info("the first")
-    until(lambda: log.trouble)
+    wait_until(lambda: log.trouble)
     assert f"{path} cannot be written: No space left on device" in log.trouble
     for _ in range(QUEUED + 50):
         log.info("another")
@@ -178,7 +178,7 @@ def test_a_full_disk_costs_only_what_has_no_room(tmp_path: Path) -> None:
     assert lost >= 50
     assert log.trouble.endswith(f"; lines lost: {lost}; make room")
     path.unlink()  # Somebody makes room.
-    until(lambda: not log.trouble)
+    wait_until(lambda: not log.trouble)
     written(log)
     first, recovered, *others = path.read_text().splitlines()
     assert first.endswith("cm1:1 the first")
@@ -196,7 +196,7 @@ def test_a_disk_that_stays_full_holds_up_no_end(tmp_path: Path) -> None:
     log = Log(LogSpec(path=path), "cm1:1")
     for _ in range(3):
         log.info("lost")
-    until(lambda: log.trouble)
+    wait_until(lambda: log.trouble)
     written(log)
     assert not log._writer.is_alive()
 
@@ -209,9 +209,9 @@ def test_what_waits_goes_where_a_reload_points(tmp_path: Path) -> None:
     log = Log(LogSpec(path=full), "cm1:1")
     for text in ("first", "second"):
         log.info(text)
-    until(lambda: log.trouble)
+    wait_until(lambda: log.trouble)
     log.reopen(opened(LogSpec(path=other)), debug=False)
-    until(lambda: not log.trouble)
+    wait_until(lambda: not log.trouble)
     written(log)
     told = [line.split()[-1] for line in other.read_text().splitlines() if "warning" not in line]
     assert told == ["first", "second"]

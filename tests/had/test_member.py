@@ -31,7 +31,8 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.configs import replicating
-from tests.had.members import DEADLINE, Running, agreed, led, pool_of, until
+from tests.had.members import DEADLINE, Running, agreed, led, pool_of
+from tests.waiting import async_wait_until
 
 DICE = random.Random(51450)
 
@@ -63,9 +64,9 @@ async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
     """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
     async with pool_of(tmp_path) as pool:
         leader = await led(pool)
-        await until(lambda: leader.supervisor.extends > 3)
+        await async_wait_until(lambda: leader.supervisor.extends > 3)
         assert [r.supervisor.running is not None for r in pool] == [r is leader for r in pool]
-        await until(lambda: all(len(r.supervisor.peers) == 2 for r in pool))
+        await async_wait_until(lambda: all(len(r.supervisor.peers) == 2 for r in pool))
 
 
 @pytest.mark.ci
@@ -80,13 +81,15 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
         await led([running])
         history, log = running.config.state_dir / "history", running.config.log.path
         warning = f"{history} cannot be written: No space left on device"
-        await until(lambda: any(warning in words for words in running.member.status().warnings))
+        await async_wait_until(
+            lambda: any(warning in words for words in running.member.status().warnings)
+        )
         assert log is not None
         history.unlink()
-        await until(
+        await async_wait_until(
             lambda: f"warning: {history} can be written again; lines lost: 0" in log.read_text()
         )
-        await until(lambda: '"role":"LEADER"' in history.read_text())
+        await async_wait_until(lambda: '"role":"LEADER"' in history.read_text())
         assert not running.member.status().warnings
         assert running.member.http_port
 
@@ -102,7 +105,7 @@ async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
 
 
 async def led_by_one(pool: list[Running]) -> None:
-    await until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
+    await async_wait_until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
 
 
 @pytest.mark.full
@@ -164,8 +167,8 @@ async def test_full_debug_says_every_step(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 2, change) as pool:
         await led(pool)
         log, quiet = (running.config.state_dir / "log" for running in pool)
-        await until(lambda: f"hears {pool[1].name}: " in log.read_text())
-        await until(lambda: f"; tells {pool[1].name}: " in log.read_text())
+        await async_wait_until(lambda: f"hears {pool[1].name}: " in log.read_text())
+        await async_wait_until(lambda: f"; tells {pool[1].name}: " in log.read_text())
         assert "hears" not in quiet.read_text()
 
 
@@ -220,7 +223,7 @@ async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> N
         assert reply.ok, reply.text
         assert (await led(pool)) is to
         history = leader.config.state_dir / "history"
-        await until(lambda: "kernel update (ann)" in history.read_text())
+        await async_wait_until(lambda: "kernel update (ann)" in history.read_text())
         assert '"operator":"ann"' in history.read_text()
 
 
@@ -243,7 +246,9 @@ async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None
         state = leader.member.driver.state
         assert (state.role, state.term, state.exits) == (Role.LEADER, term, ())
         history = leader.config.state_dir / "history"
-        await until(lambda: "restarts NEGOTIATOR: new arguments (ann)" in history.read_text())
+        await async_wait_until(
+            lambda: "restarts NEGOTIATOR: new arguments (ann)" in history.read_text()
+        )
 
 
 def replicates(config: Config) -> Config:
@@ -259,7 +264,7 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
     async with pool_of(tmp_path, 2, replicates) as pool:
         for running in pool:
             driver = running.member.driver
-            await until(lambda d=driver: "does not answer" in str(d.state.replica))  # type: ignore[misc]
+            await async_wait_until(lambda d=driver: "does not answer" in str(d.state.replica))  # type: ignore[misc]
             driver.hear(ReplicaChanged(copy))
         leader = await led(pool)
         other = next(r for r in pool if r is not leader)
@@ -275,7 +280,7 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
                 assert "cannot connect: no answer" in refused.text
             monkeypatch.setattr(commands, "RESTART_SECONDS", DEADLINE)
             answer = asyncio.ensure_future(stub.Handover(request))
-            await until(lambda: driver._waiters)
+            await async_wait_until(lambda: driver._waiters)
             driver.hear(ReplicaChanged(copy))
             assert (await answer).ok
 
@@ -303,10 +308,10 @@ async def test_drain_of_another_member(tmp_path: Path) -> None:
         async with unix(asked) as channel:
             reply = await ControlStub(channel).Drain(DrainRequest(member=leader.name))
         assert reply.ok, reply.text
-        await until(lambda: leader.role is not Role.LEADER)
+        await async_wait_until(lambda: leader.role is not Role.LEADER)
         others = [r for r in pool if r is not leader]
         await led_by_one(others)
-        await until(lambda: any(row.drained for row in asked.member.status().members))
+        await async_wait_until(lambda: any(row.drained for row in asked.member.status().members))
 
 
 async def test_a_deleted_control_socket_is_made_again(
@@ -318,7 +323,7 @@ async def test_a_deleted_control_socket_is_made_again(
         socket = alone.member.config.control_socket
         for _ in range(2):
             socket.unlink()
-            await until(socket.is_socket)
+            await async_wait_until(socket.is_socket)
             async with unix(alone) as channel:
                 stub = ControlStub(channel)
                 reply = await stub.Drain(DrainRequest(undrain=True), wait_for_ready=True)
@@ -347,14 +352,14 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
                 while (await asyncio.wait_for(call.read(), DEADLINE)).leader in ("", leader.name):
                     pass
                 call.cancel()
-        await until(lambda: len(watched.member.watchers) == 0)
+        await async_wait_until(lambda: len(watched.member.watchers) == 0)
 
 
 @pytest.mark.ci
 async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as (running,):
         await led([running])
-        await until(lambda: running.member.driver.state.controllee.pid)
+        await async_wait_until(lambda: running.member.driver.state.controllee.pid)
         _, watcher = running.member.watchers.take()
         await watcher.next()
         running.member.hear(ServiceChanged(ServiceReport(faults=("no job starts",))))
@@ -411,7 +416,7 @@ async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
                 await asyncio.to_thread(pour, str(leader.config.control_socket), data)
                 assert leader.member.http_port
                 await asyncio.to_thread(pour, ("127.0.0.1", leader.member.http_port), data)
-        await until(lambda: leader.counted("refused") >= len(JUNK))
+        await async_wait_until(lambda: leader.counted("refused") >= len(JUNK))
         assert (await led(pool)) is leader
         assert leader.member.driver.state.term == term
 
@@ -436,7 +441,7 @@ async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path
                     grpc.StatusCode.INVALID_ARGUMENT,
                     grpc.StatusCode.RESOURCE_EXHAUSTED,
                 )
-        await until(lambda: leader.counted("refused") >= before + 2)
+        await async_wait_until(lambda: leader.counted("refused") >= before + 2)
         assert (await led(pool)) is leader
 
 

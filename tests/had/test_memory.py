@@ -8,14 +8,15 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.processes import children, completed, processes, script, until
+from tests.processes import children, completed, processes, script
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 
 
 def parts_of_leader(had):
     """Wait for the scheduler. Return the pids of supervisor, daemon, init and scheduler."""
-    until(lambda: had.says("NEGOTIATOR runs"), otherwise=had.log.read_text)
+    wait_until(lambda: had.says("NEGOTIATOR runs"), otherwise=had.log.read_text)
     daemon, *others = children(had.process.pid)
     (init,) = [
         pid for pid, name in processes("comm") if pid in others and name == [b"hadelect-init\n"]
@@ -76,4 +77,4 @@ def test_only_had_gets_a_lower_oom_score(had):
     had.run([*with_score, *had.part("hadelect.supervisor", "--")])
     scores = [int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in parts_of_leader(had)]
     assert scores == [50, 50, 50, 950]
-    until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))
+    wait_until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))

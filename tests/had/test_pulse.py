@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.had import driver
 from hadelect.had.driver import Pulse
-from tests.had.members import until
+from tests.waiting import async_wait_until
 
 
 async def test_without_ticks() -> None:
@@ -15,7 +15,7 @@ async def test_without_ticks() -> None:
     looks: list[int] = []
     pulse = Pulse(lambda: looks.append(1), seconds=0.001)
     pulse.beat()
-    await until(lambda: len(looks) >= 3)
+    await async_wait_until(lambda: len(looks) >= 3)
     pulse.stop()
     assert pulse.beats
 
@@ -43,6 +43,6 @@ async def test_a_loop_that_stands_still(monkeypatch: pytest.MonkeyPatch) -> None
     with ThreadPoolExecutor(1) as other:
         while other.submit(lambda: pulse.beats).result():  # Blocks the loop on purpose.
             pass
-    await until(lambda: pulse.beats)
+    await async_wait_until(lambda: pulse.beats)
     pulse.stop()
     assert warnings[0].startswith("this daemon did not run for 0.")

@@ -12,9 +12,9 @@ from hadelect.state_dir.record_codec import decode
 from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
 from tests.had.had import Had
-from tests.had.members import until
 from tests.ports import free_ports
 from tests.processes import children, completed
+from tests.waiting import async_wait_until
 
 
 def in_force(had: Had) -> tuple[str, ...]:
@@ -55,7 +55,7 @@ def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
 async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
     """Also while that one's daemon has crashed: its supervisor starts another. Its list stays."""
     had.start()
-    await until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
     other_list(had)
     done = completed(had.command("--reset-membership"))
     assert (done.returncode, done.stdout) == (78, "")
@@ -74,7 +74,7 @@ async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     store.close(60)
     other = other_list(had)
     had.start()
-    await until(lambda: had.says(f"hadelect.conf lists {me} {other}. To use the list"))
+    await async_wait_until(lambda: had.says(f"hadelect.conf lists {me} {other}. To use the list"))
     had.process.terminate()
     assert had.ends() == 0
 
@@ -100,11 +100,11 @@ async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(path)
         supervisor = had.run(had.command("--reset-membership"), NOTIFY_SOCKET=path).pid
-        await until(lambda: had.says("PASSIVE (was PRE)"))
+        await async_wait_until(lambda: had.says("PASSIVE (was PRE)"))
         assert had.says(f"the list of members in use is now {me} {other}")
         had.config.write_text(had.config.read_text().replace(f", {other}", ""))
         os.kill(children(supervisor)[0], signal.SIGKILL)
-        await until(lambda: in_force(had) == (me,))
+        await async_wait_until(lambda: in_force(had) == (me,))
         had.process.terminate()
         assert had.ends() == 0
     assert in_force(had) == (me,)

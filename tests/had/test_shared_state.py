@@ -11,7 +11,8 @@ from hadelect.config.model import ActionSpec
 from hadelect.core.frozen import replace
 from hadelect.had import shared_state
 from hadelect.had.shared_state import MOST_DIRECTORIES, refresh
-from tests.had.members import DEADLINE, pool_of, until
+from tests.had.members import DEADLINE, pool_of
+from tests.waiting import async_wait_until
 
 
 @pytest.fixture
@@ -75,10 +76,10 @@ async def test_the_start_waits_for_the_file_server_but_had_does_not(tmp_path, mo
 
     monkeypatch.setattr(os, "open", slow)
     async with pool_of(tmp_path, 1, partial(replace, state_files=(state,))) as (only,):
-        await until(asked.is_set)
+        await async_wait_until(asked.is_set)
         assert not only.supervisor.running
         answers.set()
-        await until(lambda: only.supervisor.running)
+        await async_wait_until(lambda: only.supervisor.running)
 
 
 @pytest.mark.ci
@@ -86,5 +87,5 @@ async def test_a_hook_does_not_replace_the_check_of_the_mount(tmp_path) -> None:
     hooks = (("HAD_PRE_START", ActionSpec("HAD_PRE_START", ("/bin/true",), 10)),)
     configured = partial(replace, state_mounts=(tmp_path,), actions=hooks)
     async with pool_of(tmp_path, 1, configured) as (only,):
-        await until(lambda: f"{tmp_path} is not mounted" in str(only.member.status()))
+        await async_wait_until(lambda: f"{tmp_path} is not mounted" in str(only.member.status()))
         assert not only.supervisor.running

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from hadelect.history.history_file import History
-from tests.processes import until
+from tests.waiting import wait_until
 
 
 @pytest.mark.ci
@@ -15,7 +15,7 @@ def test_the_last_line_is_synced_although_no_other_one_follows(tmp_path, monkeyp
     history = History(tmp_path / "history", 0)
     try:
         history.append({"because": "it has ended"})
-        until(lambda: b'{"because":"it has ended"}\n' in synced)
+        wait_until(lambda: b'{"because":"it has ended"}\n' in synced)
     finally:
         history.close()
 
@@ -26,4 +26,4 @@ def test_the_last_line_is_synced_when_the_daemon_ends(tmp_path, monkeypatch):
     history = History(tmp_path / "history", 0)
     history.append({"because": "it has ended"})
     history.close()
-    until(lambda: b'{"because":"it has ended"}\n' in synced)
+    wait_until(lambda: b'{"because":"it has ended"}\n' in synced)

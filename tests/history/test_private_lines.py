@@ -28,9 +28,10 @@ from hadelect.history.history_file import (
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.certificates import certify
-from tests.had.members import DEADLINE, Running, led, pool_of, until
+from tests.had.members import DEADLINE, Running, led, pool_of
 from tests.had.test_member import get, unix
 from tests.processes import configure
+from tests.waiting import async_wait_until
 
 LOST = logged(Kind.JOB_LOST, job=7, user="alice", directory="/alice/dir", script="/alice/run")
 
@@ -60,7 +61,7 @@ async def lose_a_job(pool: list[Running]) -> Running:
     leader.member.hear(ServiceLogged(LOST, warning=True))
     for name in ("history", "log"):
         path = leader.config.state_dir / name
-        await until(lambda path=path: "job 7 is lost" in path.read_text())
+        await async_wait_until(lambda path=path: "job 7 is lost" in path.read_text())
     return leader
 
 

@@ -15,9 +15,10 @@ import sys
 from pathlib import Path
 
 from tests.e2e.host import CONSOLE_SCRIPT, HTTP_PORT, Host, Part, environment, socket_to
-from tests.e2e.lab import STARTS, Lab, Pool, until
+from tests.e2e.lab import STARTS, Lab, Pool
 from tests.e2e.replicas import replicating
 from tests.interface.listing import Listing
+from tests.waiting import wait_until
 
 POOL = Pool("majority", witnesses=1)
 HISTORY_WITH_A_LOSS = Path(__file__).parents[1] / "formats/0.4.0/history-loss"
@@ -128,7 +129,7 @@ class User:
 
     def waits_for(self, code: int, host: Host) -> None:
         """Wait until `status` exits with this code."""
-        until(
+        wait_until(
             lambda: self.run(host, "status").returncode == code,
             2 * STARTS,
             lambda: self.run(host, "status").stdout,

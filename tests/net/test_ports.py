@@ -15,8 +15,8 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.ports import ListenAddress, udp_socket
 from hadelect.net.transport import AddressBook, Resolver
 from hadelect.supervisor import death_notice
-from tests.had.members import until
 from tests.ports import free_ports
+from tests.waiting import async_wait_until
 
 
 class End:
@@ -62,10 +62,10 @@ async def test_a_probe_and_its_answer_arrive(ends: tuple[End, End]) -> None:
     one, two = ends
     a, b = (Name(f"127.0.0.1:{end.port}") for end in ends)
     one.datagrams.send(SendDatagram(b, Probe(Term(64), Millis(5))))
-    await until(lambda: two.heard)
+    await async_wait_until(lambda: two.heard)
     assert two.heard == [Received(a, Probe(Term(64), Millis(5)))]
     two.datagrams.send(SendDatagram(a, ProbeReply(Millis(5), Term(64))))
-    await until(lambda: one.heard)
+    await async_wait_until(lambda: one.heard)
     assert one.heard == [Received(b, ProbeReply(Millis(5), Term(64)))]
 
 
@@ -74,7 +74,7 @@ async def test_a_death_notice_is_heard(ends: tuple[End, End]) -> None:
     one, two = ends
     leader = Name(f"127.0.0.1:{two.port}")
     pour(one, death_notice.released("pool", leader, 65, "ab" * 32))
-    await until(lambda: one.heard)
+    await async_wait_until(lambda: one.heard)
     assert one.heard == [DeathNotice(DeathProof(Term(65), leader, "ab" * 32))]
 
 
@@ -99,7 +99,7 @@ async def test_junk_is_counted_and_nothing_else(ends: tuple[End, End]) -> None:
     ]
     for data in junk:
         pour(one, data)
-    await until(lambda: one.refused() == len(junk))
+    await async_wait_until(lambda: one.refused() == len(junk))
     assert one.heard == []
 
 

@@ -9,7 +9,7 @@ from hadelect.config.model import Address
 from hadelect.core.vocabulary import Name
 from hadelect.net import transport as resolver_module
 from hadelect.net.transport import AddressBook, Endpoint, Resolver, Unresolvable
-from tests.had.members import until
+from tests.waiting import async_wait_until
 
 CM1 = Address("cm1:51450", "cm1", 51450)
 NAME = Name("cm1:51450")
@@ -55,7 +55,7 @@ async def test_a_hung_resolver_costs_its_time_limit_once() -> None:
     for _ in range(3):
         with pytest.raises(Unresolvable, match="no answer within 0.05 s"):
             await resolver.resolve("cm1", 0.05)
-    await until(lambda: system.asked)
+    await async_wait_until(lambda: system.asked)
     assert system.asked == 1
     system.answers.set()
     assert await resolver.resolve("cm1", 5) == ("10.0.0.1",)
@@ -148,7 +148,7 @@ async def test_all_peers_are_known_soon_after_the_start() -> None:
     cm2 = Address("cm2:1", "cm2", 1)
     book = AddressBook((CM1, cm2), Resolver(look), lambda: None)
     keeping = asyncio.create_task(book.keep())
-    await until(lambda: book.endpoint(NAME))
+    await async_wait_until(lambda: book.endpoint(NAME))
     assert book.endpoint(Name("cm2:1")) is None
     assert not keeping.done()
     keeping.cancel()

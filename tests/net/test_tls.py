@@ -26,8 +26,9 @@ from hadelect.replication.daemon import daemon
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating
-from tests.had.members import Running, addresses, config_of, led, pool_of, until
+from tests.had.members import Running, addresses, config_of, led, pool_of
 from tests.had.test_member import unix
+from tests.waiting import async_wait_until
 
 
 @pytest.mark.full
@@ -78,7 +79,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
     await junior.start()
     log = senior.config.log.path
     assert log is not None
-    await until(lambda: "its certificate is for cm9.example" in log.read_text())
+    await async_wait_until(lambda: "its certificate is for cm9.example" in log.read_text())
     assert not senior.member.peers.link(senior.member.rules.peers[0]).session
     await junior.vanish()
     await senior.vanish()
@@ -97,11 +98,11 @@ async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
     log = first.config.log.path
     assert log is not None
     await first.start()
-    await until(lambda: "is not connected: connection refused" in log.read_text())
+    await async_wait_until(lambda: "is not connected: connection refused" in log.read_text())
     await second.start()
-    await until(lambda: "is not connected: TLS handshake failed" in log.read_text())
+    await async_wait_until(lambda: "is not connected: TLS handshake failed" in log.read_text())
     handshake = "is not connected: TLS handshake"
-    await until(lambda: handshake in " ".join(first.member.status().warnings))
+    await async_wait_until(lambda: handshake in " ".join(first.member.status().warnings))
     await first.vanish()
     await second.vanish()
 
@@ -317,7 +318,7 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
         running.member.reload("SIGHUP")
         log = running.config.log.path
         assert log is not None
-        await until(lambda: "chmod o=" in log.read_text())
+        await async_wait_until(lambda: "chmod o=" in log.read_text())
 
 
 # --- the end in sight ---
@@ -375,7 +376,7 @@ async def test_the_log_has_the_end_once_a_day_and_status_has_it_until_it_is_rene
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         log = running.config.log.path
         assert log is not None
-        await until(lambda: "expires in 1 day (" in log.read_text())
+        await async_wait_until(lambda: "expires in 1 day (" in log.read_text())
         (said,) = [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]
         assert "expires in 1 day (" in said
         assert running.prepared.tls is not None

@@ -5,12 +5,12 @@ import re
 import time
 from collections.abc import Iterator
 
-from tests.e2e.lab import until
 from tests.real import firewall
 from tests.real.get_htcondor import open_ports
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+from tests.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "cm3", "submit")
 CONFIG = "/etc/condor/config.d"
@@ -115,7 +115,7 @@ class Pool:
         def found() -> Machine | None:
             return next((at for _, at in self.matches[seen:] if at is not besides), None)
 
-        return until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
+        return wait_until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
 
     def startd_waited(self) -> int:
         """Return for how many seconds the startd has freed no slot, as limits.md explains."""

@@ -8,12 +8,12 @@ import re
 import shlex
 from collections.abc import Collection, Sequence
 
-from tests.e2e.lab import until
 from tests.real import firewall, manual
 from tests.real.batch import Batch, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.manual import among
+from tests.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")
 CONFIG = "/etc/condor/config.d"
@@ -261,4 +261,4 @@ class Schedd(Batch):
             self.tidy_up()
             return self.login.sh(f"{slots}; ({running}) | grep ^judged || true; sleep 1")
 
-        until(lambda: not stuck(), 120, lambda: f"nobody has named {stuck()}")
+        wait_until(lambda: not stuck(), 120, lambda: f"nobody has named {stuck()}")

@@ -12,8 +12,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.e2e.lab import until
 from tests.real.machines import ENVIRONMENT, SUBNET, Machine, Site, run
+from tests.waiting import wait_until
 
 JUDGE = f"{SUBNET}.254"
 SECOND_CARD, SECOND_ADDRESS = "watch", "10.0.1.1"
@@ -78,7 +78,7 @@ class Guest(Machine):
             run(*self._enter, "ip", "address", "add", f"{address}/24", "dev", card)
         disk = self.home / "nbd"
         self._start("qemu-nbd", "--format=raw", "--cache=unsafe", f"--socket={disk}", "disk.img")
-        until(disk.exists, 60, self._console)
+        wait_until(disk.exists, 60, self._console)
         self.init = self._start(
             "qemu-system-x86_64",
             *("-nodefaults", "-display", "none", "-monitor", "stdio", "-serial", "file:console"),
@@ -114,7 +114,7 @@ class Guest(Machine):
             assert all(one.poll() is None for one in self._processes.values()), self._console()
             return self.tried("true").returncode == 0
 
-        until(answers, SLOW_SECONDS, self._console)
+        wait_until(answers, SLOW_SECONDS, self._console)
         self.sh("swapon /swap; modprobe 9pnet_virtio; mount -t 9p shared /shared")
 
     def _order(self, command: str) -> None:

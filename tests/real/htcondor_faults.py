@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.schema import LONG_LEASE
-from tests.e2e.lab import until
 from tests.real import get_htcondor, manual
 from tests.real.faults import Faults, is_degraded, takes_over
 from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd, submit_dag
 from tests.real.judge import Judge, Outage
 from tests.real.machines import Machine, Site, on_all, power_cut
+from tests.waiting import wait_until
 
 REPLICATED = "--members cm1,cm2 --witness login --address 10.0.0.100/24"
 FAULTS = Faults()
@@ -84,7 +84,7 @@ class Dags:
         self._schedd.login.wait_for(f"grep 'STARTING UP' /shared/alice/{name}.dag.dagman.out")
 
     def finish(self) -> None:
-        until(self.have_ended, 180, self._unfinished)
+        wait_until(self.have_ended, 180, self._unfinished)
         print(f"{self.succeeded} DAGs have succeeded; {self._aborted.total()} were submitted again")
 
     def _unfinished(self) -> str:
@@ -151,7 +151,7 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
 def is_replaced(machine: Machine, program: str, signal: str) -> None:
     pids = set(machine.pids_of(program))
     machine.sh(f"pkill -{signal} -x {program[:15]}")
-    until(lambda: not pids & set(machine.pids_of(program)), 75, lambda: "it is not restarted")
+    wait_until(lambda: not pids & set(machine.pids_of(program)), 75, lambda: "it is not restarted")
 
 
 # --- Machines ---

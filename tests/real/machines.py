@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.e2e.lab import until
+from tests.waiting import wait_until
 
 DOMAIN = "example.org"
 SUBNET = "10.0.0"
@@ -122,7 +122,7 @@ class Machine:
                 stderr=console,
                 start_new_session=True,
             )
-        self.init = until(self._find_init, BOOT_SECONDS, (self.home / "console").read_text)
+        self.init = wait_until(self._find_init, BOOT_SECONDS, (self.home / "console").read_text)
         self.exits.touch()
         self.sh(f"python3 -Sc '{ACCOUNT}' /shared/{self.exits.name}")
         self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
@@ -183,7 +183,7 @@ class Machine:
         run("ip", "netns", "delete", self._namespace)
         run("find", self.cgroup, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")
         image = self.home / "disk.img"
-        until(lambda: not run("losetup", "-j", image), 60, lambda: f"{image} is still in use")
+        wait_until(lambda: not run("losetup", "-j", image), 60, lambda: f"{image} is still in use")
 
     # -- inside ----------------------------------------------------------------------------------
 
@@ -219,7 +219,7 @@ class Machine:
         def succeeds() -> bool:
             return self.tried(f"{{ {script}; }} || {{ sleep 0.5; false; }}").returncode == 0
 
-        until(succeeds, seconds, lambda: f"{self}# {script}\n{self.tried(script).stdout}")
+        wait_until(succeeds, seconds, lambda: f"{self}# {script}\n{self.tried(script).stdout}")
 
     def open_files(self, program: str) -> int:
         """The soft limit of its oldest process."""

@@ -22,10 +22,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.schema import LONG_LEASE, SHORT_OUTAGE
-from tests.e2e.lab import until
 from tests.real.disturbances import HAS_HADELECT, LAST_JOBS_SECONDS, RUNS, first_process, job
 from tests.real.machines import Machine
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+from tests.waiting import wait_until
 
 TRIALS = range(5)
 RECOVERY_SECONDS = 120
@@ -106,7 +106,9 @@ class Stream:
             ThreadPoolExecutor(MOST_COMMANDS) as threads,
             repeated(begin_one, self.queue.pause),
         ):
-            until(lambda: len(self.held) >= HELD_JOBS, RECOVERY_SECONDS, lambda: "no job is held")
+            wait_until(
+                lambda: len(self.held) >= HELD_JOBS, RECOVERY_SECONDS, lambda: "no job is held"
+            )
             self.seconds_until_served(0)
             time.sleep(random.uniform(2, 5))
             yield
@@ -150,7 +152,7 @@ class Stream:
         def ends() -> list[float]:
             return [ended for began, ended in self.accepted[:] if began > since]
 
-        return min(until(ends, RECOVERY_SECONDS, lambda: "no job is accepted")) - since
+        return min(wait_until(ends, RECOVERY_SECONDS, lambda: "no job is accepted")) - since
 
     def _written(self, name: str) -> list[str]:
         path = self._runs / name

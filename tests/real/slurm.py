@@ -4,10 +4,10 @@ import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.batch import Batch
 from tests.real.machines import Site, on_all
+from tests.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"
@@ -131,7 +131,7 @@ class Cluster(Batch):
             time.sleep(12)
             return used() - before < 1.5
 
-        until(rest, 240, lambda: "the replication daemons do not come to rest")
+        wait_until(rest, 240, lambda: "the replication daemons do not come to rest")
 
     def runs(self, name: str) -> None:
         """The job has its whole script."""

@@ -6,7 +6,6 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests.e2e.lab import until
 from tests.real import manual, slurm_site
 from tests.real.faults import Faults, is_degraded, takes_over
 from tests.real.judge import Job, Judge, Outage
@@ -15,6 +14,7 @@ from tests.real.manual import all_ok
 from tests.real.slurm import STATE, Cluster
 from tests.real.slurm_report import Report
 from tests.real.watch import repeated
+from tests.waiting import wait_until
 
 GHOST_AGE = 20  # Seconds after its start by which a job of the judge has ended, with its Prolog.
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
@@ -170,7 +170,7 @@ def deadlock(judge, leader, standby):
     leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox slurmctld)) -gt 10")  # It has answered.
     (pid,) = leader.pids_of("slurmctld")
     run("gdb", "--batch", "--pid", pid, "-ex", "call (void) assoc_mgr_lock({2, 2, 2, 2, 2, 2, 2})")
-    until(lambda: pid not in leader.pids_of("slurmctld"), 300, lambda: "it is not restarted")
+    wait_until(lambda: pid not in leader.pids_of("slurmctld"), 300, lambda: "it is not restarted")
     judge.is_served_again()
 
 
@@ -341,7 +341,7 @@ def wrong_owner_of_the_state(judge, leader, standby):
     (pid,) = leader.pids_of("slurmctld")
     waits = "sbatch --begin=now+5 -o /dev/null --wrap true"  # The judge's jobs may all have begun.
     leader.sh(f"{waits}; chown root: {STATE}/hash.*")
-    until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
+    wait_until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
     judge.is_served_again()
     judge.excuse_failed_starts()
 
@@ -436,7 +436,7 @@ def shutdown(judge, leader, standby):
     (pid,) = leader.pids_of("slurmctld")
     with no_loss_is_reported(judge):
         leader.sh("scontrol shutdown slurmctld")
-        until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
+        wait_until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
 
 
 @fault()

@@ -5,8 +5,8 @@ import re
 import time
 from collections.abc import Callable
 
-from tests.e2e.lab import until
 from tests.real.slurm_site import AccountedCluster
+from tests.waiting import wait_until
 
 RECORDS = "xargs -n 10000 | tr ' ' , | xargs -n 1 sacct -a -X -D -nP -o JobID,State -j"
 ACTIVE = ("PENDING", "RUNNING")
@@ -63,7 +63,7 @@ class Report:
             named = {name: {*lost, *arrays} if void[name] in ACTIVE else finished for name in void}
             return {name: void[name] for name in void.keys() - doubted if name not in named[name]}
 
-        until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
+        wait_until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
         now = self._named(last)
         gone = (*now["jobs"], *(job for job in now["finished"] if job["id"] >= first))
         assert now["incomplete"] or {job["name"] for job in gone} <= void.keys(), now

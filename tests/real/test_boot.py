@@ -6,9 +6,9 @@ import time
 import pytest
 
 from hadelect.had.boot_check import INTERVAL_SECONDS
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.machines import Site, on_all
+from tests.waiting import wait_until
 
 POOLS = {"": "hadelect", "@b": "hadelect --pool-name b"}
 SITE_UNIT = """
@@ -48,7 +48,9 @@ def advice(machine, hadelect="hadelect"):
 
 
 def wait_for_advice(machine, wanted, hadelect="hadelect"):
-    until(lambda: advice(machine, hadelect) == wanted, 60, lambda: str(advice(machine, hadelect)))
+    wait_until(
+        lambda: advice(machine, hadelect) == wanted, 60, lambda: str(advice(machine, hadelect))
+    )
 
 
 @pytest.mark.parametrize("instance", POOLS)

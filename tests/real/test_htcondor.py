@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.condor import CONFIG, NAMES, Pool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import all_ok
+from tests.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
@@ -89,7 +89,9 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
     pool.next_match(besides=pool.managers[0], seconds=300)
     settled = [[one] for one in pool.managers[1:]]  # The old negotiator may still be ending.
-    until(lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run")
+    wait_until(
+        lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run"
+    )
     last = pool.negotiators.leader()
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
     first, *rest = pool.managers
@@ -176,7 +178,7 @@ def test_the_primary_returns(pool: Pool) -> None:
     """It takes its place back, but only when its collector is full."""
     primary = pool.managers[0]
     pool.configure("HAD_USE_PRIMARY = true")
-    until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+    wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
     with story(pool, "returning primary", replaced_within=LEASE + 2):
         primary.power_off()
         pool.next_match(besides=primary)
@@ -184,11 +186,11 @@ def test_the_primary_returns(pool: Pool) -> None:
         primary.wait_for("hadelect status | grep 'the collector on cm1'")
         assert pool.next_match() is not primary
         pool.fill_collectors()
-        until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+        wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
     primary.sh(manual.typed("htcondor.md", "hadelect drain cm1"))
     pool.next_match(besides=primary)
     primary.sh(manual.typed("htcondor.md", "hadelect undrain cm1"))
-    until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+    wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
     pool.configure("HAD_USE_PRIMARY = false")
     heal(pool)
 

@@ -6,12 +6,12 @@ import time
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.faults import is_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
 from tests.real.htcondor_faults import FAULTS, again, judged_pool
 from tests.real.machines import DOMAIN, on_all
+from tests.waiting import wait_until
 
 USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
 STATUS = f"{SCHEDD} status"
@@ -164,7 +164,7 @@ def test_no_advice_kills_a_removed_or_held_job_that_saves_its_work(judge, cluste
         judge.type_advice()
         return login.tried("cat /shared/saved").stdout == "\n\n"
 
-    until(both_have_saved, 150, lambda: "a job was killed while it saved its work")
+    wait_until(both_have_saved, 150, lambda: "a job was killed while it saved its work")
     login.sh(cluster.alice(f"condor_rm {held}"))
 
 
@@ -276,7 +276,7 @@ def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
         judge.recovers(may_lose=False)
         return not blocked
 
-    until(slots_are_free, 120, lambda: "`status` does not name the slots of the dropped jobs")
+    wait_until(slots_are_free, 120, lambda: "`status` does not name the slots of the dropped jobs")
 
 
 def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.guest import JUDGE, SLOW_SECONDS, Guest
 from tests.real.machines import Machine, Site, journals_shown, on_all, run
 from tests.real.sightings import PORT, SERVICE_ADDRESS, Sightings, watched
+from tests.waiting import wait_until
 
 HERE = Path(__file__).parent
 STATE = "/var/lib/queue"
@@ -56,7 +56,7 @@ class Pool:
 
     def wait_for_run_on(self, machine: Machine) -> None:
         now = time.time()
-        until(
+        wait_until(
             lambda: all(machine.name in one.machines(now) for one in (self.runs, self.holders)),
             SLOW_SECONDS,
             lambda: f"{machine} has no scheduler, or not the service address",
@@ -99,7 +99,7 @@ class Pool:
 
     def wait_for_copy(self, source: Machine, copy: Machine) -> None:
         wanted, begin = files_on(source), time.time()
-        until(
+        wait_until(
             lambda: files_on(copy) == wanted,
             SLOW_SECONDS,
             lambda: f"these differ: {sorted(files_on(copy) ^ wanted)[:20]}",

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real.disturbances import LAST_JOBS_SECONDS
 from tests.real.get_htcondor import EVENTS, SCHEDD
 from tests.real.htcondor_disturbances import CondorUsers, users_of_a_pool
 from tests.real.judge import Judge
 from tests.real.outages import OutageStories, Queue
+from tests.waiting import wait_until
 
 EVENT = re.compile(r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n)", re.MULTILINE)
 # HTCondor does this after any crash of a schedd. docs/admin/schedd.md warns of it.
@@ -60,7 +60,9 @@ class ScheddQueue(Queue):
             Judge(self.schedd).recovers(may_lose=True)
             return not is_claimed
 
-        until(slots_are_free, LAST_JOBS_SECONDS, lambda: "`status` does not name a blocked slot")
+        wait_until(
+            slots_are_free, LAST_JOBS_SECONDS, lambda: "`status` does not name a blocked slot"
+        )
 
 
 class TestOutages(OutageStories):

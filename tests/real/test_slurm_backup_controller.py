@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real.machines import Site, on_all
 from tests.real.manual import all_ok
 from tests.real.slurm import NAMES, OLD_CONF, POOL_CONF, Cluster
 from tests.real.watch import repeated
+from tests.waiting import wait_until
 
 TRIALS = 3
 PAUSE_SECONDS = 0.25  # A new user comes so often, whether or not the last one has had an answer.
@@ -31,7 +31,7 @@ def trial(cluster: Cluster) -> tuple[float, int]:
 
     def accepts(count: int) -> None:
         wanted = len(accepted) + count
-        until(lambda: len(accepted) >= wanted, 300, lambda: "users are not served")
+        wait_until(lambda: len(accepted) >= wanted, 300, lambda: "users are not served")
 
     with ThreadPoolExecutor(1000) as users, repeated(lambda: users.submit(submit), PAUSE_SECONDS):
         accepts(random.randrange(40, 60))  # So the cut comes at any time between two saves.

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lab import until
 from tests.real.burst import Arrivals, Burst, cpu_seconds, peak_mb, pid_of_replication, script_on
 from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.manual import all_ok
 from tests.real.slurm import NAMES, POOL_CONF, SAVE_SECONDS, Cluster
 from tests.real.watch import LOOK_SECONDS, repeated
+from tests.waiting import wait_until
 
 JOBS = int(os.environ.get("JOBS") or 20_000)
 SHARES = 4  # The cost of a job is printed for each of so many parts of the burst.
@@ -59,7 +59,7 @@ def test_the_standby_keeps_up(root, package, tmp_path, quiet):
                 costs.append(
                     [cpu_seconds(pid) - was for pid, was in zip(pids, before, strict=True)]
                 )
-            until(lambda: arrivals.awaited > max(accepted), 120, lambda: str(arrivals.awaited))
+            wait_until(lambda: arrivals.awaited > max(accepted), 120, lambda: str(arrivals.awaited))
         seconds = max(accepted.values()) - min(accepted.values())
         print(f"{len(accepted)} jobs in {seconds:.0f} s; lag: {arrivals.lags(accepted)}")
         names = "slurmctld", "the leader's replication", "the standby's replication"
@@ -81,15 +81,19 @@ def stated_lag(machine: Machine, standby: Machine) -> float:
 
 def cut_power_in_a_burst(cluster: Cluster, survivors: set[int]) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    until(lambda: stated_lag(cluster.login, standby) < 1, 300, lambda: "it does not catch up")
+    wait_until(lambda: stated_lag(cluster.login, standby) < 1, 300, lambda: "it does not catch up")
     burst = Burst(cluster.login, JOBS, with_short_jobs=True)
     try:
-        until(lambda: len(burst.accepted()) > JOBS_BEFORE_CUT, 300, lambda: "no job is accepted")
+        wait_until(
+            lambda: len(burst.accepted()) > JOBS_BEFORE_CUT, 300, lambda: "no job is accepted"
+        )
         asked_at, lag = time.time(), stated_lag(cluster.login, standby)
         cut_at = time.time()
         leader.power_off()
         before = len(burst.accepted())
-        until(lambda: len(burst.accepted()) > before + 100, 120, lambda: "users are not served")
+        wait_until(
+            lambda: len(burst.accepted()) > before + 100, 120, lambda: "users are not served"
+        )
     finally:
         accepted = burst.stop()
     queue = waiting(cluster)

@@ -8,7 +8,6 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.faults import Faults, is_degraded, takes_over
 from tests.real.judge import Judge
@@ -16,6 +15,7 @@ from tests.real.machines import Machine, Site, on_all, power_cut, run
 from tests.real.manual import all_ok, among
 from tests.real.slurm_faults import LEAVE, is_refused, no_loss_is_reported
 from tests.real.torque import ADDRESS_NAME, HOME, NAMES, STATE, Cluster, installation
+from tests.waiting import wait_until
 
 REPLICATED = (
     "hadelect init --scheduler torque --members head1,head2 --witness login --address 10.0.0.100/24"
@@ -77,7 +77,7 @@ fault = FAULTS.fault
 
 
 def ends(head: Machine, pids: list[int]) -> None:
-    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, 75, lambda: "it does not end")
+    wait_until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, 75, lambda: "it does not end")
 
 
 def advice_in(machine: Machine, beginning: str) -> str:
@@ -166,7 +166,7 @@ def deadlock(judge, leader, standby):
             os.pwrite(memory.fileno(), struct.pack("i", 2), int(start, 16) + int(offset, 16))
         return leader.tried("timeout 3 qstat 0@localhost").returncode == 124
 
-    until(is_locked, 30, lambda: "its jobs are not locked")
+    wait_until(is_locked, 30, lambda: "its jobs are not locked")
     leader.wait_for("hadelect status | grep '^degraded.*`hadelect restart`'", 660)
     assert min(pids) in leader.pids_of("pbs_server")
     leader.sh("hadelect restart")

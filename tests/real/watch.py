@@ -6,8 +6,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-from tests.e2e.lab import until
 from tests.real.machines import Machine
+from tests.waiting import wait_until
 
 LOOK_SECONDS = 0.02
 RECORD = struct.Struct("48x16s")  # A struct acct_v3, of which we need only the command's name.
@@ -66,7 +66,7 @@ class Schedulers:
             self.overlaps.append(f"{time.strftime('%X')}: {' and '.join(map(str, found))}")
 
     def leader(self, seconds: float = 120) -> Machine:
-        return until(self.running, seconds, lambda: f"no {self.program} runs")[0]
+        return wait_until(self.running, seconds, lambda: f"no {self.program} runs")[0]
 
     def standbys(self) -> list[Machine]:
         leader = self.leader()
@@ -83,7 +83,7 @@ class Schedulers:
 
         with repeated(look, LOOK_SECONDS / 2):
             yield
-            until(lambda: not seen[-1][1], 120, lambda: f"{self.program} has not moved")
+            wait_until(lambda: not seen[-1][1], 120, lambda: f"{self.program} has not moved")
         began = min(at for at, is_old in seen if not is_old)
         gaps.append(began - max(at for at, is_old in seen if is_old))
 

@@ -28,10 +28,11 @@ from hadelect.replication.files.manifest import BlockRef, EntryChange
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.threads import in_a_thread
-from tests.had.members import addresses, config_of, until
+from tests.had.members import addresses, config_of
 from tests.replication import small_policy
+from tests.waiting import async_wait_until
 
-__all__ = ["Had", "Running", "Settings", "addresses", "pool", "running", "until"]
+__all__ = ["Had", "Running", "Settings", "addresses", "pool", "running"]
 
 Settings = dict[str, Any]
 
@@ -151,7 +152,7 @@ async def pool(
             for found in (config(members, place, daemons, home) for place in range(count))
         ]
     ) as found:
-        await until(lambda: all(joined(one) for one in found))
+        await async_wait_until(lambda: all(joined(one) for one in found))
         yield found
 
 
@@ -207,5 +208,5 @@ class Had:
         await self.say(told=pb.Told(leader=me, term=term, leads=True, started=True))
 
     async def hears(self, holds: Callable[[pb.ToHad], bool]) -> pb.ToHad:
-        await until(lambda: any(holds(word) for word in self.heard))
+        await async_wait_until(lambda: any(holds(word) for word in self.heard))
         return next(word for word in self.heard if holds(word))

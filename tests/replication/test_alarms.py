@@ -13,9 +13,10 @@ from hadelect.core.replication.versions import BreakCause, as_break, continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.store.restorations import position_of
-from tests.replication.daemons import Running, addresses, config, pool, running, until
+from tests.replication.daemons import Running, addresses, config, pool, running
 from tests.replication.test_fetch_copy import files_of, name_of
 from tests.replication.test_state import done, typed
+from tests.waiting import async_wait_until
 
 
 def put(one: Running, copy: str, content: bytes) -> None:
@@ -60,8 +61,8 @@ async def test_a_head_node_that_was_off_ends_only_the_answered_alarm(tmp_path: P
         for name, like in (("equal", "equal"), ("differs", "equal"), ("later", "equal")):
             shutil.copytree(files_of(one, like), aside / name / "0.live1")
         async with running(second, policy) as other:
-            await until(lambda: not alarms(other)["equal"])
-            await until(lambda: len(other.daemon.driver.replica.warnings) == 2)
+            await async_wait_until(lambda: not alarms(other)["equal"])
+            await async_wait_until(lambda: len(other.daemon.driver.replica.warnings) == 2)
             assert alarms(other) == {"equal": False, "differs": True, "later": True}
             assert (files_of(other, "equal") / "job").read_bytes() == b"equal"
 

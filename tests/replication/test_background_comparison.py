@@ -13,9 +13,10 @@ from hadelect.replication.files import file_tree
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import inotify, watches
-from tests.replication.daemons import Had, pool, until
+from tests.replication.daemons import Had, pool
 from tests.replication.journal_writer import NAME, counted_reads, flip
 from tests.replication.machines import Member, compare, fill, follow, same, send, tree
+from tests.waiting import async_wait_until
 
 Pair = tuple[Member, Member]
 CHANGES: dict[str, Callable[[Path], object]] = {
@@ -206,9 +207,9 @@ async def test_the_daemon_copies_what_it_finds(tmp_path: Path, monkeypatch) -> N
     async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
         (leader.root / "file").write_bytes(b"old")
         await had.leads(1)
-        await until(lambda: standby.content() == {"file": b"old"})
+        await async_wait_until(lambda: standby.content() == {"file": b"old"})
         events = inotify.events
         monkeypatch.setattr(inotify, "events", lambda fd: [*events(fd)][:0])
         (leader.root / "other").write_bytes(b"new")
         leader.daemon.driver.compare(CompareInBackground(is_written=True))
-        await until(lambda: standby.content() == {"file": b"old", "other": b"new"})
+        await async_wait_until(lambda: standby.content() == {"file": b"old", "other": b"new"})

@@ -28,10 +28,11 @@ from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
 from hadelect.replication.store.restore_check import UNSAVED
 from tests import needs
-from tests.replication.daemons import Had, Running, addresses, config, running, until
+from tests.replication.daemons import Had, Running, addresses, config, running
 from tests.replication.test_backup_file import ITEMS, backup_of
 from tests.replication.test_fetch_copy import fill
 from tests.replication.test_state import alone, done, typed
+from tests.waiting import async_wait_until
 
 OLDER = b"an older backup"
 
@@ -255,9 +256,9 @@ async def test_a_full_disk_leaves_the_older_backup(one: Running, file: Path) -> 
 async def test_a_deleted_state_gives_no_backup(one: Running, file: Path) -> None:
     async with Had(one.daemon) as had:
         await had.leads(99)
-        await until(lambda: one.store.held and one.store.held.version.term == 99)
+        await async_wait_until(lambda: one.store.held and one.store.held.version.term == 99)
         shutil.rmtree(one.root)
-        await until(lambda: one.daemon.driver.replica.problem)
+        await async_wait_until(lambda: one.daemon.driver.replica.problem)
         assert "the state is missing" in await refused(one, file)
 
 
@@ -269,9 +270,9 @@ async def test_a_leader_that_takes_no_versions_is_stale(tmp_path: Path, file: Pa
         (leader.root / "job").write_bytes(b"first")
         await done(leader, "adopt")
         await had.leads(99)
-        await until(lambda: leader.daemon.local.update.leads)
+        await async_wait_until(lambda: leader.daemon.local.update.leads)
         (leader.root / "next").write_bytes(b"second")
-        await until(lambda: leader.daemon.driver.age_ms > 1000)
+        await async_wait_until(lambda: leader.daemon.driver.age_ms > 1000)
         assert leader.daemon.driver.replica.lag_ms == 0
         assert "is stale" in await refused(leader, file)
 
@@ -289,12 +290,12 @@ async def test_a_standby_is_stale_once_it_has_lost_the_leader(tmp_path: Path, fi
             (leader.root / "job").write_bytes(b"job")
             await had.leads(64)
             await its.say(told=pb.Told(leader=members[0].name, term=64))
-            await until(lambda: standby.daemon.driver.replica.version)
+            await async_wait_until(lambda: standby.daemon.driver.replica.version)
             async with asyncio.timeout(60):
                 while (await typed(standby, "backup", str(tmp_path / "fresh.tar"))).exit_code:
                     pass
         await its.say(told=pb.Told(term=64))
-        await until(lambda: standby.daemon.driver.age_ms > 5000, 60)
+        await async_wait_until(lambda: standby.daemon.driver.age_ms > 5000, 60)
         refusal = await refused(standby, file)
         assert "is stale" in refusal
         assert members[0].name in refusal
@@ -315,7 +316,9 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
                     job.write(os.urandom(PIECE))
             (leader.root / os.urandom(8).hex()).touch()
             wanted = len(leader.content()) + 1
-            await until(lambda: leader.daemon.state_view.reply().versions[0].entries == wanted)
+            await async_wait_until(
+                lambda: leader.daemon.state_view.reply().versions[0].entries == wanted
+            )
 
         for name in names:
             (leader.root / name).write_bytes(os.urandom(PIECE))
@@ -336,7 +339,7 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
             call = StateStub(channel).Backup(pb.BackupRequest())
             await call.read()
             call.cancel()
-            await until(lambda: not leader.store.read_only.pins)
+            await async_wait_until(lambda: not leader.store.read_only.pins)
     with tarfile.open(fileobj=io.BytesIO(b"".join(reply.content for reply in replies))) as tar:
         files: Any = {name: tar.extractfile(f"0.live0/{name}") for name in names}
         assert [name for name in names if files[name].read() != first[name]] == []

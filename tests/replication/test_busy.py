@@ -20,8 +20,8 @@ from hadelect.replication.files.file_tree import EntryPath
 from hadelect.replication.store import shadow
 from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
-from tests.had.members import until
 from tests.replication.machines import Member, fill, replicate, same, tree
+from tests.waiting import async_wait_until
 
 # Logs, then a file that is written over: at every instant `first` is at most one line ahead.
 LOGS_THEN_FILE = """
@@ -322,5 +322,5 @@ async def test_small_versions_follow_a_large_one(
     seen = file_watcher.SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)
     seen.cost(1000.0)
     seen.touch()
-    await until(lambda: Changed(settled=True) in told)
+    await async_wait_until(lambda: Changed(settled=True) in told)
     seen.close()

@@ -20,7 +20,8 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS
 from hadelect.replication.network.peers import SIZE, Seal
 from hadelect.replication.network.wire import take_daemons
-from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
+from tests.replication.daemons import Had, Running, addresses, config, pool, running
+from tests.waiting import async_wait_until
 
 MIB = 1 << 20
 
@@ -41,10 +42,12 @@ async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
         (leader.root / "spool").mkdir()
         (leader.root / "spool/job.1").write_bytes(os.urandom(3 * MIB + 17))
         await had.leads(7)
-        await until(lambda: content(backup) == content(leader) != {})
+        await async_wait_until(lambda: content(backup) == content(leader) != {})
         (leader.root / "log").write_text("one\n")
-        await until(lambda: content(backup) == content(leader))
-        await until(lambda: str(backup.store.held and backup.store.held.version) == "7.2")
+        await async_wait_until(lambda: content(backup) == content(leader))
+        await async_wait_until(
+            lambda: str(backup.store.held and backup.store.held.version) == "7.2"
+        )
 
 
 @pytest.mark.full
@@ -57,10 +60,10 @@ async def test_each_way_of_packing_carries_the_same(tmp_path: Path) -> None:
         (leader.root / "text").write_bytes(b"the same line\n" * 300_000)
         (leader.root / "noise").write_bytes(os.urandom(MIB))
         await had.leads(7)
-        await until(lambda: content(backup) == content(leader) != {})
+        await async_wait_until(lambda: content(backup) == content(leader) != {})
         assert backup.daemon.metrics.bytes_in < 2 * MIB
         now = b"hadelect_replica_lag_seconds 1.234\n"  # By the small policy, not as reported.
-        await until(lambda: now in backup.daemon._metrics_text())
+        await async_wait_until(lambda: now in backup.daemon._metrics_text())
 
 
 async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) -> None:
@@ -69,7 +72,7 @@ async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) 
         leader.store.altered = lambda piece: b"\0" + piece[1:]
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.leads(7)
-        await until(lambda: backup.state.failures)
+        await async_wait_until(lambda: backup.state.failures)
         assert backup.state.failures[0].failure is Failure.PEER
         assert "wrong checksum" in backup.state.failures[0].because
         assert content(backup) == {}
@@ -81,7 +84,7 @@ async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
         one.daemon.files.begin(Scan(999))
         one.daemon.files.cancel(Cancel(999))
         counted = b'replica_work_total{result="cancelled",work="look"} 1.0'
-        await until(lambda: counted in one.daemon._metrics_text())
+        await async_wait_until(lambda: counted in one.daemon._metrics_text())
 
 
 async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
@@ -91,7 +94,7 @@ async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
         leader.daemon.peers._local.seal = forged
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.leads(7)
-        await until(lambda: backup.state.failures)
+        await async_wait_until(lambda: backup.state.failures)
         assert "its signature is wrong" in backup.state.failures[0].because
         assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
         assert content(backup) == {}
@@ -105,7 +108,7 @@ async def test_it_is_fetched_from_another_holder(tmp_path: Path) -> None:
         leader.store.altered = lambda piece: next(nonsense, piece)
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.leads(7)
-        await until(lambda: content(one) == content(other) == content(leader) != {})
+        await async_wait_until(lambda: content(one) == content(other) == content(leader) != {})
         assert len(one.state.failures + other.state.failures) == 1
 
 
@@ -115,7 +118,7 @@ async def test_nothing_is_installed_under_a_controllee(tmp_path: Path) -> None:
         (leader.root / "job").write_bytes(b"x")
         with backup.controllee():
             await had.leads(7)
-            await until(lambda: backup.state.failures)
+            await async_wait_until(lambda: backup.state.failures)
         assert backup.state.failures[0].failure is Failure.LOCKED
         assert content(backup) == {}
 
@@ -130,14 +133,14 @@ async def test_another_key_is_no_member(tmp_path: Path) -> None:
             "test", other.daemon.driver.rules.me, type(other.daemon._prepared.seal)("x", b"y" * 16)
         )
         refused = b'replica_refused_total{what="unwelcome"}'
-        await until(lambda: refused + b" 0.0" not in one.daemon._metrics_text())
+        await async_wait_until(lambda: refused + b" 0.0" not in one.daemon._metrics_text())
         assert not one.daemon.peers.connected(other.daemon.driver.rules.me)
         for running in (one, other):
             daemon = running.daemon
             peer = daemon.driver.rules.peers[0]
-            await until(lambda d=daemon, p=peer: "another key" in d.peers.trouble(p))  # type: ignore[misc]
+            await async_wait_until(lambda d=daemon, p=peer: "another key" in d.peers.trouble(p))  # type: ignore[misc]
             # HAD must hear of it, too: nothing can be handed over between these two.
-            await until(lambda r=running: "another key" in r.state.no_stream)  # type: ignore[misc]
+            await async_wait_until(lambda r=running: "another key" in r.state.no_stream)  # type: ignore[misc]
 
 
 @pytest.mark.ci
@@ -149,9 +152,9 @@ async def test_a_refusal_is_logged_once_until_a_peer_connects(tmp_path: Path, mo
         for _ in range(2):
             peers._local.pool, enough = "another", refusals["unwelcome"] + 3
             peers._links[name].peer_stream.end("test")
-            await until(lambda enough=enough: refusals["unwelcome"] >= enough)
+            await async_wait_until(lambda enough=enough: refusals["unwelcome"] >= enough)
             peers._local.pool = ours
-            await until(lambda: peers.connected(name))
+            await async_wait_until(lambda: peers.connected(name))
     lines = other.daemon.config.log.path.read_text().splitlines()
     assert sum("refused: " in line and "correct HAD_POOL" in line for line in lines) == 2
 
@@ -165,14 +168,14 @@ async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
                 stranger.sendall(os.urandom(4096))
         (leader.root / "job").write_bytes(b"x")
         await had.leads(7)
-        await until(lambda: content(backup) == content(leader) != {})
+        await async_wait_until(lambda: content(backup) == content(leader) != {})
 
 
 @pytest.mark.ci
 async def test_had_hears_something_every_second(tmp_path: Path) -> None:
     """Also when nothing happens: three seconds of silence would mean that the daemon is dead."""
     async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
-        await until(lambda: sum(word.HasField("counts") for word in had.heard) >= 2)
+        await async_wait_until(lambda: sum(word.HasField("counts") for word in had.heard) >= 2)
 
 
 @pytest.mark.full
@@ -184,7 +187,7 @@ async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path)
             one.daemon.local.report(one.daemon.driver.replica)
             return sum(word.HasField("counts") for word in had.heard) >= 2
 
-        await until(while_busy)
+        await async_wait_until(while_busy)
 
 
 async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
@@ -192,18 +195,20 @@ async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, backup):
         async with Had(leader.daemon) as first:
             await first.leads(7)
-            await until(lambda: leader.daemon.local.update.leads)
+            await async_wait_until(lambda: leader.daemon.local.update.leads)
             async with Had(leader.daemon) as second:
-                await until(
+                await async_wait_until(
                     lambda: leader.daemon.local.update == LeaderUpdate(None)
                 )  # The first is gone.
                 await second.leads(71)
                 # Else a slow snapshot of term 7 could take the file.
-                await until(lambda: leader.state.leads == 71 and not leader.state.working)
+                await async_wait_until(
+                    lambda: leader.state.leads == 71 and not leader.state.working
+                )
                 (leader.root / "job").write_bytes(b"x")
-                await until(lambda: content(backup) == content(leader) != {})
+                await async_wait_until(lambda: content(backup) == content(leader) != {})
                 await second.hears(lambda word: word.replica.version.term == 71)
-        await until(lambda: not leader.daemon.local.connected)
+        await async_wait_until(lambda: not leader.daemon.local.connected)
 
 
 async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
@@ -211,7 +216,7 @@ async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, other), Had(one.daemon) as had:
         had._daemon = other.daemon
         await had.leads(7)
-        await until(had._reader.done)
+        await async_wait_until(had._reader.done)
         assert "is the replication daemon of" in str(had._reader.exception())
 
 
@@ -222,8 +227,10 @@ async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: P
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
         await had.leads(7)
         shadow = backup.root.parent / f".{backup.root.name}.hadelect"
-        await until(lambda: (shadow / "job").exists() and content(backup) == content(leader))
-        await until(lambda: (shadow / "job").read_bytes() == content(leader)["job"])
+        await async_wait_until(
+            lambda: (shadow / "job").exists() and content(backup) == content(leader)
+        )
+        await async_wait_until(lambda: (shadow / "job").read_bytes() == content(leader)["job"])
 
 
 @pytest.mark.ci
@@ -233,7 +240,7 @@ async def test_rot_is_reported(tmp_path: Path) -> None:
         backup.store._parts.rot_check._rotten.append((0, b"job"))
         await had.leads(7)
         rot = b'replica_refused_total{what="rot"} 1.0'
-        await until(lambda: rot in backup.daemon._metrics_text())
+        await async_wait_until(lambda: rot in backup.daemon._metrics_text())
 
 
 @pytest.mark.ci
@@ -245,17 +252,17 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
     kept = alone.state_dir / "replication.unsaid"
     async with running(alone) as one:
         one.daemon.local.tell("7.2 is restored: a mistake (ann)", warning=True)
-        await until(lambda: kept.exists() and "ann" in kept.read_text())
+        await async_wait_until(lambda: kept.exists() and "ann" in kept.read_text())
     async with running(alone) as one:
         async with Had(one.daemon) as had:
             await had._call.write(pb.FromHad(protocol=99).SerializeToString())
-            await until(had._reader.done)  # Refused: it is told nothing.
+            await async_wait_until(had._reader.done)  # Refused: it is told nothing.
         async with Had(one.daemon) as had:
             await had.leads(7)
             word = await had.hears(lambda word: word.HasField("said"))
             assert word.said.because.endswith("Z: 7.2 is restored: a mistake (ann)")
             assert word.said.warning
-        await until(lambda: not one.daemon.local.connected)
+        await async_wait_until(lambda: not one.daemon.local.connected)
         async with Had(one.daemon) as had:
             await had.leads(7)
             await had.hears(lambda word: word.HasField("counts"))
@@ -304,26 +311,26 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
     ):
         (leader.root / "job").write_bytes(b"1")
         await had.leads(7)
-        await until(lambda: content(backup) == content(leader) != {})
+        await async_wait_until(lambda: content(backup) == content(leader) != {})
         assert content(new) == {}
         for one in (had, beside):
             await one.say(daemons=leader_update(leader, backup, new))
-        await until(lambda: content(new) == content(leader))
+        await async_wait_until(lambda: content(new) == content(leader))
         assert backup.daemon.peers.connected(new.daemon.driver.rules.me)
         await had.say(daemons=leader_update(leader, new))
         gone = backup.daemon.driver.rules.me
-        await until(lambda: not leader.daemon.peers.connected(gone))
+        await async_wait_until(lambda: not leader.daemon.peers.connected(gone))
         assert gone.encode() not in leader.daemon._metrics_text()
         (leader.root / "job").write_bytes(b"2")
-        await until(lambda: content(new) == content(leader))
+        await async_wait_until(lambda: content(new) == content(leader))
         lead = leader.daemon.driver.rules.me
-        await until(lambda: "is not a member" in backup.daemon.peers.trouble(lead))
+        await async_wait_until(lambda: "is not a member" in backup.daemon.peers.trouble(lead))
         assert content(backup) == {"job": b"1"}
         await beside.say(daemons=leader_update(leader, new))
-        await until(lambda: not backup.daemon.driver.rules.peers)
+        await async_wait_until(lambda: not backup.daemon.driver.rules.peers)
         await beside.say(daemons=leader_update(leader, new, backup))
         await had.say(daemons=leader_update(leader, new, backup))
-        await until(lambda: content(backup) == content(leader))
+        await async_wait_until(lambda: content(backup) == content(leader))
 
 
 @pytest.mark.parametrize(

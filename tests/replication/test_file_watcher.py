@@ -15,8 +15,8 @@ from hadelect.core.replication.events import Changed, Checked, Warned
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.watching import inotify, unseen_writes, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
-from tests.had.members import until
 from tests.replication.machines import Member, replicate
+from tests.waiting import async_wait_until
 
 
 async def test_the_first_write_after_a_snapshot_began_is_told_at_once(source: Member) -> None:
@@ -34,7 +34,7 @@ async def test_the_first_write_after_a_snapshot_began_is_told_at_once(source: Me
             (source.spool / "job").write_text("x")
             return len(told) > before
 
-        await until(noticed)
+        await async_wait_until(noticed)
     assert set(told) == {Changed(settled=False)}
     watching.cancel()
     trigger.close()

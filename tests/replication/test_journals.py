@@ -19,10 +19,10 @@ from hadelect.replication.store import snapshot, store_parts
 from hadelect.replication.watching import inotify, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from hadelect.schedulers.table import MODULES, habits_of
-from tests.had.members import until
 from tests.replication.daemons import addresses, config
 from tests.replication.journal_writer import NAME, Writer, counted_reads, edit
 from tests.replication.machines import Member, compare, follow, replicate, same, tree
+from tests.waiting import async_wait_until
 
 SIZE = 40 * BLOCK + 1
 MIDDLE = 20 * BLOCK
@@ -326,4 +326,4 @@ async def test_a_line_and_a_close_do_not_wait_for_the_files_to_settle(pair: Pair
             told.clear()
             trigger.begin()
             write()
-            await until(lambda: Changed(settled=True) in told)
+            await async_wait_until(lambda: Changed(settled=True) in told)

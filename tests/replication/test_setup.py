@@ -19,8 +19,9 @@ from hadelect.replication.network.shared_files import SHARED_FILE
 from hadelect.replication.network.wire import Account, Greeting
 from tests import needs
 from tests.mounting import bound
-from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running, until
+from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running
 from tests.replication.machines import Member, fill, replicate, send
+from tests.waiting import async_wait_until
 
 
 def warnings(one: Running) -> str:
@@ -48,7 +49,7 @@ async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: st
     async with running(first) as leader, running(second) as standby, Had(leader.daemon) as had:
         (leader.root / "job").write_text("1")
         await had.leads(7)
-        await until(lambda: standby.state.failures)
+        await async_wait_until(lambda: standby.state.failures)
         for one, other in ((leader, Name(second.me.name)), (standby, Name(first.me.name))):
             assert one.state.setup[:2] == (SharesFiles((other,)), PeerUp(other))
             assert f"has files that {other} uses, too" in warnings(one)
@@ -64,7 +65,7 @@ async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None
     with bound(tmp_path / "s/a", tmp_path / "mnt"):
         first, second = map(with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"))
         async with running(first) as outer, running(second) as inner:
-            await until(lambda: joined(outer) and joined(inner))
+            await async_wait_until(lambda: joined(outer) and joined(inner))
             assert "uses, too" in warnings(outer)
             assert "uses, too" in warnings(inner)
 
@@ -72,7 +73,7 @@ async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None
 async def test_roots_side_by_side_are_not_shared(tmp_path: Path) -> None:
     """No marker stays, and nothing is stored."""
     async with pool(tmp_path) as both:
-        await until(lambda: not list(tmp_path.glob(".hadelect-*")))
+        await async_wait_until(lambda: not list(tmp_path.glob(".hadelect-*")))
         assert [warnings(one) for one in both] == ["", ""]
         assert not list(tmp_path.rglob(SHARED_FILE))
 
@@ -82,14 +83,14 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
     first, apart = pair(tmp_path)
     peer = Name(apart.me.name)
     async with running(first) as one, running(with_root(apart, one.root)):
-        await until((first.state_dir / SHARED_FILE).exists)
+        await async_wait_until((first.state_dir / SHARED_FILE).exists)
     async with running(first) as one:
         assert one.state.setup == (SharesFiles((peer,)),)
         assert one.daemon.setup.why_unsafe(replaces=True)
         await one.daemon.setup.compare_files(peer, b"", None)  # An earlier release proves nothing.
         assert "uses, too" in warnings(one)
         async with running(replace(apart, state_dir=tmp_path)):
-            await until(lambda: joined(one))
+            await async_wait_until(lambda: joined(one))
             assert one.state.setup[1:3] == (SharesFiles(()), PeerUp(peer))
             assert not warnings(one)
 
@@ -101,16 +102,16 @@ async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
         (leader.root / "mnt").mkdir()
         await had.leads(7)
-        await until(lambda: standby.store.held)
+        await async_wait_until(lambda: standby.store.held)
         with bound(tmp_path / "server", standby.root / "mnt"):
             (leader.root / "job").write_text("1")
-            await until(lambda: standby.state.failures)
+            await async_wait_until(lambda: standby.state.failures)
             assert f"{standby.root}/mnt is a mount point" in standby.state.failures[0].because
             assert standby.content() == {"mnt/log": b"precious"}
             standby.daemon.reload("alice")
-            await until(lambda: "is a mount point" in warnings(standby))
+            await async_wait_until(lambda: "is a mount point" in warnings(standby))
         standby.daemon.reload("alice")
-        await until(lambda: not warnings(standby))
+        await async_wait_until(lambda: not warnings(standby))
 
 
 async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path: Path) -> None:
@@ -121,11 +122,11 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
         (leader.root / "job").write_text("1")
         with bound(tmp_path / "server", leader.root / "mnt"):
             await had.leads(7)
-            await until(lambda: standby.store.held)
+            await async_wait_until(lambda: standby.store.held)
         with bound(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
             (leader.root / "mnt/new").write_text("2")
             (leader.root / "job").write_text("2")
-            await until(lambda: leader.state.failures)
+            await async_wait_until(lambda: leader.state.failures)
             assert "in the second copy" in leader.state.failures[0].because
             assert not list((tmp_path / "server").iterdir())
 
@@ -161,16 +162,16 @@ async def test_an_account_with_another_number(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, other), Had(other.daemon) as had:
         setup, peer = one.daemon.setup, other.daemon.driver.rules.me
         real = Account(name, uid, is_group=False)
-        await until(lambda: real in other.daemon.setup.accounts)
+        await async_wait_until(lambda: real in other.daemon.setup.accounts)
         await had.leads(7)  # Now it sends an advert, and its accounts with it.
-        await until(lambda: real in setup._peer_accounts.get(peer, ()))
+        await async_wait_until(lambda: real in setup._peer_accounts.get(peer, ()))
         setup.heard_accounts(peer, (replace(real, number=61001), replace(real, name="not here")))
-        await until(lambda: warnings(one))
+        await async_wait_until(lambda: warnings(one))
         assert warnings(one).startswith(f"user {name} has uid {uid} on this member and 61001 on")
         assert peer in warnings(one)
         assert "not here" not in warnings(one)
         setup.heard_accounts(peer, (real,))
-        await until(lambda: not warnings(one))
+        await async_wait_until(lambda: not warnings(one))
 
 
 @pytest.mark.parametrize(
@@ -208,7 +209,9 @@ async def test_daemons_with_another_order_refuse_each_other(tmp_path: Path) -> N
     ):
         for ours, theirs in ((one, second), (other, first)):
             peers, name = ours.daemon.peers, Name(theirs.me.name)
-            await until(lambda peers=peers, name=name: "another order" in peers.trouble(name))
+            await async_wait_until(
+                lambda peers=peers, name=name: "another order" in peers.trouble(name)
+            )
 
 
 async def test_a_link_out_of_the_state_degrades_nothing(
@@ -224,4 +227,4 @@ async def test_a_link_out_of_the_state_degrades_nothing(
         assert not told.replica.warnings
         assert not told.replica.hindrance
         (one.root / "jobs").unlink()
-        await until(lambda: not one.daemon.driver.replica.link_warning)
+        await async_wait_until(lambda: not one.daemon.driver.replica.link_warning)

@@ -21,7 +21,8 @@ from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.daemon.daemon import options_of
 from hadelect.replication.store.version_store import Store
-from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
+from tests.replication.daemons import Had, Running, addresses, config, pool, running
+from tests.waiting import async_wait_until
 
 MIB = 1 << 20
 
@@ -41,9 +42,11 @@ async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x" * 2048)
         await had.leads(7)
-        await until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: backup.content() == leader.content() != {})
         for one in (leader, backup):  # The file is there a moment before the daemon says so.
-            await until(lambda one=one: one.daemon.state_view.reply().replica.HasField("version"))
+            await async_wait_until(
+                lambda one=one: one.daemon.state_view.reply().replica.HasField("version")
+            )
         table = await typed(backup, "list")
         assert table.exit_code == 0
         assert "holds version 7.1" in table.stdout
@@ -80,7 +83,7 @@ async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, _), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x")
         await had.leads(7)
-        await until(lambda: leader.store.held)
+        await async_wait_until(lambda: leader.store.held)
         shown = await typed(leader, "show", "7.1", "--format", "json")
         found = {(entry["path"], entry["kind"]) for entry in json.loads(shown.stdout)}
         assert found == {("", "directory"), ("job", "file")}
@@ -155,7 +158,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         (one.root / "job").write_bytes(b"first")
         await done(one, "adopt")
         (one.root / "job").write_bytes(b"second")  # An edit on the last leader is taken.
-        await until(lambda: one.daemon.state_view.asides)
+        await async_wait_until(lambda: one.daemon.state_view.asides)
         name = (await listed(one))["asides"][0]["name"]
         for content in (b"first", b"second"):
             answer = await done(one, "restore", name)
@@ -192,14 +195,14 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
     shutil.copytree(tmp_path / "first/spool", root)
     (settings.state_dir / "replication/aside/unknown").mkdir()
     async with running(settings, policy) as one:
-        await until(lambda: len(one.daemon.driver.replica.warnings) == 2)
+        await async_wait_until(lambda: len(one.daemon.driver.replica.warnings) == 2)
         directory, copy = (await listed(one))["replica"]["warnings"]
         assert "`hadelect state accept --accept-directory --reason WHY`" in directory
         assert "`hadelect state restore unknown --reason WHY`" in copy
         assert "`hadelect state forget unknown`" in copy
         await done(one, "accept", "--accept-directory")
         await done(one, "forget", "unknown")
-        await until(lambda: not one.daemon.driver.replica.warnings)
+        await async_wait_until(lambda: not one.daemon.driver.replica.warnings)
 
 
 @pytest.mark.full
@@ -211,6 +214,8 @@ async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Pa
         store.adopt(lambda digest: continued(None, Term(64), digest, store.number))
     (settings.state_dir / "replication/aside/unknown").mkdir()
     async with running(settings, policy) as one:
-        await until(lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings))
+        await async_wait_until(
+            lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings)
+        )
         answer = await done(one, "restore", "64.1")
         assert "may have a newer state than 64.1. The pool goes on without that" in answer

@@ -29,8 +29,9 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from tests.certificates import certify
-from tests.replication.daemons import Had, Running, Settings, pool, until
+from tests.replication.daemons import Had, Running, Settings, pool
 from tests.test_reload import written
+from tests.waiting import async_wait_until
 
 MIB = 1 << 20
 
@@ -77,7 +78,7 @@ async def test_a_stream_that_is_not_what_it_should_be(
         sound = leader.store.read_only.read
         monkeypatch.setattr(leader.store.read_only, "read", read)
         await had.leads(7)
-        await until(lambda: backup.state.failures)
+        await async_wait_until(lambda: backup.state.failures)
         failed = backup.state.failures[0]
         assert failed.failure is Failure.PEER
         assert any(part in failed.because for part in told.split("|"))
@@ -107,7 +108,7 @@ async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.Mon
         leader.store.altered = lambda piece: piece if goes_on.wait(30) else b""
         (leader.root / "job").write_bytes(os.urandom(MIB))
         await had.leads(7)
-        await until(lambda: backup.state.failures)
+        await async_wait_until(lambda: backup.state.failures)
         goes_on.set()
         assert "it sent nothing for 0.2 s" in backup.state.failures[0].because
 
@@ -125,9 +126,9 @@ async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
         leader.store.altered = lambda piece: piece if busy.wait(30) else b""
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
         await had.leads(7)
-        await until(lambda: leader.store.held)
+        await async_wait_until(lambda: leader.store.held)
         working = asyncio.create_task(leader.daemon._worker.do(work))
-        await until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: backup.content() == leader.content() != {})
         assert not working.done()
         goes_on.set()
         await working
@@ -143,7 +144,7 @@ async def test_a_rate_limited_sender_does_not_time_out(
     async with pool(tmp_path, rate_limit=MIB // 8) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(MIB))
         await had.leads(7)
-        await until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: backup.content() == leader.content() != {})
         assert not backup.state.failures
 
 
@@ -154,7 +155,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
     async with pool(tmp_path, **slow) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(9 * MIB))
         await had.leads(7)
-        await until(lambda: backup.state.failures)
+        await async_wait_until(lambda: backup.state.failures)
         because = backup.state.failures[0].because
         assert "longer than MAX_TRANSFER_LIFETIME" in because
         breaks = await fetched(leader, backup) + len(backup.state.failures)
@@ -170,7 +171,7 @@ async def test_the_rate_is_limited(tmp_path: Path) -> None:
         (leader.root / "job").write_bytes(os.urandom(2 * MIB))
         began = loop.time()
         await had.leads(7)
-        await until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: backup.content() == leader.content() != {})
         assert loop.time() - began > 0.35
         for one in (leader, backup):
             spec = replace(one.daemon.spec, rate_limit=0)
@@ -178,7 +179,7 @@ async def test_the_rate_is_limited(tmp_path: Path) -> None:
                 written(one.daemon.config, REPLICATION_RATE_LIMIT="0"), replication=spec
             )
             one.daemon.reload("alice")
-            await until(lambda: one.daemon.spec.rate_limit == 0)  # noqa: B023 - waited for here.
+            await async_wait_until(lambda: one.daemon.spec.rate_limit == 0)  # noqa: B023 - waited for here.
         assert backup.daemon.downloads._deps.rate._limit() == 0
 
 
@@ -189,16 +190,16 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
         await had.leads(7)
         for turn in range(4):
             (leader.root / "job").write_bytes(b"%d" % turn)
-            await until(lambda: backup.content() == leader.content() != {})
-        await until(lambda: len(leader.store.versions()) >= 4)
+            await async_wait_until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: len(leader.store.versions()) >= 4)
         leader.written = replace(
             written(leader.daemon.config, REPLICATION_KEEP="1"),
             replication=replace(leader.daemon.spec, keep=1),
         )
         leader.daemon.reload("alice")
-        await until(lambda: leader.store.keep == 1)
+        await async_wait_until(lambda: leader.store.keep == 1)
         (leader.root / "job").write_bytes(b"last")
-        await until(lambda: len(leader.store.versions()) <= 2)
+        await async_wait_until(lambda: len(leader.store.versions()) <= 2)
 
 
 @pytest.mark.ci
@@ -208,7 +209,7 @@ async def test_daemons_with_certificates(tmp_path: Path) -> None:
     async with pool(tmp_path, tls=tls) as (leader, backup), Had(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(2 * MIB))
         await had.leads(7)
-        await until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: backup.content() == leader.content() != {})
 
 
 async def test_the_snapshot_command_comes_first(tmp_path: Path) -> None:
@@ -220,7 +221,7 @@ async def test_the_snapshot_command_comes_first(tmp_path: Path) -> None:
     ):
         (leader.root / "job").write_bytes(b"x")
         await h.leads(7)
-        await until(lambda: backup.content().get("dump") == b"7\n")
+        await async_wait_until(lambda: backup.content().get("dump") == b"7\n")
 
 
 async def test_nobody_waits_for_a_snapshot_command_once_the_controllee_ends() -> None:
@@ -283,9 +284,9 @@ async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) ->
     ):
         (leader.root / "job").write_bytes(b"x")
         await h.leads(7)
-        await until(lambda: "pid" in backup.content())
+        await async_wait_until(lambda: "pid" in backup.content())
         left = Path("/proc", backup.content()["pid"].decode().strip(), "cmdline")
-        await until(lambda: not left.exists() or not left.read_bytes())
+        await async_wait_until(lambda: not left.exists() or not left.read_bytes())
 
 
 @pytest.mark.full
@@ -298,7 +299,7 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
     ):
         (leader.root / "job").write_bytes(b"x")
         await h.leads(7)
-        await until(lambda: leader.state.failures)
+        await async_wait_until(lambda: leader.state.failures)
         assert leader.state.failures[0].failure is Failure.UNSTABLE
         assert "exited with 3: no socket" in leader.state.failures[0].because
         assert backup.content() == {}

@@ -19,8 +19,9 @@ from hadelect.replication.daemon.view_watch import ViewTiming
 from tests import needs
 from tests.mounting import bound
 from tests.ordinary_user import NOBODY, public_directory, users_container
-from tests.replication.daemons import Had, Running, addresses, config, running, until
+from tests.replication.daemons import Had, Running, addresses, config, running
 from tests.replication.shell_scheduler import Shell, scheduler
+from tests.waiting import async_wait_until
 
 QUICK = ViewTiming(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
 
@@ -46,7 +47,7 @@ async def replaced(home: Path, timing: ViewTiming) -> AsyncIterator[tuple[Runnin
         with scheduler(one.daemon.config.state_dir, one.root) as shell:
             shell.does("exec 7>>journal; echo old >&7")
             await had.leads(7)
-            await until(lambda: one.store.held)
+            await async_wait_until(lambda: one.store.held)
             subprocess.run(["sed", "-i", "s/x/y/", one.root / "journal"], check=True)
             yield one, had, shell
 
@@ -54,21 +55,21 @@ async def replaced(home: Path, timing: ViewTiming) -> AsyncIterator[tuple[Runnin
 async def test_a_move_is_hindered_before_anybody_is_alarmed(tmp_path: Path) -> None:
     """If the scheduler opens the new file in time, it was a rotation, and nothing is saved."""
     async with replaced(tmp_path, replace(QUICK, warn=math.inf)) as (one, _, shell):
-        await until(lambda: warned(one, "detached_file"))
+        await async_wait_until(lambda: warned(one, "detached_file"))
         found = warned(one, "detached_file")
         assert found is not None
         assert (found.hinders, found.shown) == (True, False)
         shell.does("echo line >&7; exec 7>>journal")
-        await until(lambda: not warned(one, "detached_file"))
+        await async_wait_until(lambda: not warned(one, "detached_file"))
         await one.daemon.view.look()
     assert not journals(one)
 
 
 async def test_writes_are_saved_when_the_scheduler_lets_go_late(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: (found := warned(one, "detached_file")) and found.shown)
+        await async_wait_until(lambda: (found := warned(one, "detached_file")) and found.shown)
         shell.does("echo precious >&7; exec 7>>journal")
-        await until(lambda: warned(one, "saved_copy_alarm"))
+        await async_wait_until(lambda: warned(one, "saved_copy_alarm"))
         assert journals(one) == ["old\nprecious\n"]
 
 
@@ -90,7 +91,7 @@ async def test_a_planned_stop_saves_what_is_written_while_it_stops(tmp_path: Pat
 
 async def test_a_daemon_that_stops_first_saves_what_it_holds(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: warned(one, "detached_file"))
+        await async_wait_until(lambda: warned(one, "detached_file"))
         shell.does("echo precious >&7")
         await one.daemon.view.close()
         assert journals(one) == ["old\nprecious\n"]
@@ -98,14 +99,14 @@ async def test_a_daemon_that_stops_first_saves_what_it_holds(tmp_path: Path) -> 
 
 async def test_a_copy_that_cannot_be_made_is_tried_again(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: warned(one, "detached_file"))
+        await async_wait_until(lambda: warned(one, "detached_file"))
         shell.does("echo precious >&7")
         aside = one.daemon.config.state_dir / "replication/aside"
         away = aside.rename(aside.with_name("away"))
         shell.end()
-        await until(lambda: warned(one, "writes_unsaved"))
+        await async_wait_until(lambda: warned(one, "writes_unsaved"))
         away.rename(aside)
-        await until(lambda: not warned(one, "writes_unsaved"))
+        await async_wait_until(lambda: not warned(one, "writes_unsaved"))
         assert journals(one) == ["old\nprecious\n"]
 
 
@@ -116,9 +117,11 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
     with bound(tmp_path / "live0", tmp_path / "jail"):
         async with running(found) as one, Had(one.daemon) as had:
             one.daemon.view.timing = QUICK
-            await until(lambda: (it := warned(one, "bind_mount")) and it.hinders and it.shown)
+            await async_wait_until(
+                lambda: (it := warned(one, "bind_mount")) and it.hinders and it.shown
+            )
             await had.leads(7)
-            await until(lambda: not warned(one, "bind_mount"))
+            await async_wait_until(lambda: not warned(one, "bind_mount"))
 
 
 @needs.PTRACE.mark
@@ -130,7 +133,7 @@ async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
             as_user = f"setpriv --reuid={NOBODY.pw_uid} sh -c 'echo; exec sleep 600'"
             shell.does(f"read _ < <(exec {as_user} 7>>journal)")
             await had.leads(7)
-            await until(lambda: one.store.held)
+            await async_wait_until(lambda: one.store.held)
             subprocess.run(["sed", "-i", "s/x/y/", one.root / "journal"], check=True)
             for _ in range(3):
                 await one.daemon.view.look()
@@ -149,7 +152,7 @@ async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
                     await one.daemon.view._check_mounts()
                 assert not warned(one, "bind_mount")
                 os.chown(one.root, NOBODY.pw_uid, -1)
-                await until(lambda: warned(one, "bind_mount"))
+                await async_wait_until(lambda: warned(one, "bind_mount"))
 
 
 @pytest.mark.full
@@ -162,17 +165,17 @@ async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path
             shell.gets_own_mounts()
             shell.does("echo old >live0/journal")
             await had.leads(7)
-            await until(lambda: one.store.held)
+            await async_wait_until(lambda: one.store.held)
             shell.does("mount --bind .live0.hadelect jail")
-            await until(lambda: warned(one, "detached_file"))
+            await async_wait_until(lambda: warned(one, "detached_file"))
             before = one.store.held
             shell.does("echo 1 >live0/other")
-            await until(lambda: one.store.held != before)
+            await async_wait_until(lambda: one.store.held != before)
             shell.does("echo precious >>jail/journal; echo 2 >live0/other")
-            await until(lambda: one.state.failures)
+            await async_wait_until(lambda: one.state.failures)
             assert "writes to the second copy" in one.state.failures[0].because
             shell.end()
-            await until(lambda: warned(one, "saved_copy_alarm"))
+            await async_wait_until(lambda: warned(one, "saved_copy_alarm"))
             assert journals(one) == ["old\nprecious\n"]
 
 
@@ -190,9 +193,9 @@ async def test_no_restore_is_prepared_in_a_second_copy_that_the_scheduler_uses(
             shell.gets_own_mounts()
             shell.does("echo old >live0/journal")
             await had.leads(7)
-            await until(lambda: one.store.held)
+            await async_wait_until(lambda: one.store.held)
             shell.does("mount --bind .live0.hadelect jail")
-            await until(lambda: warned(one, "detached_file"))
+            await async_wait_until(lambda: warned(one, "detached_file"))
             shell.does(f"printf '{written}' >>jail/journal")
             async with grpc.aio.insecure_channel(f"unix:{settings.replication_socket}") as channel:
                 call = StateStub(channel).PrepareRestore()
@@ -204,4 +207,4 @@ async def test_no_restore_is_prepared_in_a_second_copy_that_the_scheduler_uses(
 async def test_settings_that_discard_the_state_hinder(tmp_path: Path) -> None:
     cold = ControlleeSpec("SLURMCTLD", ("/opt/slurmctld", "-Dc"))
     async with running(replace(alone(tmp_path), controllee=cold)) as one:
-        await until(lambda: (it := warned(one, "state_elsewhere")) and it.hinders)
+        await async_wait_until(lambda: (it := warned(one, "state_elsewhere")) and it.hinders)

@@ -22,10 +22,10 @@ from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
 from tests import needs
 from tests.configs import config_in
-from tests.e2e.lab import until
 from tests.ordinary_user import public_directory, set_uid_program, users_process
 from tests.processes import SHEBANG
 from tests.schedulers import torque_stand_in
+from tests.waiting import wait_until
 
 ME = Address("localhost:1", "localhost", 1)
 COMMANDS = ("qmgr", "qstat", "qsub", "qterm", "pbsnodes", "momctl")
@@ -195,7 +195,7 @@ def test_a_standby_looks_for_the_server_as_its_users_do(head):
 def test_pbs_sched_must_go_on_running(head, number):
     assert not head.obstacles()
     head.daemons["pbs_sched"].send_signal(number)
-    (obstacle,) = until(head.obstacles, 30, lambda: "it is not missed")
+    (obstacle,) = wait_until(head.obstacles, 30, lambda: "it is not missed")
     assert (obstacle.severity, obstacle.text[:22]) == (Severity.UNABLE, "pbs_sched does not run")
 
 

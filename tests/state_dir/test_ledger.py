@@ -11,7 +11,7 @@ from hadelect.core.messages import JobIds
 from hadelect.core.vocabulary import MAX_TERM
 from hadelect.schedulers.id_range import IdRange
 from hadelect.state_dir.ledger import FILE, Ledger, read
-from tests.had.members import until
+from tests.waiting import async_wait_until
 
 SAMPLES = Path(__file__).parents[1] / "formats"
 STORED = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)
@@ -38,7 +38,7 @@ async def test_the_newest_entry_is_stored(tmp_path):
     assert not ledger.hear(JobIds(6, 99_999))
     assert ledger.hear(JobIds(7, 20_009)), "of two entries with one serial, the open one wins"
     ledger.add(JobIds(0, 30_000))
-    await until(lambda: read(tmp_path / FILE) == JobIds(8, 30_000))
+    await async_wait_until(lambda: read(tmp_path / FILE) == JobIds(8, 30_000))
     keeping.cancel()
 
 

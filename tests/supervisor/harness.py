@@ -18,7 +18,8 @@ import pytest
 from hadelect.supervisor import death_notice, fence, packets, previous_run
 from hadelect.supervisor.linux import pidfd_open
 from tests import needs
-from tests.processes import PATIENCE_S, is_alive, our_environment, processes, until
+from tests.processes import is_alive, our_environment, processes
+from tests.waiting import PATIENCE_S, wait_until
 
 HERE = Path(__file__).parent
 BARE_PYTHON = (sys.executable, "-I", "-S", "-E")  # Starts twice as fast.
@@ -58,7 +59,7 @@ def remove_cgroup(state_dir: Path) -> None:
         return not Path(cgroup).exists()
 
     if cgroup:
-        until(is_removed)
+        wait_until(is_removed)
 
 
 class Had:
@@ -109,8 +110,8 @@ class Had:
         self.inbox.close()
         if self.init and is_alive(self.init):
             self.kill(self.init, signal.SIGCONT)  # Frozen, it does not see that it is alone.
-        until(lambda: not self.living())
-        until(lambda: not self.init or not is_alive(self.init))
+        wait_until(lambda: not self.living())
+        wait_until(lambda: not self.init or not is_alive(self.init))
         remove_cgroup(self.state_dir)
 
     # --- orders and answers ---
@@ -132,7 +133,7 @@ class Had:
                     return said
             return None
 
-        found = until(find, patience_s)
+        found = wait_until(find, patience_s)
         assert found
         if event == "born":
             self.daemon = found["pid"]
@@ -147,7 +148,7 @@ class Had:
             self._read()
             return any(({"event": event} | fields).items() <= one.items() for one in self.said)
 
-        until(is_there)
+        wait_until(is_there)
         before = list(self.said)
         return before[: before.index(self.expect(event, **fields)) + 1]
 
@@ -206,7 +207,7 @@ class Had:
             self._read()
             return [said for said in self.said if said["event"] == "settled"]
 
-        (said,) = until(settled)
+        (said,) = wait_until(settled)
         self.said.remove(said)
 
     def expect_up(self, term: int) -> Said:
@@ -216,7 +217,7 @@ class Had:
             self._read()
             return any(said.get("line", "").startswith("up") for said in self.said)
 
-        until(says_up)
+        wait_until(says_up)
         return running
 
     # --- the world ---

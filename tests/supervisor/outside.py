@@ -12,7 +12,8 @@ import pytest
 
 from hadelect.supervisor import fence
 from tests import needs
-from tests.supervisor.harness import FAR_MS, HERE, Had, Said, is_alive, processes, until
+from tests.supervisor.harness import FAR_MS, HERE, Had, Said, is_alive, processes
+from tests.waiting import wait_until
 
 MANAGER = [sys.executable, "-I", "-S", "-E", str(HERE / "other_manager.py")]
 
@@ -31,7 +32,7 @@ class Outside:
         self._daemon = subprocess.Popen(
             [*MANAGER, "serve", str(directory), self.cgroup or "-", *service]
         )
-        until((directory / "socket").exists)
+        wait_until((directory / "socket").exists)
 
     def close(self) -> None:
         self.do("kill")
@@ -114,7 +115,7 @@ class Pair:
     def running(self, term: int = 1, for_ms: int = FAR_MS) -> Said:
         self.had.order("start", term=term, for_ms=for_ms)
         said = self.had.expect("ControlleeChanged", state="running", term=term)
-        until(lambda: len(self.outside.services()) == 1)  # A shim may be about to become it.
+        wait_until(lambda: len(self.outside.services()) == 1)  # A shim may be about to become it.
         return said
 
     def raised(self, **other: object) -> Said:

@@ -10,7 +10,8 @@ import pytest
 
 from tests import needs
 from tests.seeds import few_first
-from tests.supervisor.harness import FAR_MS, Had, is_alive, until
+from tests.supervisor.harness import FAR_MS, Had, is_alive
+from tests.waiting import wait_until
 
 ROUNDS = 6
 KINDS = ("runs", "forks", "daemonises", "stops-itself")
@@ -46,11 +47,11 @@ class Day:
                 os.kill(pid, signal.SIGSTOP if frozen else signal.SIGKILL)
         if self.dice.random() < 0.5:
             had.order("extend", term=self.term, for_ms=500)
-        until(lambda: not had.living())
+        wait_until(lambda: not had.living())
         for pid in victims:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
-        until(lambda: not any(map(is_alive, killed)))  # Dying takes milliseconds.
+        wait_until(lambda: not any(map(is_alive, killed)))  # Dying takes milliseconds.
         had.order("ping")
         self.end_of_term()
 
@@ -65,7 +66,7 @@ class Day:
             told = any(said.get("term") == self.term and said.get("secret") for said in had.said)
             return told or any(notice.term == self.term for notice in had.notices())
 
-        until(is_over)
+        wait_until(is_over)
         assert not had.living()
 
 

@@ -8,7 +8,8 @@ from hadelect.supervisor import packets
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Packet
 from hadelect.supervisor.supervisor import drop_cancelled_starts, read_batch
-from tests.supervisor.harness import FAR_MS, Had, until
+from tests.supervisor.harness import FAR_MS, Had
+from tests.waiting import wait_until
 
 
 @pytest.mark.ci
@@ -110,7 +111,7 @@ def test_extend_moves_the_deadline(had: Had) -> None:
     had.extended(1, for_ms=FAR_MS)
     extended = boottime_ms()
     had.expect_up(1)
-    until(lambda: boottime_ms() > extended + 5_500)
+    wait_until(lambda: boottime_ms() > extended + 5_500)
     assert had.living()
     had.order("extend", term=1, for_ms=300)
     assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]

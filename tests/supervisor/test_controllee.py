@@ -16,7 +16,8 @@ from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.spec import Spec
 from tests import needs
 from tests.had.members import config_of
-from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
+from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had
+from tests.waiting import wait_until
 
 # Standard streams; the loop's four and the daemon's five; lock, notices; the init's five.
 WARM = 3 + 4 + 5 + 2 + 5
@@ -164,7 +165,7 @@ def test_daemonised(had: Had, kind: str, living: int) -> None:
     had.order("start", term=1, for_ms=FAR_MS)
     first = had.expect("ControlleeChanged", state="running")["pid"]
     daemon = had.expect("ControlleeChanged", state="running")["pid"]
-    until(lambda: len(had.living()) == living)
+    wait_until(lambda: len(had.living()) == living)
     assert first != daemon
     assert daemon in had.living()
     had.kill(daemon)
@@ -191,10 +192,10 @@ def test_a_daemon_that_replaces_itself(had: Had) -> None:
 
     had.ready("replaces-itself")
     had.order("start", term=1, for_ms=FAR_MS)
-    first = until(main)
+    first = wait_until(main)
     had.expect("ControlleeChanged", state="running", pid=first)
     had.kill(first, signal.SIGUSR1)
-    second = until(lambda: (now := main()) != first and now)
+    second = wait_until(lambda: (now := main()) != first and now)
     had.expect("ControlleeChanged", state="running", pid=second)
     had.kill(second)
     ended = had.expect("ControlleeChanged", state="stopped")
@@ -375,7 +376,7 @@ def test_output_flood(had: Had) -> None:
     had.running("floods")
     had.extended(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)  # Nobody reads the flood.
-    until(lambda: not had.living())
+    wait_until(lambda: not had.living())
     had.kill(had.daemon, signal.SIGCONT)
     had.order("stop", term=1, kill=True)
     had.expect("ControlleeChanged", state="stopped", asked=True)
@@ -394,7 +395,7 @@ def test_descriptors_do_not_leak(had: Had) -> None:
         return len(list(Path(f"/proc/{had.process.pid}/fd").iterdir()))
 
     one_life()
-    until(lambda: descriptors() <= WARM)
+    wait_until(lambda: descriptors() <= WARM)
     for _ in range(30):
         one_life()
-    until(lambda: descriptors() <= WARM)
+    wait_until(lambda: descriptors() <= WARM)

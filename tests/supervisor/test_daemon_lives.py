@@ -8,7 +8,8 @@ from subprocess import TimeoutExpired
 
 import pytest
 
-from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
+from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 
@@ -82,7 +83,7 @@ def test_signals_are_passed_on(had: Had) -> None:
         had.kill(had.process.pid, number)
         had.expect(number.name)
         had.order("ping")
-        until(answered)
+        wait_until(answered)
         assert [said["event"] for said in had.said] == ["pong"]
         had.said.clear()
     assert had.living()
@@ -127,7 +128,7 @@ def test_asked_to_end_while_a_tree_is_dying(tmp_path: Path, number: int) -> None
     with Had(tmp_path / "state", "--patient", "--stuck", str(gone)) as had:
         had.running()
         had.kill(had.daemon)
-        until(lambda: not os.path.exists(f"/proc/{had.daemon}"))  # noqa: PTH110 - it has seen it.
+        wait_until(lambda: not os.path.exists(f"/proc/{had.daemon}"))  # noqa: PTH110 - it has seen it.
         had.kill(had.process.pid, number)
         with pytest.raises(TimeoutExpired):
             had.process.wait(0.3)
@@ -197,7 +198,7 @@ def test_frozen_daemon(had: Had) -> None:
     had.running()
     had.extended(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)
-    until(lambda: not had.living())
+    wait_until(lambda: not had.living())
     had.kill(had.daemon, signal.SIGCONT)
     assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
 
@@ -209,7 +210,7 @@ def test_frozen_daemon_and_supervisor(had: Had) -> None:
     had.extended(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)
     had.kill(had.process.pid, signal.SIGSTOP)
-    until(lambda: not had.living())
+    wait_until(lambda: not had.living())
     had.kill(had.process.pid, signal.SIGCONT)
     had.kill(had.daemon, signal.SIGCONT)
     had.expect("ControlleeChanged", state="stopped")
@@ -222,6 +223,6 @@ def test_frozen_daemon_and_init(had: Had) -> None:
     had.extended(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)
     had.kill(had.init, signal.SIGSTOP)
-    until(lambda: not had.living())
+    wait_until(lambda: not had.living())
     had.kill(had.daemon, signal.SIGCONT)
     had.expect("ControlleeChanged", state="stopped")

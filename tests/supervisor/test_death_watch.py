@@ -12,7 +12,8 @@ import pytest
 from hadelect.supervisor import death_watch, packets
 from hadelect.supervisor.linux import EventLoop, memory_file
 from hadelect.supervisor.packets import JunkError, Packet
-from tests.supervisor.harness import Had, until
+from tests.supervisor.harness import Had
+from tests.waiting import wait_until
 
 
 @pytest.mark.ci
@@ -61,7 +62,7 @@ def test_next_daemon_is_watched_too(had: Had, *, marks: bool) -> None:
     else:
         had.order("exit", code=5, unmarked=True)
     had.ready()
-    until(lambda: held() == (2, descriptors))
+    wait_until(lambda: held() == (2, descriptors))
 
 
 def descriptors_of(pid: int | str) -> int:

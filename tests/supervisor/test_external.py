@@ -7,9 +7,10 @@ import signal
 import pytest
 
 from tests import needs
-from tests.supervisor.harness import FAR_MS, until
+from tests.supervisor.harness import FAR_MS
 from tests.supervisor.other_manager import ask
 from tests.supervisor.outside import Pair
+from tests.waiting import wait_until
 
 # What does not depend on the sure way to kill: the other one is for `make test-all`.
 kill_first = pytest.mark.parametrize(
@@ -90,7 +91,7 @@ def test_started_on_a_standby(two: Pair) -> None:
     """Whoever starts it where nobody leads: it is killed and said, and this member is as before."""
     two.ready()
     two.outside.do("start")
-    until(lambda: not two.outside.services())
+    wait_until(lambda: not two.outside.services())
     two.had.expect("output", line="NEGOTIATOR runs here although this member does not lead, "
                    "and hadelect did not start it: it was killed")  # fmt: skip
     two.running()
@@ -101,7 +102,7 @@ def test_started_on_a_standby(two: Pair) -> None:
 def test_running_at_the_start(two: Pair) -> None:
     """What an administrator started before is killed before this member takes part."""
     two.outside.do("start")
-    until(two.outside.services)
+    wait_until(two.outside.services)
     two.ready()
     assert not two.outside.services()
     two.running()
@@ -172,7 +173,7 @@ def test_stopped_while_it_starts(two: Pair) -> None:
     two.ready()
     two.outside.manners(start="hang")
     two.had.order("start", term=1, for_ms=30_000)
-    until(lambda: count(two, "start"))
+    wait_until(lambda: count(two, "start"))
     two.had.order("stop", term=1, kill=False)
     assert two.had.expect("ControlleeChanged", state="stopped")["secret"]
     assert not two.outside.services()

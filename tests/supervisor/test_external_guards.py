@@ -12,8 +12,9 @@ import pytest
 from hadelect.supervisor.linux import boottime_ms
 from tests.processes import frozen, script
 from tests.stalled_files import stalled
-from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
+from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had
 from tests.supervisor.outside import Pair
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -47,7 +48,7 @@ def test_killed(two: Pair, parts: tuple[str, ...]) -> None:
         two.had.expect("ControlleeChanged", state="stopped", asked=False)
         assert not two.outside.services()
         two.running()
-    until(lambda: not two.outside.services() or parts == ("init",))
+    wait_until(lambda: not two.outside.services() or parts == ("init",))
 
 
 @some_of_us
@@ -56,7 +57,7 @@ def test_frozen(two: Pair, parts: tuple[str, ...]) -> None:
     two.raised()
     two.had.extended(1, for_ms=3_000)
     hit(two.had, parts, signal.SIGSTOP)
-    until(lambda: not two.outside.services())
+    wait_until(lambda: not two.outside.services())
     hit(two.had, parts, signal.SIGCONT)
     two.had.expect("ControlleeChanged", state="stopped")
 
@@ -124,5 +125,5 @@ def test_the_daemon_runs_while_the_exec_of_its_kill_command_waits(with_kill, tmp
         with stalled(kill) as exec_waits:
             had.order("extend", term=1, for_ms=1)
             had.expect("ControlleeChanged", state="stop_failed")
-            until(exec_waits)
-        until(lambda: not outside.services())
+            wait_until(exec_waits)
+        wait_until(lambda: not outside.services())

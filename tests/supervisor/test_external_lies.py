@@ -7,10 +7,10 @@ from unittest.mock import Mock
 import pytest
 
 from hadelect.supervisor.external import ExternalFence
-from tests.supervisor.harness import until
 from tests.supervisor.other_manager import ask
 from tests.supervisor.outside import Pair
 from tests.supervisor.test_external import count
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -132,7 +132,7 @@ def test_a_status_that_always_says_running(with_kill: Pair) -> None:
     two.outside.manners(status="0")
     two.had.order("stop", term=1, kill=True)
     two.had.expect("ControlleeChanged", state="stop_failed")
-    until(lambda: not two.outside.services())  # A slow KILL has failed already, too.
+    wait_until(lambda: not two.outside.services())  # A slow KILL has failed already, too.
     two.outside.manners()
     two.had.expect("ControlleeChanged", state="stopped", asked=True)
 
@@ -171,7 +171,7 @@ def test_stopped_while_what_a_stranger_started_is_dying(with_kill: Pair) -> None
     two.outside.manners(kill="late")
     before = count(two, "kill")
     ask(two.outside.directory, "start")
-    until(lambda: count(two, "kill") > before)
+    wait_until(lambda: count(two, "kill") > before)
     two.had.order("stop", term=1, kill=False)
     two.had.expect("ControlleeChanged", state="stopped", asked=True)
     assert not two.outside.services()
@@ -212,6 +212,6 @@ def test_a_flood_of_words(with_unit: Pair) -> None:
     two.outside.manners(status="3")
     before = len(two.outside.asked())
     two.had.expect("output", stream="supervisor")
-    until(lambda: len(two.outside.asked()) > before + 5)
+    wait_until(lambda: len(two.outside.asked()) > before + 5)
     two.had._read()
     assert not [said for said in two.had.said if said.get("stream") == "supervisor"]

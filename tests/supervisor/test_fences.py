@@ -25,9 +25,9 @@ from tests.supervisor.harness import (
     Had,
     is_alive,
     unread,
-    until,
 )
 from tests.supervisor.test_whole_tree import TREES
+from tests.waiting import wait_until
 
 fall_backs = pytest.mark.parametrize("kind", [CGROUP, "subreaper"])
 every_tree = pytest.mark.parametrize("tree", TREES)
@@ -39,7 +39,7 @@ def raised(had: Had, kind: str, tree: str) -> None:
     assert ready["fence"] == kind
     had.order("start", term=1, for_ms=30_000)
     had.expect_up(1)
-    until(lambda: len(had.living()) == TREES[tree])
+    wait_until(lambda: len(had.living()) == TREES[tree])
 
 
 @pytest.mark.ci
@@ -131,7 +131,7 @@ def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
     first = had.running("daemonises-when-told", fence=kind, allow_unfenced=True)["pid"]
     had.kill(had.process.pid, signal.SIGSTOP)  # Keeps the init's word until we let it.
     had.kill(first, signal.SIGUSR1)
-    until(lambda: any(b"daemonised" in said for said in unread(had.process.pid)))
+    wait_until(lambda: any(b"daemonised" in said for said in unread(had.process.pid)))
     had.kill(had.init, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=FAR_MS)
     had.order("ping")
@@ -223,7 +223,7 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
         else:
             had.kill(had.process.pid, signal.SIGSTOP)  # It is not there at that moment.
             os.kill(pid, signal.SIGKILL)
-            until(lambda: not children_of(had.init)[had.init])
+            wait_until(lambda: not children_of(had.init)[had.init])
             had.kill(had.process.pid, signal.SIGCONT)
         had.expect("ControlleeChanged", state="stopped")
         pids = [int(path.read_text()) for path in left]
@@ -332,7 +332,7 @@ def test_not_root(tmp_path: Path, victim: str) -> None:
             assert had.expect("SupervisorReady")["fence"] == "namespace"
             had.order("start", term=1, for_ms=30_000)
             running = had.expect_up(1)
-            until(lambda: len(had.living()) == TREES["forks"])
+            wait_until(lambda: len(had.living()) == TREES["forks"])
             assert running["pid"] in had.living()
             had.kill(had.daemon if victim == "daemon" else had.process.pid)
             if victim == "daemon":

@@ -11,7 +11,8 @@ from hadelect.supervisor import commands, fence
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop
 from tests.processes import QUOTED_PYTHON
-from tests.supervisor.harness import FAR_MS, Had, Said, is_alive, until
+from tests.supervisor.harness import FAR_MS, Had, Said, is_alive
+from tests.waiting import wait_until
 
 HOOK = "HAD_PRE_START"
 STUBBORN = 'trap "" TERM INT HUP; echo $$ >> {pids}; while :; do sleep 0.05; done'
@@ -37,7 +38,7 @@ def pids_in(path: Path, count: int) -> list[int]:
         found = [int(line) for line in path.read_text().split()] if path.exists() else []
         return found if len(found) >= count else []
 
-    return until(read)
+    return wait_until(read)
 
 
 @pytest.mark.ci
@@ -121,7 +122,7 @@ def test_what_is_left_in_the_background_may_speak(had: Had, tmp_path: Path) -> N
     spoke = tmp_path / "spoke"
     told = ran(had, f"(sleep 0.2; echo a word; echo another > {spoke}) & exit 0")
     assert told["outcome"] == "done"
-    until(spoke.exists)
+    wait_until(spoke.exists)
 
 
 @pytest.mark.ci
@@ -187,7 +188,7 @@ def test_supervisor_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
     run(had, f"({STUBBORN.format(pids=pids)}) & wait")
     (pid,) = pids_in(pids, 1)
     had.kill(had.process.pid)
-    until(lambda: not is_alive(pid))
+    wait_until(lambda: not is_alive(pid))
 
 
 @pytest.mark.ci

@@ -6,7 +6,8 @@ import pytest
 
 from hadelect.supervisor.linux import boottime_ms
 from tests.processes import frozen
-from tests.supervisor.harness import CGROUP, NAMESPACE, Had, is_alive, until
+from tests.supervisor.harness import CGROUP, NAMESPACE, Had, is_alive
+from tests.waiting import wait_until
 
 
 @pytest.mark.ci
@@ -17,7 +18,7 @@ def test_the_first_kill_counts(had: Had, kind: str) -> None:
     before = boottime_ms()
     had.extended(1, 2000)
     with frozen(had.process.pid, had.daemon):
-        until(lambda: not is_alive(init))
+        wait_until(lambda: not is_alive(init))
         after = boottime_ms()
         had.kill(had.daemon, signal.SIGCONT)
         assert had.expect("ControlleeChanged", state="stopped")["killed_at"] == 0

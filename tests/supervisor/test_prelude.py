@@ -7,7 +7,8 @@ import pytest
 
 from tests.processes import script
 from tests.stalled_files import stalled
-from tests.supervisor.harness import FAR_MS, Had, is_alive, processes, until
+from tests.supervisor.harness import FAR_MS, Had, is_alive, processes
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 
@@ -35,7 +36,7 @@ def test_a_prelude_ends_with_the_leadership(had: Had, tmp_path: Path) -> None:
     os.mkfifo(gate := tmp_path / "gate")
     had.ready()
     had.order("start", term=1, for_ms=FAR_MS, prelude=["/bin/cat", str(gate)])
-    (pid,) = until(lambda: [p for p, words in processes("cmdline") if bytes(gate) in words])
+    (pid,) = wait_until(lambda: [p for p, words in processes("cmdline") if bytes(gate) in words])
     had.extended(1, FAR_MS)
     assert not [said for said in had.said if said.get("state") == "running"]
     had.order("stop", term=1, kill=True)
@@ -48,7 +49,7 @@ def test_the_init_answers_while_the_exec_of_a_prelude_waits(had: Had, tmp_path: 
     had.ready()
     with stalled(prelude := script(tmp_path / "prelude", "")) as exec_waits:
         had.order("start", term=1, for_ms=FAR_MS, prelude=[str(prelude)])
-        until(exec_waits)
+        wait_until(exec_waits)
         had.extended(1, FAR_MS)
         assert exec_waits()
     had.expect_up(1)

@@ -17,14 +17,15 @@ from hadelect.supervisor.child_process import SimpleReaper
 from hadelect.supervisor.linux import boot_id, start_time
 from hadelect.supervisor.previous_run import FILE, lock_state_dir, read, recorded_leftover
 from hadelect.supervisor.spec import ConfigurationError
-from tests.supervisor.harness import PATIENCE_S, Had, is_alive, until
+from tests.supervisor.harness import PATIENCE_S, Had, is_alive
+from tests.waiting import wait_until
 
 
 @pytest.fixture
 def bystander() -> Iterator[int]:
     """A process that is none of ours."""
     with subprocess.Popen(["/bin/sleep", "60"]) as process:
-        until(lambda: start_time(process.pid))
+        wait_until(lambda: start_time(process.pid))
         yield process.pid
         process.kill()
 
@@ -98,7 +99,7 @@ def test_removed(had: Had) -> None:
     (had.state_dir / FILE).unlink()
     had.order("stop", term=1, because="asked", kill=True)
     had.expect("ControlleeChanged", state="stopped")
-    until((had.state_dir / FILE).exists)
+    wait_until((had.state_dir / FILE).exists)
 
 
 @pytest.mark.ci

@@ -24,8 +24,9 @@ from hadelect.supervisor.child_process import ChildReaper, Command, SimpleReaper
 from hadelect.supervisor.fence import KillLoop, kill_each
 from tests import needs
 from tests.processes import children, name_of
-from tests.supervisor.harness import PATIENCE_S, Had, is_alive, until
+from tests.supervisor.harness import PATIENCE_S, Had, is_alive
 from tests.supervisor.stand_in_daemon import config_of
+from tests.waiting import wait_until
 
 
 @contextmanager
@@ -67,7 +68,7 @@ def test_a_daemon_that_does_not_know_its_tree(had: Had) -> None:
     had.running()
     with no_descriptors(had.daemon):
         end_controllee(had)
-        until(lambda: not is_alive(had.daemon))
+        wait_until(lambda: not is_alive(had.daemon))
     had._read()
     assert not [said for said in had.said if said["event"] == "ControlleeChanged"]
     had.expect("born")
@@ -144,7 +145,7 @@ def test_a_full_disk_takes_no_name_of_who_holds_the_lock(tmp_path: Path) -> None
 def test_a_program_that_is_never_executed(had: Had) -> None:
     """Its file server does not answer, say: the leader hears of it, as of one that is not there."""
     had.ready()
-    (warm,) = until(lambda: [p for p in children(had.init) if name_of(p) == "hadelect-warm"])
+    (warm,) = wait_until(lambda: [p for p in children(had.init) if name_of(p) == "hadelect-warm"])
     had.kill(warm, signal.SIGSTOP)
     had.order("start", term=1, for_ms=30_000)
     stopped = had.expect("ControlleeChanged", PATIENCE_S + 10, state="stopped")
@@ -189,7 +190,7 @@ def test_a_command_is_killed_before_it_has_a_group() -> None:
     """It has only just been forked."""
     command = Command(["/bin/sleep", "60"], dict(os.environ), 60_000, SimpleReaper(), start_tied)
     command.kill()
-    until(command.has_ended)
+    wait_until(command.has_ended)
     assert command.code == 128 + signal.SIGKILL
     command.close()
 
@@ -201,7 +202,7 @@ def test_who_was_too_late_is_forgotten() -> None:
     assert command.has_ended()
     assert command.is_late
     command.close()
-    until(lambda: not is_alive(command.pid))
+    wait_until(lambda: not is_alive(command.pid))
     children.reap()
     assert not children._statuses
     assert not children.expected

@@ -13,8 +13,9 @@ import pytest
 from hadelect.supervisor import state_lock
 from hadelect.supervisor.linux import boot_id
 from tests import needs
-from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, Had, is_alive, until
+from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, Had, is_alive
 from tests.supervisor.outside import Pair
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 
@@ -70,7 +71,7 @@ def test_held_while_it_runs(had: Had) -> None:
         assert "state.lock" not in links
     had.order("stop", term=1, kill=False)
     had.expect("ControlleeChanged", state="stopped", term=1)
-    until(lambda: is_free(had))
+    wait_until(lambda: is_free(had))
     assert not had.living()
 
 
@@ -87,8 +88,8 @@ def test_supervisor_and_daemon_are_killed(had: Had, fence: str) -> None:
     had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
     had.kill(had.daemon)
     had.kill(had.process.pid)
-    until(lambda: is_free(had))
-    until(lambda: not had.living())
+    wait_until(lambda: is_free(had))
+    wait_until(lambda: not had.living())
 
 
 @needs.CGROUP.mark
@@ -98,13 +99,13 @@ def test_a_frozen_init_keeps_it(had: Had) -> None:
     for pid in (had.init, had.process.pid):  # Alone for a moment, a daemon would end the tree.
         had.kill(pid, signal.SIGSTOP)
     had.kill(had.daemon)
-    until(lambda: not is_alive(had.daemon))
+    wait_until(lambda: not is_alive(had.daemon))
     had.kill(had.process.pid)
     had.process.wait(PATIENCE_S)
     assert had.living()
     assert not is_free(had)
     had.kill(had.init, signal.SIGCONT)
-    until(lambda: is_free(had))
+    wait_until(lambda: is_free(had))
     assert not had.living()
 
 
@@ -115,10 +116,10 @@ def test_an_end_that_is_not_verified_keeps_it(tmp_path: Path) -> None:
     with Had(tmp_path / "state", "--stuck", str(verified)) as had:
         had.running(replicates=True)
         had.kill(had.init)
-        until(lambda: not is_alive(had.init))
+        wait_until(lambda: not is_alive(had.init))
         assert not is_free(had)
         verified.touch()
-        until(lambda: is_free(had))
+        wait_until(lambda: is_free(had))
 
 
 def test_a_start_waits_for_a_switch(tmp_path: Path) -> None:
@@ -209,5 +210,5 @@ def test_what_another_manager_runs(two: Pair) -> None:
     assert not is_free(two.had)
     two.had.order("stop", term=1, kill=False)
     two.had.expect("ControlleeChanged", state="stopped")
-    until(lambda: is_free(two.had))
+    wait_until(lambda: is_free(two.had))
     assert not two.outside.services()

@@ -12,7 +12,8 @@ from hadelect.supervisor.init import PreforkedProgram
 from hadelect.supervisor.linux import boottime_ms, children_of
 from hadelect.supervisor.packets import Body
 from hadelect.supervisor.spec import Spec
-from tests.supervisor.harness import NAMESPACE, Had, is_alive, until
+from tests.supervisor.harness import NAMESPACE, Had, is_alive
+from tests.waiting import wait_until
 
 fences = pytest.mark.parametrize("kind", [NAMESPACE, "subreaper"])
 
@@ -48,7 +49,7 @@ def test_it_becomes_the_controllee(had: Had) -> None:
     had.ready()
     warm = waits(had)
     assert not had.living()
-    until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
+    wait_until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
     had.order("start", term=1, for_ms=30_000)
     assert had.expect_up(1)["pid"] == warm
     assert had.living() == [warm]
@@ -60,7 +61,7 @@ def test_killed_while_it_waits(had: Had) -> None:
     had.ready()
     warm = waits(had)
     had.kill(warm)
-    until(lambda: not is_alive(warm))
+    wait_until(lambda: not is_alive(warm))
     had.order("start", term=1, for_ms=30_000)
     assert had.expect_up(1)["pid"] != warm
 
@@ -70,7 +71,7 @@ def test_a_stop_before_the_exec_reaches_the_scheduler(had: Had) -> None:
     """The waiting process is held up, so the stop signal comes while it still ignores signals."""
     had.ready(controllee={"stop_timeout": 600.0})
     warm = waits(had)
-    until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
+    wait_until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
     had.kill(warm, signal.SIGSTOP)
     had.order("start", term=1, for_ms=600_000)
     had.order("stop", term=1, kill=False)
@@ -98,7 +99,7 @@ def test_it_dies_with_the_others(had: Had, kind: str, who: str) -> None:
     had.ready(fence=kind, allow_unfenced=True)
     init, warm = had.init, waits(had)
     had.kill({"init": init, "supervisor": had.process.pid, "daemon": had.daemon}[who])
-    until(lambda: not is_alive(init) and not is_alive(warm))
+    wait_until(lambda: not is_alive(init) and not is_alive(warm))
 
 
 @pytest.mark.ci
@@ -129,11 +130,13 @@ def test_deadline_passed_while_frozen(had: Had, tmp_path: Path) -> None:
         had.kill(pid, signal.SIGSTOP)
     time.sleep(5.1)
     had.kill(init, signal.SIGCONT)
-    until(lambda: not is_alive(init))
+    wait_until(lambda: not is_alive(init))
     had.kill(had.process.pid, signal.SIGCONT)
     ours = {had.daemon, init}
     supervisor = had.process.pid
-    until(lambda: set(children_of(supervisor)[supervisor]) - ours)  # The next init: it has spoken.
+    wait_until(
+        lambda: set(children_of(supervisor)[supervisor]) - ours
+    )  # The next init: it has spoken.
     had.kill(had.daemon, signal.SIGCONT)
     stopped = had.expect("ControlleeChanged", state="stopped")
     assert "before the scheduler was started" in stopped["because"]
@@ -180,7 +183,7 @@ def test_nothing_of_ours_is_held(had: Had) -> None:
             return sorted(str(fd.readlink()).partition(":")[0] for fd in place.iterdir())
         return []
 
-    until(lambda: held() == ["/dev/null", *4 * ["pipe"]])
+    wait_until(lambda: held() == ["/dev/null", *4 * ["pipe"]])
 
 
 @pytest.mark.ci

@@ -11,7 +11,8 @@ import pytest
 from hadelect.supervisor.linux import boottime_ms
 from tests import needs
 from tests.seeds import few_first
-from tests.supervisor.harness import Had, until
+from tests.supervisor.harness import Had
+from tests.waiting import wait_until
 
 TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 2}
 
@@ -26,7 +27,7 @@ def raised(had: Had, kind: str) -> str:
     ready = had.ready(kind)
     had.order("start", term=1, for_ms=30_000)
     had.expect_up(1)
-    until(lambda: len(had.living()) == TREES[kind])
+    wait_until(lambda: len(had.living()) == TREES[kind])
     return str(ready["secret_hash"])
 
 
@@ -67,7 +68,7 @@ def test_supervisor_and_daemon_killed(had: Had, kind: str) -> None:
     had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
     had.kill(had.daemon)
     had.kill(had.process.pid)
-    until(lambda: not had.living())
+    wait_until(lambda: not had.living())
 
 
 @one_tree_first
@@ -151,7 +152,7 @@ def test_its_mounts_are_held(had: Had) -> None:
     assert held() == [mounts]
     had.kill(had.daemon)
     had.expect_notice()
-    until(lambda: mounts not in held())
+    wait_until(lambda: mounts not in held())
 
 
 @needs.PRIORITY.mark
@@ -163,5 +164,5 @@ def test_who_kills_goes_first(had: Had) -> None:
     prompt = os.SCHED_RR | os.SCHED_RESET_ON_FORK
     assert [os.sched_getscheduler(pid) for pid in (had.process.pid, had.init)] == [prompt] * 2
     threads = [int(task.name) for task in Path(f"/proc/{had.process.pid}/task").iterdir()]
-    until(lambda: {os.sched_getscheduler(thread) for thread in threads} == {prompt})
+    wait_until(lambda: {os.sched_getscheduler(thread) for thread in threads} == {prompt})
     assert [os.sched_getscheduler(pid) for pid in (had.daemon, controllee)] == [os.SCHED_OTHER] * 2

@@ -28,7 +28,7 @@ def test_other_threads_run_while_many_groups_are_looked_up(tmp_path):
         threads = concurrent.futures.ThreadPoolExecutor()
         with stalled_files.stalled(pathlib.Path("/etc/group")) as somebody_waits:
             groups = threads.submit(groups_of, pwd.getpwuid(0))
-            processes.until(somebody_waits)
+            wait_until(somebody_waits)
         print(groups.result())
     """
     mount = 'mount --bind "$0" /etc/group; exec "$@"'

@@ -8,8 +8,9 @@ import pytest
 
 from hadelect.system import commands
 from hadelect.system.commands import run_command
-from tests.processes import script, until
+from tests.processes import script
 from tests.stalled_files import stalled
+from tests.waiting import wait_until
 
 NEVER = 3600  # No test lasts so many seconds.
 
@@ -57,5 +58,5 @@ def test_other_threads_run_while_an_exec_waits(tmp_path):
     tool = script(tmp_path / "tool", "echo done")
     with ThreadPoolExecutor() as threads, stalled(tool) as exec_waits:
         run = threads.submit(run_command, [str(tool)], NEVER)
-        until(exec_waits)
+        wait_until(exec_waits)
     assert run.result().stdout == "done\n"

@@ -11,9 +11,10 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.had.admin import commands
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.had.members import LONG, Running, addresses, agreed, led, pool_of, until
+from tests.had.members import LONG, Running, addresses, agreed, led, pool_of
 from tests.had.test_member import unix
 from tests.test_reload import asked, written
+from tests.waiting import async_wait_until
 
 
 async def send(running: Running, request: ChangeMembersRequest) -> CommandReply:
@@ -32,7 +33,7 @@ async def settled(pool: list[Running]) -> tuple[Running, list[Running]]:
         known = running.member.status().agreed
         return known.now.lease_seconds == LONG and not known.changing
 
-    await until(lambda: all(map(is_over, pool)))
+    await async_wait_until(lambda: all(map(is_over, pool)))
     return leader, [one for one in pool if one is not leader]
 
 
@@ -54,7 +55,7 @@ async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
             " and type `hadelect reload` there; if the file is right,"
             " type `hadelect member apply`"
         )
-        await until(lambda: all(warnings(one) == [said] for one in pool))
+        await async_wait_until(lambda: all(warnings(one) == [said] for one in pool))
 
 
 @pytest.mark.full
@@ -109,7 +110,7 @@ async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
         assert (await send(leader, ChangeMembersRequest(members=rest))).ok
         log = gone.config.log.path
         assert log is not None
-        await until(lambda: stranger(gone.name) in log.read_text())
+        await async_wait_until(lambda: stranger(gone.name) in log.read_text())
 
 
 @pytest.mark.full
@@ -119,7 +120,7 @@ async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
         leader, (standby, _) = await settled(pool)
         names = [*(one.name for one in pool), addresses(1)[0].name]
         change = asyncio.create_task(send(standby, ChangeMembersRequest(members=names)))
-        await until(lambda: standby.member.status().agreed.changing)
+        await async_wait_until(lambda: standby.member.status().agreed.changing)
         await leader.vanish()
         reply = await change
         assert (reply.ok, reply.late) == (False, True)
@@ -133,7 +134,7 @@ async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
         leader, (standby, _) = await settled(pool)
         names = [*(one.name for one in pool), addresses(1)[0].name]
         change = asyncio.create_task(send(leader, ChangeMembersRequest(members=names)))
-        await until(lambda: standby.member.status().agreed.changing)
+        await async_wait_until(lambda: standby.member.status().agreed.changing)
         leader.member.driver.shut_down("clean stop")
         reply = await change
         assert (reply.ok, reply.late) == (False, True)
@@ -146,7 +147,7 @@ async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
     """It is refused as the real command is, until the lost ones have been silent for 15 s."""
     async with pool_of(tmp_path, 3, lambda one: replace(one, arbitration="majority")) as pool:
         await agreed(pool)
-        await until(lambda: all(one.member.status().HasField("agreed") for one in pool))
+        await async_wait_until(lambda: all(one.member.status().HasField("agreed") for one in pool))
         survivor, *lost = pool
         request = ChangeMembersRequest(lost=[one.name for one in lost], dry_run=True)
         assert not (await send(survivor, request)).ok

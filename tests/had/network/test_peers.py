@@ -25,7 +25,8 @@ from hadelect.net import transport
 from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.net.wire import Wire
 from tests.core.member import peer_state
-from tests.had.members import addresses, until
+from tests.had.members import addresses
+from tests.waiting import async_wait_until
 
 
 class End:
@@ -119,13 +120,13 @@ async def two(
 async def test_what_is_said_arrives_in_order_both_ways() -> None:
     """The junior dials; Hello comes first, then every message in the order said."""
     async with two() as (senior, junior):
-        await until(lambda: senior.heard and junior.heard)
+        await async_wait_until(lambda: senior.heard and junior.heard)
         said = [Withdraw(Term(number)) for number in range(1, 100)]
         for one, other in ((senior, junior), (junior, senior)):
             one.heard.clear()
             for message in said:
                 other.peers.send(Name(one.address.name), message)
-            await until(lambda one=one: len(one.heard) == len(said))  # type: ignore[misc]
+            await async_wait_until(lambda one=one: len(one.heard) == len(said))  # type: ignore[misc]
             assert one.heard == [Received(Name(other.address.name), m) for m in said]
             assert one.peers.link(Name(other.address.name)).address == "127.0.0.1"
 
@@ -154,7 +155,7 @@ async def test_another_identity_is_refused_with_both_values() -> None:
     )
     for change, words in changes:
         async with two(change) as (senior, junior):
-            await until(lambda s=senior, j=junior: s.refusals() and j.refusals())  # type: ignore[misc]
+            await async_wait_until(lambda s=senior, j=junior: s.refusals() and j.refusals())  # type: ignore[misc]
             for end in (senior, junior):
                 assert len(set(end.refusals())) == 1  # Said again if the other was too late for it.
                 assert end.refusals()[0].startswith(words)
@@ -207,7 +208,7 @@ async def test_a_peer_by_another_name() -> None:
     for end in (ours, theirs):
         await end.start()
     for end, other in ((ours, members[1]), (theirs, named[0])):
-        await until(lambda end=end, other=other: other.name in end.refused())  # type: ignore[misc]
+        await async_wait_until(lambda end=end, other=other: other.name in end.refused())  # type: ignore[misc]
         assert "HAD_LIST is" in end.refusals()[0]
     for end in (ours, theirs):
         await end.stop()
@@ -229,14 +230,14 @@ async def test_who_is_heard_keeps_its_name() -> None:
 
     async with grpc.aio.insecure_channel(members[0].name) as channel:
         first = await greet(channel, "a")
-        await until(lambda: end.hellos() == 1)
+        await async_wait_until(lambda: end.hellos() == 1)
         assert await (await greet(channel, "b")).read() is grpc.aio.EOF
         assert "at 127.0.0.1 (connected) and at 127.0.0.1 (refused)" in end.refusals()[0]
         assert end.hellos() == 1
         first.cancel()
-        await until(lambda: not end.peers.link(Name(members[1].name)).session)
+        await async_wait_until(lambda: not end.peers.link(Name(members[1].name)).session)
         restarted = await greet(channel, "b")
-        await until(lambda: end.hellos() == 2)
+        await async_wait_until(lambda: end.hellos() == 2)
         assert len(end.refusals()) == 1
         restarted.cancel()
     await end.stop()
@@ -257,8 +258,10 @@ async def test_two_daemons_of_one_name_back_off_and_are_told_seldom() -> None:
     loop = asyncio.get_running_loop()
     began = loop.time()
     await asyncio.sleep(2.0)
-    await until(lambda: any(len(twin.refusals()) >= 3 for twin in twins))  # It goes on trying.
-    await until(lambda: senior.noted)
+    await async_wait_until(
+        lambda: any(len(twin.refusals()) >= 3 for twin in twins)
+    )  # It goes on trying.
+    await async_wait_until(lambda: senior.noted)
     seconds = loop.time() - began
     streams = sum(twin.hellos() + len(twin.refusals()) for twin in twins)
     assert streams <= 14 * seconds, "without a pause some forty a second"
@@ -295,27 +298,31 @@ async def test_both_sides_notice_a_peer_that_is_gone() -> None:
     """The process ends without a word: whoever dialled, the other side knows at once."""
     for gone, left in ((0, 1), (1, 0)):
         async with two() as ends:
-            await until(lambda e=ends: all(end.hellos() for end in e))  # type: ignore[misc]
+            await async_wait_until(lambda e=ends: all(end.hellos() for end in e))  # type: ignore[misc]
             name = Name(ends[gone].address.name)
             await ends[gone].stop()
-            await until(lambda e=ends, left=left, n=name: not e[left].peers.link(n).session)  # type: ignore[misc]
+            await async_wait_until(
+                lambda e=ends, left=left, n=name: not e[left].peers.link(n).session
+            )  # type: ignore[misc]
             noted = ends[left].noted
-            await until(lambda noted=noted: any("is not connected" in note for note in noted))  # type: ignore[misc]
+            await async_wait_until(
+                lambda noted=noted: any("is not connected" in note for note in noted)
+            )  # type: ignore[misc]
 
 
 @pytest.mark.full  # It measures time.
 async def test_a_restarted_peer_is_back_within_a_heartbeat_or_so() -> None:
     """The server of the senior goes and comes: the junior is connected again soon after."""
     async with two() as (senior, junior):
-        await until(lambda: junior.hellos() == 1)
+        await async_wait_until(lambda: junior.hellos() == 1)
         assert senior.server is not None
         await senior.server.stop(0)
-        await until(lambda: not junior.peers.link(Name(senior.address.name)).session)
+        await async_wait_until(lambda: not junior.peers.link(Name(senior.address.name)).session)
         await asyncio.sleep(0.5)  # So that the retries have reached their longest pause.
         again = End(senior.address, senior.wire.identity, (junior.address,), life="two")
         await again.start()
         began = asyncio.get_running_loop().time()
-        await until(lambda: junior.hellos() == 2)
+        await async_wait_until(lambda: junior.hellos() == 2)
         assert asyncio.get_running_loop().time() - began < 5
         await again.stop()
 
@@ -323,7 +330,7 @@ async def test_a_restarted_peer_is_back_within_a_heartbeat_or_so() -> None:
 async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch) -> None:
     """A silent peer gets a new connection, from whichever side; a fresh one is left alone."""
     async with two() as (senior, junior):
-        await until(lambda: junior.hellos() == 1)
+        await async_wait_until(lambda: junior.hellos() == 1)
         monkeypatch.setattr(peers, "FRESH_SECONDS", 60)
         junior.peers.refresh(Name(senior.address.name))
         await asyncio.sleep(0.1)
@@ -331,23 +338,23 @@ async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch
         monkeypatch.setattr(peers, "FRESH_SECONDS", 0)
         for end, peer in ((junior, senior), (senior, junior)):
             name = Name(peer.address.name)
-            await until(lambda end=end, name=name: end.peers.link(name).session)  # type: ignore[misc]
+            await async_wait_until(lambda end=end, name=name: end.peers.link(name).session)  # type: ignore[misc]
             before = junior.hellos()  # Both may dial: then there are two more.
             end.peers.refresh(name)
-            await until(lambda before=before: junior.hellos() > before)  # type: ignore[misc]
+            await async_wait_until(lambda before=before: junior.hellos() > before)  # type: ignore[misc]
 
 
 @pytest.mark.ci
 async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
     """At the second look in silence, not at the first."""
     async with two() as (senior, junior):
-        await until(lambda: junior.hellos() == 1)
+        await async_wait_until(lambda: junior.hellos() == 1)
         name = Name(senior.address.name)
         await asyncio.sleep(0.7)
         junior.peers.look(Millis(600))
         assert junior.peers.link(name).session
         junior.peers.look(Millis(600))
-        await until(lambda: junior.hellos() == 2)
+        await async_wait_until(lambda: junior.hellos() == 2)
 
 
 class Firewall:
@@ -396,11 +403,11 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
         junior = End(members[1], identity, (replace(members[0], port=port),))
         for end in (senior, junior):
             await end.start()
-        await until(lambda: junior.hellos() == 1)
+        await async_wait_until(lambda: junior.hellos() == 1)
         name = Name(members[0].name)
         alive = Alive(Term(64), Millis(0), Millis(600), "", peer_state(hears=()))
         senior.peers.send(Name(members[1].name), alive)
-        await until(lambda: junior.heard[-1] == Received(name, alive))
+        await async_wait_until(lambda: junior.heard[-1] == Received(name, alive))
         first = junior.peers.link(name).session
         junior.noted.clear()  # On busy cores, the first connection may have needed two attempts.
         firewall.forget()
@@ -413,7 +420,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
                 await asyncio.sleep(0.1)
 
         reporting = asyncio.create_task(report())
-        await until(lambda: junior.hellos() == 2 or reporting.done())
+        await async_wait_until(lambda: junior.hellos() == 2 or reporting.done())
         assert not reporting.done()
         reporting.cancel()
         assert junior.peers.link(name).session is not first
@@ -425,12 +432,12 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
 async def test_a_peer_that_does_not_read_loses_its_stream() -> None:
     """Overflow closes the stream; nothing is dropped in silence."""
     async with two() as (senior, junior):
-        await until(lambda: senior.hellos() == 1)
+        await async_wait_until(lambda: senior.hellos() == 1)
         name = Name(junior.address.name)
         for term in range(LIMIT + 2):  # In one turn of the loop: nobody can read meanwhile.
             senior.peers.send(name, Withdraw(Term(term)))
-        await until(lambda: any("does not read" in note for note in senior.noted))
-        await until(lambda: senior.hellos() == 2)
+        await async_wait_until(lambda: any("does not read" in note for note in senior.noted))
+        await async_wait_until(lambda: senior.hellos() == 2)
 
 
 @pytest.mark.full  # It measures time.
@@ -450,14 +457,14 @@ async def test_a_hung_resolver_delays_no_other_peer() -> None:
     junior = End(members[1], identity, (hung, members[0]), look=look)
     await senior.start()
     await junior.start()
-    await until(lambda: senior.hellos() == 1)
+    await async_wait_until(lambda: senior.hellos() == 1)
     loop = asyncio.get_running_loop()
     for number in range(1, 20):
         began = loop.time()
         senior.peers.send(Name(members[1].name), Withdraw(Term(number)))
-        await until(lambda number=number: len(junior.heard) == 1 + number)  # type: ignore[misc]
+        await async_wait_until(lambda number=number: len(junior.heard) == 1 + number)  # type: ignore[misc]
         assert loop.time() - began < 4.5  # A resolver that hangs costs 5 s.
-    await until(lambda: any("no answer" in note for note in junior.noted))
+    await async_wait_until(lambda: any("no answer" in note for note in junior.noted))
     await junior.stop()
     await senior.stop()
     released.set()
@@ -474,7 +481,7 @@ async def test_an_unresolvable_peer_is_told_once() -> None:
     identity = identity_of((gone, *members))
     end = End(members[0], identity, (gone,), look=look)
     await end.start()
-    await until(lambda: end.noted)
+    await async_wait_until(lambda: end.noted)
     await asyncio.sleep(0.5)
     assert end.noted == [
         "cm9.invalid:1 is not connected: cm9.invalid does not resolve: Name or service not known"
@@ -495,6 +502,6 @@ async def test_who_finds_no_address_is_dialled() -> None:
     junior = End(members[1], identity, (nameless,), look=look)
     await senior.start()
     await junior.start()
-    await until(lambda: senior.hellos() == 1 and junior.hellos() == 1)
+    await async_wait_until(lambda: senior.hellos() == 1 and junior.hellos() == 1)
     await junior.stop()
     await senior.stop()

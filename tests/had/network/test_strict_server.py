@@ -17,7 +17,7 @@ from hadelect.net.transport import strict_server
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlServicer, ControlStub, add_ControlServicer_to_server
 from tests.e2e import junk_bytes as junk
-from tests.had.members import until
+from tests.waiting import async_wait_until
 
 REPLY = StatusReply(answered_by="me")
 
@@ -132,7 +132,7 @@ async def test_idle_connections_take_only_some_descriptors(limits: None, served:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.port}") as channel:
         await ControlStub(channel).Status(StatusRequest(), timeout=30)
         async with idle_connections(served, 10) as ends:
-            await until(lambda: sum(end.done() for end in ends) >= 7, 30)
+            await async_wait_until(lambda: sum(end.done() for end in ends) >= 7, 30)
             assert await ControlStub(channel).Status(StatusRequest(), timeout=30) == REPLY
 
 
@@ -146,4 +146,4 @@ SETTINGS = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 
 )
 async def test_an_idle_connection_is_closed(limits: None, served: Served, says: bytes) -> None:
     async with idle_connections(served, 1, says) as (end,):
-        await until(end.done, 50)
+        await async_wait_until(end.done, 50)

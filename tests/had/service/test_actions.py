@@ -13,9 +13,9 @@ from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.service import actions
 from hadelect.had.service.actions import ActionDeps, ServiceActions
 from hadelect.state_dir.ledger import Ledger
-from tests.had.members import until
 from tests.schedulers.test_job_ids import State
 from tests.schedulers.test_slurm_service import CONF, Head
+from tests.waiting import async_wait_until
 
 
 class Leader:
@@ -49,10 +49,10 @@ class Leader:
         """The administrator has no such hook, so the supervisor reports it as done at once."""
         run = Run(len(self._ran) + 1, kind, self.term, Cause.HANDOVER)
         self.actions.run(run)
-        await until(lambda: run in self._ran)
+        await async_wait_until(lambda: run in self._ran)
         done = ActionFinished(run.id, Outcome.DONE)
         if self.actions.takes(done):
-            await until(lambda: done in self.heard)
+            await async_wait_until(lambda: done in self.heard)
 
     async def serves(self):
         await self.hook(ActionKind.PRE_START)
@@ -156,7 +156,7 @@ async def test_a_start_that_is_cancelled_during_the_copy_records_no_loss(leader)
     leader.actions.run(run)
     leader.actions.takes(done := ActionFinished(run.id, Outcome.DONE))
     leader.actions.cancel(Cancel(run.id))
-    await until(lambda: done in leader.heard)
+    await async_wait_until(lambda: done in leader.heard)
     assert leader.ledger.newest == known
 
 

@@ -19,9 +19,10 @@ from hadelect.had.service.hangs import Remedy, remedy_for
 from hadelect.had.service.stuck import SAMPLES, Sign
 from hadelect.had.service.watch import WatchDeps
 from hadelect.schedulers.service import QueryResult
-from tests.had.members import StandInSupervisor, led, pool_of, until
+from tests.had.members import StandInSupervisor, led, pool_of
 from tests.had.service.test_stuck_scheduler import running, tell
 from tests.had.service.test_watch import Module, report
+from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
 # For a standby that is answered. On a busy machine, its answers may be later than FAST allows.
@@ -67,7 +68,7 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
     async with pool_of(home, count, with_module) as pool:
         leader = await led(pool)
         # The sample for the last answer may already show the hang, so others must outweigh it.
-        await until(lambda: len(leader.member._service._hangs._threads._healthy) > 2)
+        await async_wait_until(lambda: len(leader.member._service._hangs._threads._healthy) > 2)
         starts.clear()
         yield pool, leader, starts
 
@@ -82,7 +83,7 @@ async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_pat
             monkeypatch.setattr(hangs, "time", clock)
             module.silent_for, module.looks = {True}, 0
             tell(process, "deadlock")
-            await until(lambda: starts or module.looks > 3 * SAMPLES)
+            await async_wait_until(lambda: starts or module.looks > 3 * SAMPLES)
             assert not starts
 
 
@@ -93,7 +94,9 @@ async def test_one_restart_and_one_move_are_tried(tmp_path, monkeypatch):
         async with pool_with(process, module, tmp_path, monkeypatch, 3) as (pool, first, starts):
             module.silent_for = {True, False}
             tell(process, "deadlock")
-            await until(lambda: any("have not helped" in str(report(one).faults) for one in pool))
+            await async_wait_until(
+                lambda: any("have not helped" in str(report(one).faults) for one in pool)
+            )
             assert [one is first.supervisor for one in starts] == [True, False]
 
 
@@ -109,7 +112,7 @@ async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order
         async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
             module.silent_for, module.wait, module.looks = silent_for, wait, 0
             tell(process, order)
-            await until(lambda: module.looks > 3 * SAMPLES)
+            await async_wait_until(lambda: module.looks > 3 * SAMPLES)
             assert not starts
 
 
@@ -120,7 +123,7 @@ async def test_nothing_is_restarted_within_a_raised_timeout(tmp_path, monkeypatc
         async with pool_with(process, module, tmp_path, monkeypatch, 1, **probe) as (_, _, starts):
             module.silent_for, module.looks = {True}, 0
             tell(process, "deadlock")
-            await until(lambda: starts or module.looks > 3 * SAMPLES)
+            await async_wait_until(lambda: starts or module.looks > 3 * SAMPLES)
             assert not starts
 
 
@@ -131,7 +134,7 @@ async def test_a_stopped_scheduler_is_restarted_without_patience(tmp_path, monke
         async with pool_with(process, module, tmp_path, monkeypatch, 1) as (_, _, starts):
             module.silent_for, module.wait = {True}, 3600
             process.send_signal(signal.SIGSTOP)
-            await until(lambda: starts)
+            await async_wait_until(lambda: starts)
 
 
 def test_a_scheduler_that_may_be_loading_is_left_alone():

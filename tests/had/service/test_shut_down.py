@@ -7,9 +7,9 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.vocabulary import ActionKind, Cause, Term
 from hadelect.had.service import actions
-from tests.had.members import until
 from tests.had.service.test_actions import Leader
 from tests.schedulers.test_torque_service import head_in
+from tests.waiting import async_wait_until
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ async def test_no_attempt_is_left_for_the_next_scheduler(leader, head, monkeypat
 async def test_the_probe_ends_a_scheduler_that_waits_for_its_end(leader, head):
     head.daemons["pbs_server"].terminate()
     leader.actions.run(Run(99, ActionKind.CHECK, Term(64), Cause.BOOT))
-    await until(lambda: head.daemons["pbs_server"].poll() == 0)
+    await async_wait_until(lambda: head.daemons["pbs_server"].poll() == 0)
     assert not await leader.has_skipped()
 
 

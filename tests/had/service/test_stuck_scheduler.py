@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.had.service.stuck import BUSY_BYTES, SAMPLES, Sign, ThreadWatch, take_sample
-from tests.supervisor.harness import until
+from tests.waiting import wait_until
 
 # One thread waits for requests. Two others do what the first request says. As in Slurm, each
 # request is awaited by another thread. Each must wait at the same depth of its stack. So it
@@ -69,7 +69,7 @@ def at_rest(process):
         one, other = take_sample(process.pid), take_sample(process.pid)
         return one == other and all(t.state == "S" for t in one.threads)
 
-    until(rests)
+    wait_until(rests)
 
 
 def tell(process, order):
@@ -92,14 +92,14 @@ def verdict(watch):
 def test_a_deadlock_is_found():
     with running() as scheduler:
         watch = watched(scheduler, "deadlock")
-        assert until(lambda: verdict(watch)) is Sign.DEADLOCKED
+        assert wait_until(lambda: verdict(watch)) is Sign.DEADLOCKED
 
 
 def test_a_stop_signal_is_found():
     with running() as scheduler:
         watch = watched(scheduler, "")
         scheduler.send_signal(signal.SIGSTOP)
-        assert until(lambda: verdict(watch)) is Sign.STOPPED
+        assert wait_until(lambda: verdict(watch)) is Sign.STOPPED
 
 
 @pytest.mark.parametrize("order", ["", "network", "timed", "quiesce", "load"])
@@ -124,7 +124,7 @@ def test_a_scheduler_that_reads_is_loading():
         watch.look()
         before = take_sample(scheduler.pid).bytes_read
         tell(scheduler, "load")
-        until(lambda: take_sample(scheduler.pid).bytes_read > before + BUSY_BYTES)
+        wait_until(lambda: take_sample(scheduler.pid).bytes_read > before + BUSY_BYTES)
         assert [watch.look() for _ in range(SAMPLES - 1)][-1] is None
 
 

@@ -26,8 +26,9 @@ from hadelect.schedulers.service import (
     Survey,
 )
 from hadelect.startup import start_needs
-from tests.had.members import led, pool_of, slower, until
+from tests.had.members import led, pool_of, slower
 from tests.had.test_member import unix
+from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 
@@ -96,7 +97,7 @@ def module(monkeypatch):
 async def leader(module, tmp_path):
     async with pool_of(tmp_path, 1) as (running,):
         await led([running])
-        await until(lambda: report(running).ids.next_id == 100)
+        await async_wait_until(lambda: report(running).ids.next_id == 100)
         yield running
 
 
@@ -113,32 +114,32 @@ def lose(running, seconds_ago):
 @pytest.mark.ci
 async def test_a_clean_up_follows_only_a_loss(module, leader):
     module.answers += [QueryResult(Outcome.FAILED, "timed out"), *[QueryResult(Outcome.DONE)] * 5]
-    await until(lambda: not module.answers)
+    await async_wait_until(lambda: not module.answers)
     assert not module.clean_ups
     lost_at = lose(leader, 0)
-    await until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
+    await async_wait_until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
 
 
 @pytest.mark.ci
 async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, leader):
     module.left_over = "undrain n1"
     lose(leader, 3600)
-    await until(lambda: "undrain n1" in str(report(leader).warnings))
+    await async_wait_until(lambda: "undrain n1" in str(report(leader).warnings))
     module.left_over = ""
-    await until(lambda: not report(leader).warnings)
+    await async_wait_until(lambda: not report(leader).warnings)
 
 
 @pytest.mark.ci
 async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
     module.commands = ("scancel 7",)
     first = lose(leader, 3600)
-    await until(lambda: "lost` has the steps" in str(report(leader).warnings))
+    await async_wait_until(lambda: "lost` has the steps" in str(report(leader).warnings))
     second = lose(leader, 1800)
-    await until(lambda: module.surveys[-4:] == [first, second] * 2)
+    await async_wait_until(lambda: module.surveys[-4:] == [first, second] * 2)
     module.commands = ()
-    await until(lambda: not report(leader).warnings)
+    await async_wait_until(lambda: not report(leader).warnings)
     (history,) = tmp_path.rglob("history")
-    await until(lambda: history.read_text().count('"count":0') == 2)
+    await async_wait_until(lambda: history.read_text().count('"count":0') == 2)
     assert history.read_text().count('"job_harmed"') == 2
     assert "/secret" not in history.read_text()
     assert "/secret" in history.with_name("history.private").read_text()
@@ -151,7 +152,9 @@ async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_pa
     async with pool_of(tmp_path, 2, slower) as pool:
         first = await led(pool)
         (second,) = (one for one in pool if one is not first)
-        await until(lambda: first.member.driver.state.peer(second.name).peer_state.service)
+        await async_wait_until(
+            lambda: first.member.driver.state.peer(second.name).peer_state.service
+        )
         module.harm_of_move = lambda: "slurmdbd hangs"
         assert await first.member._service.harm_at(second.name, examine) == "slurmdbd hangs"
         module.harm_of_move = lambda: 1 / 0
@@ -187,7 +190,7 @@ async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(mo
     full = Obstacle(Severity.UNABLE, "full", FaultName.DISK_FILLING)
     module.obstacles = lambda leads, **_: [] if leads else [full]
     watch = leader.member._service
-    await until(lambda: watch._findings.answer == module.ask(leads=True))
+    await async_wait_until(lambda: watch._findings.answer == module.ask(leads=True))
     assert await watch.harm_of_restart() == ""
 
 
@@ -212,7 +215,7 @@ async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
 @pytest.mark.ci
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
     module.next_id = 50
-    await until(lambda: "job ids below 100" in str(report(leader).faults))
+    await async_wait_until(lambda: "job ids below 100" in str(report(leader).faults))
     assert report(leader).ids.next_id == 100
 
 
@@ -220,11 +223,11 @@ async def test_ids_that_go_back_degrade_the_pool(module, leader):
 @pytest.mark.parametrize("error", [KeyError("the cause"), OSError(errno.ETIMEDOUT, "the cause")])
 async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader, error):
     module.error = error
-    await until(lambda: "the cause" in str(report(leader).faults))
+    await async_wait_until(lambda: "the cause" in str(report(leader).faults))
     lacks, _ = await leader.member._service.examine("cm2", ())
     assert "the cause" in lacks
     module.error = None
-    await until(lambda: not report(leader).faults)
+    await async_wait_until(lambda: not report(leader).faults)
     assert leader.member.driver.state.controllee.restarts == 0
     assert leader.supervisor.running
 
@@ -242,9 +245,9 @@ async def test_an_error_without_a_message_is_not_taken_for_success(module, leade
 @pytest.mark.ci
 async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader):
     module.agrees = False
-    await until(lambda: report(leader).ids.is_misread and module.is_misread)
+    await async_wait_until(lambda: report(leader).ids.is_misread and module.is_misread)
     module.agrees = True
-    await until(lambda: not (report(leader).ids.is_misread or module.is_misread))
+    await async_wait_until(lambda: not (report(leader).ids.is_misread or module.is_misread))
 
 
 @pytest.mark.ci
@@ -278,8 +281,8 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
         async def examine(_):
             return "", "authentication error"
 
-        await until(lambda: ("release", "new") in standby().service.facts)
-        await until(lambda: not standby().unready_because)
+        await async_wait_until(lambda: ("release", "new") in standby().service.facts)
+        await async_wait_until(lambda: not standby().unready_because)
         full = Obstacle(Severity.UNABLE, "the disk is full", "disk_full")
         assert not await watch._make_way(full, second.name)
         assert driver.state.leading is not None
@@ -302,7 +305,9 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
     async with pool_of(tmp_path, 2, slower) as pool:
         leader = await led(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
-        await until(lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER)
+        await async_wait_until(
+            lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER
+        )
 
 
 @pytest.mark.ci
@@ -311,7 +316,7 @@ async def test_in_a_drill_silence_is_blamed_on_the_head_node_on_trial(module, le
         request = DrillRequest(id="1", home=leader.name, step=kind, seconds=seconds)
         return await leader.member._drill.step(request)
 
-    await until(lambda: report(leader).is_served)
+    await async_wait_until(lambda: report(leader).is_served)
     await step(DrillRequest.JOIN)
     assert (await step(DrillRequest.QUERY)).ok
     module.ask = lambda **_: QueryResult(Outcome.FAILED, "timed out")

@@ -26,8 +26,9 @@ from hadelect.schedulers.htcondor.collector_ad import (
 from tests import needs
 from tests.configs import config_in
 from tests.core.member import rules_of
-from tests.had.members import addresses, led, pool_of, until
+from tests.had.members import addresses, led, pool_of
 from tests.schedulers.condor_tools import install
+from tests.waiting import async_wait_until
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
 # file for each Name. A file beside it makes the program hang or fail.
@@ -90,7 +91,9 @@ async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> N
     """
     async with pool_of(tmp_path, 3, collector.used) as pool:
         leader = await led(pool)
-        await until(lambda: collector.active() == [running is leader for running in pool])
+        await async_wait_until(
+            lambda: collector.active() == [running is leader for running in pool]
+        )
         for index, (ad, running) in enumerate(zip(collector.ads(), pool, strict=True)):
             port = running.config.me.port
             assert re.fullmatch(rf"had-{port}@\S+", str(ad["Name"]))
@@ -104,7 +107,7 @@ async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> N
             assert int(str(ad["UpdateSequenceNumber"])) > 0
             assert int(str(ad["DaemonStartTime"])) > 0
         assert await leader.end() == 0
-        await until(lambda: sorted(map(str, collector.active())) == ["False", "True"])
+        await async_wait_until(lambda: sorted(map(str, collector.active())) == ["False", "True"])
 
 
 @pytest.mark.ci
@@ -113,9 +116,9 @@ async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collect
     (collector.home / "hangs").touch()
     async with pool_of(tmp_path, 2, collector.used) as pool:
         leader = await led(pool)
-        await until(lambda: len((collector.home / "hung").read_text().split()) == 2)
+        await async_wait_until(lambda: len((collector.home / "hung").read_text().split()) == 2)
         extends = leader.supervisor.extends
-        await until(lambda: leader.supervisor.extends > extends + 3)
+        await async_wait_until(lambda: leader.supervisor.extends > extends + 3)
         assert await leader.end() == 0
         assert collector.ads() == []
 
@@ -137,7 +140,7 @@ async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed
         assert log is not None
         if installed:
             (ad,) = running.member._ad._troubles
-            await until(lambda: ad._sent > 3)
+            await async_wait_until(lambda: ad._sent > 3)
         assert await running.end() == 0
         assert log.read_text().count("condor_advertise: ") == installed
         assert log.read_text().count("couldn't locate collector: cm1 is not known") == installed

@@ -24,7 +24,7 @@ from hadelect.had.telemetry.recorder import (
     Unreadable,
     files_in,
 )
-from tests.processes import until
+from tests.waiting import wait_until
 
 RULES = Rules(Name("a:1"), Identity("p", (Name("a:1"),), (), Arbitration.MAJORITY, "X"))
 
@@ -68,7 +68,7 @@ class Life:
         return [line for path in files_in(self.directory) for _, line in Flight(path).lines()]
 
     def written(self, count: int) -> None:
-        until(lambda: self.directory.exists() and len(self.lines()) >= count)
+        wait_until(lambda: self.directory.exists() and len(self.lines()) >= count)
 
 
 def replayed(lines: list[RecordLine]) -> int:
@@ -108,7 +108,7 @@ def test_the_ring_is_bounded_and_each_file_stands_alone(tmp_path: Path) -> None:
     life = Life(tmp_path / "flight", max_bytes=10_000)
     for _ in range(12):
         life.run(25)
-        until(life.recorder._ring._waiting.empty)
+        wait_until(life.recorder._ring._waiting.empty)
     life.recorder.close()
     paths = files_in(life.directory)
     assert sum(path.stat().st_size for path in paths) <= 11_000
@@ -132,7 +132,7 @@ def test_a_full_disk_costs_blocks_and_the_next_file_tells_all(tmp_path: Path) ->
     directory.write_text("in the way")  # No directory can be made here.
     life = Life(directory)
     life.run(30)
-    until(lambda: life.recorder.dropped > 0)
+    wait_until(lambda: life.recorder.dropped > 0)
     directory.unlink()
     life.run(30)
     life.recorder.close()
@@ -164,7 +164,7 @@ def test_a_hung_disk_costs_blocks_too(tmp_path: Path, monkeypatch: pytest.Monkey
         life.run(22)  # A block, which a busy thread may drop again.
         return sum(isinstance(line, Head) for line in life.lines()) > 1
 
-    until(begins_anew)
+    wait_until(begins_anew)
     life.recorder.close()
     replayed(life.lines())
 
