@@ -97,11 +97,7 @@ proto: dev  ## Generate hadelect/pb from the files in proto/.
 	scripts/make-proto $(BIN)/python .
 
 docs: dev  ## Generate those pages of the manual that come from the code.
-	$(BIN)/python -m tests.config.variables_page docs/reference/variables.md
-	$(BIN)/python -m tests.cli.commands_page docs/reference/commands.md
-	$(BIN)/python -m tests.metrics_page docs/reference/metrics.md
-	$(BIN)/python -m tests.faults.messages_page docs/reference/messages.md
-	$(BIN)/python -m tests.e2e.fault_page docs/developer/faults.md
+	$(BIN)/python -m scripts.pages
 
 test-ci: check  ## Run what every change must pass: check, test, and some slower tests.
 	scripts/debian-packages $(DEBIAN) $(BROWSER) $(CLIENTS) || true

@@ -10,8 +10,8 @@ from click.testing import CliRunner
 
 from hadelect import __version__
 from hadelect.cli.main import COMMANDS, cli, main
-from tests.cli.commands_page import below, page
-from tests.processes import QUOTED_PYTHON, ROOT, completed, typed
+from scripts.pages.commands import below
+from tests.processes import QUOTED_PYTHON, completed, typed
 
 
 def test_help_names_every_command() -> None:
@@ -29,11 +29,6 @@ def test_help_groups_the_commands_by_task() -> None:
     names = {title: [line.split()[0] for line in lines.splitlines()] for title, lines in sections}
     assert names["Stop failovers for maintenance"] == ["pause", "resume", "disable", "enable"]
     assert [name for section in names.values() for name in section] == list(COMMANDS)
-
-
-def test_the_reference_page_is_current() -> None:
-    """`make docs` writes it."""
-    assert (ROOT / "docs/reference/commands.md").read_text() == page()
 
 
 def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:

@@ -13,14 +13,6 @@ from hadelect.core.vocabulary import Arbitration, Name
 from hadelect.reload import differences, reloaded
 from hadelect.state_dir.membership import millis, rules_of
 from tests.config.conftest import Load
-from tests.config.variables_page import table
-
-DOCS = Path(__file__).parents[2] / "docs"
-
-
-def test_the_manual_is_current() -> None:
-    """docs/reference/variables.md is what the schema says (else: make docs)."""
-    assert (DOCS / "reference/variables.md").read_text() == table()
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 
 from tests import needs
-from tests.api_reader import Reader, wait_for_text
+from tests.docs.api_reader import Reader, wait_for_text
 from tests.e2e.administrator import status_ok, typed
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
 from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool

@@ -9,7 +9,6 @@ from hadelect.cli.help import for_terminal
 from hadelect.cli.main import COMMANDS, cli
 from hadelect.core.fault_names import FaultName
 from hadelect.faults.explanations import explanations
-from tests.faults.messages_page import page
 from tests.processes import ROOT
 
 
@@ -26,11 +25,6 @@ def test_each_name_has_an_explanation():
 def test_each_name_is_given_somewhere():
     code = "".join(path.read_text() for path in (ROOT / "hadelect").rglob("*.py"))
     assert set(re.findall(r"FaultName\.([A-Z_]+)", code)) == set(FaultName.__members__)
-
-
-def test_the_reference_page_is_current():
-    """`make docs` writes it."""
-    assert (ROOT / "docs/reference/messages.md").read_text() == page()
 
 
 @pytest.mark.parametrize("typed", ["start_refused", "[start_refused]", "START-REFUSED"])

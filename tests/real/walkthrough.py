@@ -2,7 +2,7 @@
 
 In a `console` block, a line such as `root@cm1:~# hadelect status` is a command, which a backslash
 continues. The lines below it are its output, in which a line `…` stands for any number of lines.
-The prompt `$` stands for a shell on the reader's own machine (see tests/shell.py).
+The prompt `$` stands for a shell on the reader's own machine (see tests/docs/shell.py).
 What the prose tells the reader to do, a comment tells the test:
 
     <!-- test: power off cm1 -->

@@ -22,7 +22,7 @@ from tests.had.test_member import get
 from tests.interface.declared import families
 from tests.status.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
 
-# Names and labels that users rely on; tests/test_docs.py checks the complete list.
+# Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """
 is_leader, term, role{role}, leaders_seen, peer_up{peer}, peer_last_heard_seconds{peer},
 members_fit, redundancy, lease_remaining_seconds, controllee_up, controllee_restarts_total{cause},

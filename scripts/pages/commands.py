@@ -1,10 +1,8 @@
-"""Writes docs/reference/commands.md from the `--help` of the commands: `make docs`."""
+"""docs/reference/commands.md, from the `--help` of the commands."""
 
 import inspect
-import sys
 import textwrap
 from collections.abc import Iterator
-from pathlib import Path
 
 import click
 
@@ -18,7 +16,7 @@ This page has the text of `hadelect COMMAND --help` for every command.
 [JSON output](api.md#json-output) explains the keys of `--format json`.
 [Security](../admin/security.md#who-may-use-the-commands) says who may use each command.
 
-<!-- `make docs` generates this page from the help texts, and from tests/cli/commands_page.py. -->
+<!-- `make docs` generates this page from the help texts, and from scripts/pages/commands.py. -->
 
 {contents}
 
@@ -129,7 +127,3 @@ def _paragraph(text: str) -> str:
         return textwrap.indent(text.removeprefix("\b\n"), "    ")
     text = " ".join(text.split())
     return "This command is an [order](#orders)." if text == ORDER_EXIT_CODES else text
-
-
-if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(page())

@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import metrics_page
+from tests.processes import ROOT
 
-ROOT = Path(__file__).parents[1]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")
 
 
@@ -37,18 +36,6 @@ def test_the_index_lists_every_page() -> None:
     index = ROOT / "docs/index.md"
     listed = {index.parent / target for target, _ in LINK.findall(index.read_text())}
     assert set(index.parent.rglob("*.md")) - listed == {index}
-
-
-def test_the_page_of_metrics_and_alerts_is_current() -> None:
-    """`make docs` writes it."""
-    assert (ROOT / "docs/reference/metrics.md").read_text() == metrics_page.page()
-
-
-def test_every_alert_says_when_it_fires() -> None:
-    """The page takes that from the comment above the alert."""
-    rules = metrics_page.RULES.read_text()
-    described = [alert["name"] for alert in metrics_page.ALERT.finditer(rules)]
-    assert described == re.findall(r"alert: (\w+)$", rules, re.MULTILINE)
 
 
 def test_no_text_stops_the_replication_daemon_before_had() -> None:

@@ -4,20 +4,19 @@ import json
 import subprocess
 import sys
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
-from tests.e2e.fault_page import TRACES
-from tests.e2e.fault_rows import SECTIONS
+from scripts.pages.fault_rows import SECTIONS
+from scripts.pages.faults import TRACES
 from tests.e2e.faults import REMARKS
+from tests.processes import ROOT
 
-ROOT = Path(__file__).parent.parent
 ROWS = [row for _, rows in SECTIONS for row in rows]
 # In a process of its own: pytest does not collect within pytest.
 ASK = """
 import json
-from tests.e2e.fault_page import collected, page
+from scripts.pages.faults import collected, page
 found = collected()
 rows = {key: sorted(proof.modes) for key, proof in found.proofs.items()}
 proving = sorted(name for proof in found.proofs.values() for name in proof.tests)

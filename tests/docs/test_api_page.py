@@ -8,7 +8,7 @@ import grpc.aio
 import pytest
 
 from tests import needs
-from tests.api_reader import Reader, split, wait_for_text
+from tests.docs.api_reader import Reader, split, wait_for_text
 from tests.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.ci

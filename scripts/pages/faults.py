@@ -1,12 +1,7 @@
-"""docs/developer/faults.md: written from its rows and from the tests that prove them.
-
-`python -m tests.e2e.fault_page FILE`; tests/test_fault_matrix.py proves that the page is current
-and that every row has its test, every test its row, and every trace exists.
-"""
+"""docs/developer/faults.md, from fault_rows.py and the marks of the stories."""
 
 import contextlib
 import io
-import sys
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -14,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.fault_rows import SECTIONS
+from scripts.pages.fault_rows import SECTIONS
 from tests.e2e.faults import MARK, REMARKS, Fault
 
-STORIES = Path(__file__).parent
+STORIES = Path(__file__).parents[2] / "tests/e2e"
 TRACES = STORIES.parent / "traces"
 
 HEAD = """# When something fails
 
-`make docs` generates this page from `tests/e2e/fault_rows.py` and the tests. Do not edit it.
+`make docs` generates this page from `scripts/pages/fault_rows.py` and the tests. Do not edit it.
 
 Each row is a fault or an event that an [end-to-end test](testing.md#end-to-end) causes in a pool
 of real members. The [glossary](../reference/glossary.md) explains the words of the product.
@@ -109,7 +104,3 @@ def _line(row: Fault, proof: Proof) -> str:
     modes = ", ".join(sorted(proof.modes))
     cells = (row.what, row.happens, row.how_long.words, row.do, modes, f"{tests}; {replay}")
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |\n"
-
-
-if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(page(collected().proofs))

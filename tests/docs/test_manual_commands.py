@@ -4,13 +4,12 @@ import re
 import shlex
 from pathlib import Path
 
-import click
 import pytest
 
-from hadelect.cli.main import cli
 from hadelect.config.schema import VARIABLES
+from tests.docs.command_lines import unknown_in
+from tests.processes import ROOT
 
-ROOT = Path(__file__).parents[1]
 README = ROOT / "README.md"
 ADMINISTRATORS = [README, *sorted((ROOT / "docs/admin").glob("*.md"))]
 each_page = pytest.mark.parametrize("page", ADMINISTRATORS, ids=lambda page: page.name)
@@ -19,19 +18,6 @@ each_page = pytest.mark.parametrize("page", ADMINISTRATORS, ids=lambda page: pag
 def commands_in(text: str) -> list[list[str]]:
     found = re.findall(r"`hadelect ([^`]+)`|^(?: {4}|\$ )hadelect (.+)$", text, re.MULTILINE)
     return [shlex.split(inline or block, comments=True) for inline, block in found]
-
-
-def unknown_in(words: list[str]) -> list[str]:
-    """Commands and options that do not exist."""
-    command = cli
-    words = words[2:] if words[0] == "--pool-name" else words
-    while isinstance(command, click.Group) and words and not words[0].startswith("-"):
-        context = click.Context(command)
-        if words[0] not in command.list_commands(context):
-            return words[:1]
-        command, words = command.get_command(context, words[0]), words[1:]
-    options = {name for one in command.params for name in one.opts}
-    return [word for word in words if word.startswith("-") and word not in options]
 
 
 @each_page

@@ -1,10 +1,4 @@
-"""Writes the manual's table of configuration variables from the schema.
-
-Usage: `python -m tests.config.variables_page FILE`. A test checks that the page is current.
-"""
-
-import sys
-from pathlib import Path
+"""docs/reference/variables.md, from the schema of the configuration."""
 
 from hadelect.config.schema import VARIABLES, Change, UsedBy, Variable
 
@@ -45,7 +39,7 @@ HEADINGS = {
 }
 
 
-def table() -> str:
+def page() -> str:
     return HEAD + "".join(f"{_heading(row)}{_line(row)}\n" for row in VARIABLES)
 
 
@@ -74,7 +68,3 @@ def _line(row: Variable) -> str:
         row.help,
     )
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
-
-
-if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(table())

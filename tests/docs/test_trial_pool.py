@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests import needs
+from tests.docs.shell import bash_in, descendants, local_blocks
 from tests.processes import ROOT, children, command_line, command_of, script
-from tests.shell import bash_in, descendants, local_blocks
 from tests.waiting import wait_until
 
 pytestmark = needs.program("bash").mark

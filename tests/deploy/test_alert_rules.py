@@ -5,7 +5,7 @@ from pathlib import Path
 
 from hadelect.core.fault_names import FaultName
 
-RULES = (Path(__file__).parents[1] / "deploy/prometheus/hadelect.rules.yml").read_text()
+RULES = (Path(__file__).parents[2] / "deploy/prometheus/hadelect.rules.yml").read_text()
 
 
 def test_every_fault_in_the_rules_exists() -> None:

@@ -1,8 +1,6 @@
-"""Writes docs/reference/messages.md from the texts of `hadelect help`: `make docs`."""
+"""docs/reference/messages.md, from the texts of `hadelect help`."""
 
 import re
-import sys
-from pathlib import Path
 
 from hadelect.faults.explanations import source
 
@@ -23,7 +21,3 @@ In the examples, cm1 and cm2 are the head nodes.
 
 def page() -> str:
     return HEAD + re.sub(r"^#", "##", source(), flags=re.MULTILINE)
-
-
-if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(page())

@@ -1,7 +1,6 @@
 """A number that rises has its line in docs/reference/compatibility.md, and its sample here."""
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -18,9 +17,10 @@ from hadelect.setup import carried_file
 from hadelect.state_dir import activation, drill_results, ledger, unfinished_restore
 from hadelect.state_dir import record_codec as member_memory
 from hadelect.supervisor import death_notice, previous_run, state_lock
+from tests.processes import ROOT
 
-HERE = Path(__file__).parent
-PAGE = (HERE.parents[1] / "docs/reference/compatibility.md").read_text()
+SAMPLES = ROOT / "tests/formats"
+PAGE = (ROOT / "docs/reference/compatibility.md").read_text()
 # What the first column begins with, the number in the code, the name of the sample; "" = another
 # test looks for it.
 FORMATS = [
@@ -57,4 +57,4 @@ def test_the_page_says_the_number_in_force(name: str, number: int, sample: str) 
     """And nobody changes a format without a sample of what it was."""
     rows = re.findall(rf"^\| {re.escape(name)}[ :][^|]*\| (\d+) \|", PAGE, re.MULTILINE)
     assert rows == [str(number)]
-    assert not sample or list(HERE.glob(f"{sample}-{number}*")), f"no sample {sample}-{number}"
+    assert not sample or list(SAMPLES.glob(f"{sample}-{number}*")), f"no sample {sample}-{number}"

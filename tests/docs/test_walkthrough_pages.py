@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.docs.command_lines import unknown_in
+from tests.processes import ROOT
 from tests.real.walkthrough import (
     PROMPT,
     Block,
@@ -15,8 +17,8 @@ from tests.real.walkthrough import (
     recorded,
     steps_of,
 )
-from tests.test_manual_commands import README, ROOT, unknown_in
 
+README = ROOT / "README.md"
 TRANSCRIPTS = [
     ROOT / f"tests/real/transcripts/{name}.md" for name in ("slurm", "htcondor", "torque")
 ]

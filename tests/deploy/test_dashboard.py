@@ -11,7 +11,7 @@ from hadelect.had.telemetry.metrics import Metrics
 from tests import needs
 from tests.interface.declared import families
 
-DASHBOARD = Path(__file__).parents[1] / "deploy" / "grafana" / "hadelect.json"
+DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
 
 
 def lost(ours: Any, theirs: Any, place: str = "") -> list[str]:

@@ -1,14 +1,13 @@
-"""Writes docs/reference/metrics.md from the daemons' metrics and the alert rules: `make docs`."""
+"""docs/reference/metrics.md, from the daemons' metrics and the alert rules."""
 
 import re
-import sys
 from pathlib import Path
 
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.replication.metrics import Metrics as ReplicationMetrics
 from tests.interface.declared import families
 
-RULES = Path(__file__).parents[1] / "deploy/prometheus/hadelect.rules.yml"
+RULES = Path(__file__).parents[2] / "deploy/prometheus/hadelect.rules.yml"
 ALERT = re.compile(
     r"(?P<comment>(?:^ {6}# .*\n)+) {6}- alert: (?P<name>\w+)\n(?P<rule>(?: {8}.*\n)+)",
     re.MULTILINE,
@@ -21,7 +20,7 @@ This page lists the metrics that hadelect exports for Prometheus, and the alerts
 hadelect. [Monitoring](../admin/monitor.md#prometheus) says how to set them up.
 
 <!-- `make docs` generates this page from the metrics' help texts, from the alert rules, and from
-tests/metrics_page.py. -->
+scripts/pages/metrics.py. -->
 
 ## HAD
 
@@ -146,7 +145,3 @@ def _alert_row(alert: re.Match[str]) -> str:
     wait = re.search(r"^ +for: (\d+)(\w+)$", alert["rule"], re.MULTILINE)
     after = f"{wait[1]} {'min' if wait[2] == 'm' else wait[2]}" if wait else "at once"
     return f"| `{alert['name']}` | {severity} | {condition} | {after} |"
-
-
-if __name__ == "__main__":
-    Path(sys.argv[1]).write_text(page())

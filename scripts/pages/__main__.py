@@ -1,0 +1,13 @@
+"""`make docs`: writes the generated pages. tests/docs checks that they are current."""
+
+from pathlib import Path
+
+from scripts.pages import commands, faults, messages, metrics, variables
+
+DOCS = Path(__file__).parents[2] / "docs"
+
+(DOCS / "reference/commands.md").write_text(commands.page())
+(DOCS / "reference/messages.md").write_text(messages.page())
+(DOCS / "reference/metrics.md").write_text(metrics.page())
+(DOCS / "reference/variables.md").write_text(variables.page())
+(DOCS / "developer/faults.md").write_text(faults.page(faults.collected().proofs))
