@@ -1,6 +1,5 @@
 """A pool for a test, and a way to run commands against it."""
 
-import io
 import json
 import time
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from click.testing import CliRunner
 
 from hadelect.cli import admin, client, history
 from hadelect.cli.main import cli
+from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import Pool
 
 PAUSE = 4.0  # So long this process, or a thread of a member, may stand still.
@@ -31,11 +31,6 @@ class Typed:
     @property
     def json(self) -> Any:
         return json.loads(self.out)
-
-
-class Keyboard(io.BytesIO):
-    def isatty(self) -> bool:
-        return True
 
 
 class Terminal:

@@ -10,7 +10,7 @@ import pytest
 from hadelect.config.load import load
 from hadelect.demo import toy_scheduler
 from hadelect.demo.pool import DemoPool, free_ports
-from tests.cli.test_history import entry
+from tests.cli.history_lines import entry
 
 
 @pytest.fixture

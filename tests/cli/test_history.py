@@ -19,31 +19,11 @@ from hadelect.history.history_file import excerpt
 from hadelect.system.clock import stamp
 from tests import needs
 from tests.cli.conftest import Terminal
+from tests.cli.history_lines import VOTES, entry, past
 from tests.cli.stand_in_members import Pool, healthy
 from tests.processes import command_line, completed, our_environment
 
 NOW = datetime(2026, 11, 25, 17, 30, tzinfo=UTC)
-
-
-VOTES = "votes of cm1:1, cm2:1"
-
-
-def entry(time: str, member: str = "cm1:1", **more: object) -> str:
-    plain = {
-        "time": f"2026-01-01T{time}.000Z",
-        "member": member,
-        "term": 64,
-        "role": "LEADER",
-        "was": "ELECTION",
-        "cause": "notice",
-        "because": VOTES,
-        "operator": None,
-    }
-    return json.dumps({**plain, **more}) + "\n"
-
-
-def past(pool: Pool) -> Path:
-    return pool.config.parent / "history"
 
 
 def test_one_line_a_change_without_a_daemon(pool: Pool, hadelect: Terminal) -> None:

@@ -14,7 +14,7 @@ from hadelect.faults.fault import Fault, FaultSeverity
 from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
-from tests.cli.monitored_days import lived
+from tests.cli.simulated_histories import lived
 
 RELEASED = Path(__file__).parents[1] / "formats/history-1"
 LIMITS = Limits(bound=3.53, missing=1800)

@@ -6,7 +6,7 @@ from hadelect.cli.moves import move_line
 from hadelect.history.leaders import Answers, in_order
 from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.history.moves import moves_in
-from tests.cli.monitored_days import lived
+from tests.cli.simulated_histories import lived
 
 
 def milestones(entries):

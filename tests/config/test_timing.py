@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.config.errors import ConfigError
 from hadelect.state_dir.membership import rules_of
-from tests.config.test_external import COMMANDS, KILL, MAJORITY
+from tests.config.external_scheduler import COMMANDS, KILL, MAJORITY
 
 LONG = (MAJORITY, "HAD_LEASE_DURATION=60")
 

@@ -12,7 +12,7 @@ from hadelect.history.leaders import Answers, Span, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.splits import Split
 from hadelect.system.clock import stamp_at
-from tests.history.test_splits import BOTH, FIRST, SECOND, found, leads, loses, moves
+from tests.history.two_leaders import BOTH, FIRST, SECOND, found, leads, loses, moves
 
 ANY_AGE = pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
 WAKES = Milestone(200, "cm1", Mark.LEFT, 64, cause="lost_authority")

@@ -8,24 +8,11 @@ from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.admin.split_watch import CurrentLeader, last_split, notes
 from hadelect.had.admin.timeline import DAY, ReadHistory
-from hadelect.history.leaders import Answers, in_order, leaderships, scheduler_runs
+from hadelect.history.leaders import Answers, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.moves import moves_in
-from hadelect.history.splits import splits
-from tests.cli.monitored_days import BEGIN, lived
-
-BOTH = frozenset({"cm1", "cm2"})
-
-
-def leads(at: float, member: str, term: int, cause: str = "silence") -> list[Milestone]:
-    return [
-        Milestone(at, member, Mark.LEADS, term, cause=cause),
-        Milestone(at, member, Mark.RUNS, term),
-    ]
-
-
-def loses(at: float, term: int = 64, cause: str = "silence") -> Milestone:
-    return Milestone(at, "cm2", Mark.LOST, term, other="cm1", cause=cause)
+from tests.cli.simulated_histories import BEGIN, lived
+from tests.history.two_leaders import BOTH, FIRST, SECOND, found, leads, loses, moves
 
 
 def mended(at: float) -> list[Milestone]:
@@ -36,23 +23,11 @@ def mended(at: float) -> list[Milestone]:
     ]
 
 
-FIRST = leads(10, "cm1", 64, "cold_start")
-SECOND = [loses(97), *leads(100, "cm2", 65)]
 STOPPED = Milestone(100.5, "cm2", Mark.LEFT, 65, cause="shutdown")
 RETURNS = [
     Milestone(200, "cm2", Mark.STARTED, 0),
     Milestone(201, "cm2", Mark.FOLLOWS, 128, other="cm1"),
 ]
-
-
-def found(events, answered=BOTH, active=None):
-    ordered = in_order(events)
-    runs = scheduler_runs(ordered, Answers(1000, answered, active or {}))
-    return [(one.remaining.member, one.seconds) for one in splits(runs, ordered, answered)]
-
-
-def moves(events, active=None):
-    return list(moves_in(in_order(events), Answers(1000, BOTH, active or {})))
 
 
 @pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])

@@ -6,7 +6,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.slurm import service
 from hadelect.schedulers.slurm.accounting import HANGS, Accounting
-from tests.schedulers.test_slurm_service import CONF, Head
+from tests.schedulers.slurm_head_node import CONF, Head
 
 DOWN, LOCKED = 1, None
 

@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.schedulers.service import Loss
-from tests.schedulers.test_slurm_service import Head
+from tests.schedulers.slurm_head_node import Head
 
 LOST_AT = 1_800_000_000
 FALSE = f"Duplicate jobid [slurm@{LOST_AT + 20}]"

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
-from tests.schedulers.test_slurm_service import CONF, Head
+from tests.schedulers.slurm_head_node import CONF, Head
 
 LONG_AGO, JUST_NOW = 1, 2**32
 IN_A_FEDERATION = 3 << 26

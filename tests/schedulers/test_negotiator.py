@@ -9,55 +9,20 @@ import time
 
 import pytest
 
-from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.config.model import CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import startds
 from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
-from hadelect.schedulers.table import default_environment, program_of, service_of, wrong_module
+from hadelect.schedulers.table import default_environment, program_of, wrong_module
 from tests import needs
-from tests.configs import config_in
-from tests.schedulers.condor_tools import CONFIG_VAL, install
+from tests.schedulers.condor_head_node import MEMBERS, Head
+from tests.schedulers.condor_tools import install
 
-MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 REFUSED = "DC_AUTHENTICATE: required authentication of 10.0.0.3 failed: AUTHENTICATE:1003"
 DENIED = "PERMISSION DENIED to x@y from host 10.0.0.3 for command 0 (UPDATE_STARTD_AD), access"
-
-
-class Head:
-    def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
-        self.home = home
-        install(home, "condor_config_val", CONFIG_VAL)
-        install(home, "condor_status", "echo '\"cm1\"'")
-        self.configure()
-        environment = (("CONDOR_CONFIG", f"{home}/conf"),)
-        spec = ControlleeSpec("X", (f"{home}/{program[0]}", *program[1:]), environment)
-        config = config_in(home, MEMBERS[0], MEMBERS)
-        self.config = replace(config, controllee=spec, scheduler=scheduler)
-        self.service = service_of(lambda: self.config)
-        self.service.is_in_daemon = True
-
-    def configure(self, *lines):
-        usual = (
-            f"SPOOL = {self.home}",
-            f"COLLECTOR_LOG = {self.home}/log",
-            "COLLECTOR_HOST = cm1:9619",
-        )
-        (self.home / "conf").write_text("\n".join((*usual, *lines, "")))
-
-    def log(self, line, times=2, age=0):
-        stamp = time.strftime("%m/%d/%y %H:%M:%S", time.localtime(time.time() - age))
-        with (self.home / "log").open("a") as file:
-            file.write(f"{stamp} {line}\n" * times)
-
-    def knows(self, master="", slots=""):
-        cases = f"*-master*) echo '{master}' ;; *SlotID*|*-limit*) echo '{slots}' ;; *) echo cm1 ;;"
-        install(self.home, "condor_status", f'case "$*" in {cases} esac')
-
-    def severities(self):
-        return [one.severity for one in self.service.obstacles(leads=True, in_doubt=True)]
 
 
 @pytest.fixture

@@ -24,17 +24,9 @@ from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.service import Fate, LostJob, Severity, StartPlan
 from tests import needs
 from tests.configs import replicating
+from tests.schedulers.condor_head_node import Head
+from tests.schedulers.condor_job_log import START, submitted
 from tests.schedulers.condor_tools import install
-from tests.schedulers.test_negotiator import Head
-
-START = "107 1 CreationTimestamp 1700000000\n101 0.0 Job Machine\n103 0.0 NextClusterNum 1\n"
-
-
-def submitted(number):
-    return (
-        f"105 \n103 0.0 NextClusterNum {number + 1}\n101 0{number}.-1 Job Machine\n"
-        f'103 0{number}.-1 Owner "alice"\n103 0{number}.-1 Iwd "/home/a b"\n106 \n'
-    )
 
 
 @pytest.fixture

@@ -10,59 +10,19 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.config.model import ControlleeSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
-from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.service import Counter, Severity
 from hadelect.schedulers.slurm import service as slurm_service
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 from hadelect.schedulers.slurm.service import can_read
-from hadelect.schedulers.table import advice_on, service_of, wrong_module
+from hadelect.schedulers.table import advice_on, wrong_module
 from tests import needs
-from tests.configs import config_in
 from tests.replication.slurm_writer import SlurmWriter, directory_of
-
-ME = Address("cm1:1", "cm1", 1)
-CONF = "ClusterName=c\nSlurmctldHost=localhost\nStateSaveLocation=/\nInclude nodes.conf\n"
-NODES = "NodeName=n1 CPUs=4\nPartitionName=all Nodes=n1\n"
-
-
-class Head:
-    def __init__(self, home: Path):
-        home.mkdir()
-        self.home = home
-        for name, script in {
-            "slurmctld": "",
-            "munge": "",
-            "squeue": "echo slurm-wlm 24.11.5",
-        }.items():
-            self.tool(name, script)
-        self.write("slurm.conf", CONF)
-        self.write("nodes.conf", NODES)
-        spec = ControlleeSpec(
-            "SLURMCTLD", (str(home / "slurmctld"), "-f", str(home / "slurm.conf"))
-        )
-        config = config_in(home, ME, (ME,))
-        self.config = replace(
-            config, controllee=spec, scheduler="slurm", check=CheckSpec(timeout=40)
-        )
-        self.service = service_of(lambda: self.config)
-
-    def write(self, name, text):
-        """A new inode, because two writes may have the same time."""
-        (self.home / "new").write_text(text)
-        (self.home / "new").rename(self.home / name)
-
-    def tool(self, name, script):
-        self.write(name, f"#!/bin/sh\n{script}\n")
-        (self.home / name).chmod(0o755)
-
-    def differs_from(self, leader):
-        facts = take_facts(put_facts(leader.service.facts(leads=True)))
-        return self.service.difference(self.service.facts(leads=False), facts, "cm2")
+from tests.schedulers.slurm_head_node import CONF, NODES, Head
 
 
 @pytest.fixture

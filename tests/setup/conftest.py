@@ -1,9 +1,9 @@
 """A machine whose /etc is a directory of the test, and which is the member 127.0.0.1."""
 
-import io
+import asyncio
 import json
 import socket
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -12,17 +12,16 @@ import pytest
 from click.testing import CliRunner, Result
 
 from hadelect.cli.main import cli
+from hadelect.config.model import Config, ControlleeSpec, TlsSpec
+from hadelect.core.frozen import replace
 from hadelect.setup import certificates
 from hadelect.setup.certificates import Authority, Identity
+from tests.cli.keyboard import Keyboard
+from tests.had.members import Running, addresses, config_of
 
 MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
 WITNESS = ("--witness", "10.77.0.3")
 PROGRAM = ("--scheduler", "/bin/sleep 9876")
-
-
-class Keyboard(io.BytesIO):
-    def isatty(self) -> bool:
-        return True
 
 
 class Machine:
@@ -93,3 +92,47 @@ def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
 def machine(tmp_path: Path, tmp_path_factory, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setenv("_HADELECT_HAD_STATE_DIR", str(tmp_path_factory.mktemp("had")))
     return Machine(tmp_path / "root")
+
+
+class Head:
+    """A machine for `init`, and a real member on it that has no peer to dial."""
+
+    def __init__(self, machine: Machine, home: Path) -> None:
+        self.machine = machine
+        (self.me,) = addresses(1)
+        tls = TlsSpec(*(machine.etc / f"tls/{name}.pem" for name in ("cert", "key", "ca")))
+        self.config = replace(
+            config_of(self.me, (self.me,), home),
+            pool="hadelect",
+            arbitration="none",
+            controllee=ControlleeSpec("SCHEDULER", ("/bin/true",)),
+            tls=tls,
+        )
+        self.options = (
+            *(*PROGRAM, "--members", f"{self.me.name},10.77.0.2"),
+            *("--set", f"HAD_STATE_DIR={self.config.state_dir}"),
+            *("--set", f"HAD_CONTROL_SOCKET={self.config.control_socket}"),
+            *("--set", "HAD_POOL=hadelect"),
+        )
+        self.running: Running | None = None
+
+    async def start(self, config: Config | None = None, **changes: object) -> None:
+        self.running = Running(replace(config or self.config, **changes))
+        await self.running.start()
+
+    async def init(self, *more: object, code: int = 0) -> str:
+        words = more if "--from" in more else (*self.options, *more)
+        return (await asyncio.to_thread(self.machine.init, *words, code=code)).output
+
+
+@pytest.fixture
+async def head(machine: Machine, tmp_path_factory, reachable) -> AsyncIterator[Head]:
+    head = Head(machine, tmp_path_factory.mktemp("m"))
+    reachable.add((head.me.host, head.me.port))
+    yield head
+    if head.running:
+        await head.running.vanish()
+
+
+def commands(report: dict) -> list[str]:
+    return [command for step in report["steps"] for command in step["commands"]]

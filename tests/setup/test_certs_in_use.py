@@ -15,18 +15,17 @@ from hadelect.setup import in_use
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import certificates_in, names_of
 from tests.certificates import certify
-from tests.setup.conftest import MEMBERS, PROGRAM, Machine
-from tests.setup.test_running import Head, head  # noqa: F401 - It is a fixture.
+from tests.setup.conftest import MEMBERS, PROGRAM, Head, Machine
 
 
 @pytest.fixture
-async def member(head: Head) -> Head:  # noqa: F811
+async def member(head: Head) -> Head:
     await head.init()
     await head.start()
     return head
 
 
-async def certs(head: Head, *words: object, code: int = 0) -> str:  # noqa: F811
+async def certs(head: Head, *words: object, code: int = 0) -> str:
     return (await asyncio.to_thread(head.machine.certs, *words, code=code)).output
 
 
@@ -66,7 +65,7 @@ async def test_the_member_is_asked_and_not_its_files(member: Head):
     assert (await rows(member))[member.me.name]["state"] == "current"
 
 
-async def test_a_certificate_of_another_authority(head: Head, tmp_path: Path):  # noqa: F811
+async def test_a_certificate_of_another_authority(head: Head, tmp_path: Path):
     await head.init()
     await head.start(tls=certify(tmp_path, "IP:127.0.0.1", days=100))
     assert (await rows(head))[head.me.name]["state"] == "foreign"

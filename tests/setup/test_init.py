@@ -17,7 +17,7 @@ from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.files import Change
 from hadelect.setup.layout import drop_ins
 from hadelect.supervisor import netlink
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, commands, expired
 
 
 @pytest.mark.full
@@ -152,10 +152,6 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
 def test_a_mistake_writes_nothing(machine: Machine, options, said):
     assert said in machine.init(*PROGRAM, *MEMBERS, *options, code=1).stderr
     assert not machine.root.exists()
-
-
-def commands(report: dict) -> list[str]:
-    return [command for step in report["steps"] for command in step["commands"]]
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.setup.pool import settings_in
 from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
-from tests.setup.conftest import MEMBERS, WITNESS, Machine
+from tests.setup.conftest import MEMBERS, WITNESS, Machine, commands
 
 HOST = socket.gethostname().partition(".")[0]
 ADDRESS = ("--address", "10.0.0.100/24")
@@ -53,10 +53,6 @@ def recipe_of(machine: Machine):
     """Return the recipe and the pool as `activate` has them."""
     pool = Pool.of(settings_in(machine.conf.read_text(), machine.conf))
     return recipe_for(pool.controllee), pool
-
-
-def commands(report: dict) -> list[str]:
-    return [command for step in report["steps"] for command in step["commands"]]
 
 
 @pytest.mark.full

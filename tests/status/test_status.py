@@ -4,77 +4,40 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
-from hadelect.core.membership.pool_config import settings_of
-from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
 from hadelect.core.vocabulary import (
     ActionKind,
-    Arbitration,
-    ControlleeState,
     Hold,
-    Identity,
     Millis,
     Name,
     Role,
-    Rules,
-    Term,
 )
 from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import HealthCode, judge_pool
 from hadelect.faults.notices import hold_warning
 from hadelect.had.telemetry.metrics import Metrics
-from hadelect.pb.control_pb2 import Notice
 from hadelect.status.explanation import explain_reply
-from hadelect.status.facts import Facts
 from hadelect.status.pages import line_of, page
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe
 from tests.faults import pools
-
-A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
-RULES = Rules(
-    B, Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR"), use_primary=True
-)
-FACTS = Facts(
+from tests.status.standby_state import (
+    FACTS,
+    LEADS,
+    NOW,
+    OWN,
     RULES,
-    "0.1.0",
-    "c0ffee",
-    settings_of(RULES),
-    (Notice(name="config_warning", text="a warning of the configuration"),),
+    THEIRS,
+    A,
+    B,
+    C,
+    follower,
+    replicating,
 )
-NOW = Millis(100_000)
-LEADS = PeerState(
-    role=Role.LEADER,
-    term=Term(64),
-    leader=A,
-    leader_heard_ms=Millis(0),
-    known_term=Term(64),
-    never_saw_leader=False,
-    vote_embargoed=False,
-    fit=True,
-    unfit_because="",
-    drained=False,
-    hears=(B,),
-    controllee=Controllee("NEGOTIATOR", ControlleeState.RUNNING, 4711, "2026-01-01T00:00:00Z", 2),
-)
-
-
-def follower() -> State:
-    """cm2: follows cm1, which it heard 200 ms ago; never heard the witness."""
-    state = boot(RULES, None, False, Millis(50_000)).state
-    heard = replace(state.peer(A), heard_at=Millis(NOW - 200), peer_state=LEADS, version="0.2.0")
-    return replace(
-        with_peer(state, heard),
-        role=Role.PASSIVE,
-        term=Term(64),
-        leader=A,
-        heard_at=Millis(NOW - 200),
-        patience_until=Millis(NOW + 2800),
-    )
 
 
 def test_the_json_of_the_interface() -> None:
@@ -210,15 +173,6 @@ def test_nobody_fit_is_said() -> None:
     assert "no leader: no member that is reachable is fit and undrained" in warnings
     state = with_peer(state, replace(state.peer(A), refused_because="HAD_POOL is 'x' here"))
     assert not any("no leader" in text for text in status_of(FACTS, {}, state, NOW).warnings)
-
-
-OWN = Replica(Version(Term(64), 5, "ab"), Version(Term(64), 6, "cd"), ready=True, lag_ms=NOW)
-THEIRS = Replica(Version(Term(64), 5, "ef"), None, ready=True)
-
-
-def replicating(own: Replica, theirs: Replica | None) -> State:
-    state = replace(follower(), replica=own, replica_at=NOW, now=NOW)
-    return with_peer(state, replace(state.peer(A), peer_state=replace(LEADS, replica=theirs)))
 
 
 def test_copies_of_the_state() -> None:

@@ -27,7 +27,7 @@ from hadelect.status.status_json import status_dict
 from hadelect.system.clock import stamp
 from hadelect.web.server import HttpServer, HttpView, WebView
 from tests.seeds import few_first
-from tests.status import test_status as member
+from tests.status import standby_state
 
 pytestmark = pytest.mark.ci
 
@@ -296,17 +296,19 @@ def at(page: Any, time: str) -> str:
 
 def real_status(state: Any, **rules: Any) -> StatusReply:
     """Return what cm2 says: cm1 leads, and the witness cm3 was never heard."""
-    facts = replace(member.FACTS, rules=replace(member.RULES, **rules))
-    text = f"{member.C} is not connected: no route"
-    away = Notice(name="no_direct_link", text=text, member=member.C, because="no route")
-    return status_of(replace(facts, notices=(*facts.notices, away)), {}, state, member.NOW)
+    facts = replace(standby_state.FACTS, rules=replace(standby_state.RULES, **rules))
+    text = f"{standby_state.C} is not connected: no route"
+    away = Notice(name="no_direct_link", text=text, member=standby_state.C, because="no route")
+    return status_of(replace(facts, notices=(*facts.notices, away)), {}, state, standby_state.NOW)
 
 
 def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
     """The status has most faults twice: as a fault, and in a warning or in a member's row."""
     alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
-    own = Replica(problem="the disk is full", warnings=(alarm,), unreachable=((member.A, "cut"),))
-    state = member.replicating(own, Replica(problem="the daemon hangs"))
+    own = Replica(
+        problem="the disk is full", warnings=(alarm,), unreachable=((standby_state.A, "cut"),)
+    )
+    state = standby_state.replicating(own, Replica(problem="the daemon hangs"))
     page = look(serve(status_dict(real_status(state)), past()))
     has(page, "h1", "degraded")
     text = shown(page)
@@ -314,12 +316,14 @@ def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
         assert text.count(words) == 1, words
     assert text.count("cannot talk") == 1
     assert "hadelect state forget 7.4" in page.locator("#todo code").all_inner_texts()
-    has(page, "#warnings", member.FACTS.notices[0].text)
+    has(page, "#warnings", standby_state.FACTS.notices[0].text)
 
 
 def test_a_pause_is_shown_once_and_hides_no_other_fault(look: Open, serve: Serve) -> None:
-    hold = Hold(member.A, is_pause=True, because="new switches (ann)", since=1_790_000_000, until=0)
-    page = look(serve(status_dict(real_status(member.follower(), hold=hold)), past()))
+    hold = Hold(
+        standby_state.A, is_pause=True, because="new switches (ann)", since=1_790_000_000, until=0
+    )
+    page = look(serve(status_dict(real_status(standby_state.follower(), hold=hold)), past()))
     has(page, "#todo", "hadelect resume", "cm3 is unreachable")
     assert shown(page).count("new switches") == 1
 

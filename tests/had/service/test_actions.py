@@ -13,8 +13,8 @@ from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.service import actions
 from hadelect.had.service.actions import ActionDeps, ServiceActions
 from hadelect.state_dir.ledger import Ledger
-from tests.schedulers.test_job_ids import State
-from tests.schedulers.test_slurm_service import CONF, Head
+from tests.schedulers.slurm_head_node import CONF, Head
+from tests.schedulers.slurm_state import State
 from tests.waiting import async_wait_until
 
 

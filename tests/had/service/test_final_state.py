@@ -5,8 +5,8 @@ import pytest
 from hadelect.core.vocabulary import ActionKind, Term
 from tests.configs import replicating
 from tests.had.service.test_actions import Leader
-from tests.schedulers.test_negotiator import Head
-from tests.schedulers.test_schedd import START, submitted
+from tests.schedulers.condor_head_node import Head
+from tests.schedulers.condor_job_log import START, submitted
 
 pytestmark = pytest.mark.ci
 SUBMITTED = START + submitted(1)

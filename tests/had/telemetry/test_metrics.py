@@ -20,7 +20,7 @@ from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.had.members import led, pool_of
 from tests.had.test_member import get
 from tests.interface.declared import families
-from tests.status.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
+from tests.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
 
 # Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """

@@ -2,60 +2,17 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from hadelect.config.model import Config, ControlleeSpec, TlsSpec
-from hadelect.core.frozen import replace
+from hadelect.config.model import ControlleeSpec
 from tests.certificates import certify
 from tests.configs import replicating
-from tests.had.members import Running, addresses, config_of
-from tests.setup.conftest import PROGRAM, WITNESS, Machine
+from tests.setup.conftest import WITNESS, Head
 
 ROLLING = "one machine at a time"
 FULL_STOP = "Stop the whole pool"
-
-
-class Head:
-    """A machine for `init`, and a real member on it that has no peer to dial."""
-
-    def __init__(self, machine: Machine, home: Path) -> None:
-        self.machine = machine
-        (self.me,) = addresses(1)
-        tls = TlsSpec(*(machine.etc / f"tls/{name}.pem" for name in ("cert", "key", "ca")))
-        self.config = replace(
-            config_of(self.me, (self.me,), home),
-            pool="hadelect",
-            arbitration="none",
-            controllee=ControlleeSpec("SCHEDULER", ("/bin/true",)),
-            tls=tls,
-        )
-        self.options = (
-            *(*PROGRAM, "--members", f"{self.me.name},10.77.0.2"),
-            *("--set", f"HAD_STATE_DIR={self.config.state_dir}"),
-            *("--set", f"HAD_CONTROL_SOCKET={self.config.control_socket}"),
-            *("--set", "HAD_POOL=hadelect"),
-        )
-        self.running: Running | None = None
-
-    async def start(self, config: Config | None = None, **changes: object) -> None:
-        self.running = Running(replace(config or self.config, **changes))
-        await self.running.start()
-
-    async def init(self, *more: object, code: int = 0) -> str:
-        words = more if "--from" in more else (*self.options, *more)
-        return (await asyncio.to_thread(self.machine.init, *words, code=code)).output
-
-
-@pytest.fixture
-async def head(machine: Machine, tmp_path_factory, reachable) -> AsyncIterator[Head]:
-    head = Head(machine, tmp_path_factory.mktemp("m"))
-    reachable.add((head.me.host, head.me.port))
-    yield head
-    if head.running:
-        await head.running.vanish()
 
 
 def needs_full_stop(printed: str, because: str) -> None:

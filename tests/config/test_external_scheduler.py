@@ -7,15 +7,7 @@ import pytest
 from hadelect.config import commands
 from hadelect.config.errors import ConfigError
 from tests.config.conftest import Load
-
-COMMANDS = [
-    "NEGOTIATOR=",  # The fixture's path, taken back.
-    "NEGOTIATOR_START=/bin/true a b",
-    "NEGOTIATOR_STOP=/bin/true",
-    "NEGOTIATOR_STATUS=/bin/false",
-]
-KILL = "NEGOTIATOR_KILL=/bin/true"
-MAJORITY = "HAD_ARBITRATION=majority"
+from tests.config.external_scheduler import COMMANDS, KILL, MAJORITY
 
 
 @pytest.fixture(autouse=True)

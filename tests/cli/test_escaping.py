@@ -10,8 +10,8 @@ from hadelect.cli.replication import state_table
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, ExplainReply, ReasonLine, ReplicaStatus
 from tests.cli.conftest import Terminal, Typed
+from tests.cli.history_lines import entry, past
 from tests.cli.stand_in_members import Member, Pool, healthy, leading, row, view
-from tests.cli.test_history import entry, past
 
 FORGED = "well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
 SHOWN = r"well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"

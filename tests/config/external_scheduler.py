@@ -1,0 +1,10 @@
+"""Settings for a scheduler that another manager runs."""
+
+COMMANDS = [
+    "NEGOTIATOR=",  # The fixture's path, taken back.
+    "NEGOTIATOR_START=/bin/true a b",
+    "NEGOTIATOR_STOP=/bin/true",
+    "NEGOTIATOR_STATUS=/bin/false",
+]
+KILL = "NEGOTIATOR_KILL=/bin/true"
+MAJORITY = "HAD_ARBITRATION=majority"

@@ -1,0 +1,33 @@
+"""Histories in which cm1 leads from second 10, and cm2 starts its scheduler at second 100."""
+
+from hadelect.history.leaders import Answers, in_order, scheduler_runs
+from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.moves import moves_in
+from hadelect.history.splits import splits
+
+BOTH = frozenset({"cm1", "cm2"})
+
+
+def leads(at: float, member: str, term: int, cause: str = "silence") -> list[Milestone]:
+    return [
+        Milestone(at, member, Mark.LEADS, term, cause=cause),
+        Milestone(at, member, Mark.RUNS, term),
+    ]
+
+
+def loses(at: float, term: int = 64, cause: str = "silence") -> Milestone:
+    return Milestone(at, "cm2", Mark.LOST, term, other="cm1", cause=cause)
+
+
+FIRST = leads(10, "cm1", 64, "cold_start")
+SECOND = [loses(97), *leads(100, "cm2", 65)]
+
+
+def found(events, answered=BOTH, active=None):
+    ordered = in_order(events)
+    runs = scheduler_runs(ordered, Answers(1000, answered, active or {}))
+    return [(one.remaining.member, one.seconds) for one in splits(runs, ordered, answered)]
+
+
+def moves(events, active=None):
+    return list(moves_in(in_order(events), Answers(1000, BOTH, active or {})))
