@@ -13,14 +13,14 @@ from click.testing import CliRunner
 from hadelect.cli import admin, client, history
 from hadelect.cli.main import cli
 from tests.cli.keyboard import Keyboard
-from tests.cli.stand_in_members import Pool
+from tests.cli.stand_in_members import StandInPool
 
 PAUSE = 4.0  # So long this process, or a thread of a member, may stand still.
 ANSWER_SECONDS = 3 * PAUSE  # Two limits, and a pause.
 
 
 @dataclass(frozen=True)
-class Typed:
+class CommandResult:
     """The result of a command."""
 
     code: int
@@ -36,10 +36,10 @@ class Typed:
 class Terminal:
     """Runs `hadelect ARGUMENTS` with the pool's configuration."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: StandInPool) -> None:
         self._pool = pool
 
-    def __call__(self, command: str, *arguments: str, typed: str = "") -> Typed:
+    def __call__(self, command: str, *arguments: str, typed: str = "") -> CommandResult:
         """`typed`: the user's answer when the command asks. Without it there is no terminal."""
         start = time.monotonic()
         words = [*command.split(), "--config", str(self._pool.config), *arguments]
@@ -47,24 +47,26 @@ class Terminal:
         result = CliRunner().invoke(cli, words, stdin, env={"SUDO_USER": "alice"})
         if result.exception is not None and not isinstance(result.exception, SystemExit):
             raise result.exception
-        return Typed(result.exit_code, result.stdout, result.stderr, time.monotonic() - start)
+        return CommandResult(
+            result.exit_code, result.stdout, result.stderr, time.monotonic() - start
+        )
 
 
 @pytest.fixture
-def pool(tmp_path: Path) -> Iterator[Pool]:
-    made = Pool(tmp_path)
+def pool(tmp_path: Path) -> Iterator[StandInPool]:
+    made = StandInPool(tmp_path)
     yield made
     made.close()
 
 
 @pytest.fixture
-def punctual(pool: Pool) -> Terminal:
+def impatient_hadelect(pool: StandInPool) -> Terminal:
     """A terminal with the time limits of a user: a member has a second to answer."""
     return Terminal(pool)
 
 
 @pytest.fixture
-def hadelect(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> Terminal:
+def hadelect(pool: StandInPool, monkeypatch: pytest.MonkeyPatch) -> Terminal:
     """A terminal with longer time limits: a slow machine must not look like a missing answer."""
     for module, limit in (
         (client, "LOCAL_SECONDS"),

@@ -3,12 +3,12 @@
 import json
 from pathlib import Path
 
-from tests.cli.stand_in_members import Pool
+from tests.cli.stand_in_members import StandInPool
 
 VOTES = "votes of cm1:1, cm2:1"
 
 
-def entry(time: str, member: str = "cm1:1", **more: object) -> str:
+def history_line(time: str, member: str = "cm1:1", **more: object) -> str:
     plain = {
         "time": f"2026-01-01T{time}.000Z",
         "member": member,
@@ -22,5 +22,5 @@ def entry(time: str, member: str = "cm1:1", **more: object) -> str:
     return json.dumps({**plain, **more}) + "\n"
 
 
-def past(pool: Pool) -> Path:
+def history_file(pool: StandInPool) -> Path:
     return pool.config.parent / "history"

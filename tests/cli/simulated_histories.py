@@ -20,7 +20,7 @@ RUN = re.compile(r" *([\d.]+)s  (\w+)  (starts|\w+ of term \d+ is gone)")
 
 
 @dataclass
-class Day:
+class TraceRun:
     """What the members wrote, and what is so at the end."""
 
     entries: list[dict[str, object]]
@@ -30,9 +30,9 @@ class Day:
 
     def failures(self, limits: Limits, ahead: dict[str, float] | None = None) -> list[Failure]:
         """`ahead`: members whose clocks were wrong when they wrote, and are right now."""
-        return find(self._events(ahead or {}), self.present, limits)
+        return find(self.milestones(ahead or {}), self.present, limits)
 
-    def _events(self, ahead: dict[str, float]) -> Iterator[Milestone]:
+    def milestones(self, ahead: dict[str, float]) -> Iterator[Milestone]:
         for entry in self.entries:
             member = str(entry["member"])
             source = MemberSource(member, self.present.now + 100, -ahead.get(member, 0.0))
@@ -40,7 +40,7 @@ class Day:
                 yield event
 
 
-def lived(name: str) -> Day:
+def run_trace(name: str) -> TraceRun:
     """Run that story, and keep the histories."""
     script, entries = Script(), []
     emit = Daemon.emit
@@ -63,14 +63,14 @@ def lived(name: str) -> Day:
     missing = {name: "no answer in time" for name in world.names if name not in up}
     seen = dict.fromkeys(missing, now)
     present = Present(now, frozenset(up), running, seen, missing, {})
-    return Day(entries, present, *truth(world.log, world.now / 1000))
+    return TraceRun(entries, present, *gap_and_overlap_in(world.log, world.now / 1000))
 
 
 def entry_of(daemon: Daemon, effect: Emit) -> dict[str, object]:
     return entry_for(effect, stamp_at(BEGIN + daemon.world.now / 1000), daemon.name)
 
 
-def truth(log: list[str], now: float) -> tuple[float, float]:
+def gap_and_overlap_in(log: list[str], now: float) -> tuple[float, float]:
     """The longest time without a scheduler after the first, and the time with two."""
     running, since, gap, overlap = 0, None, 0.0, 0.0
     for line in [*log, f"{now}s  all  starts"]:

@@ -93,7 +93,7 @@ def healthy(names: list[str], answered_by: str, leader: int = 0) -> StatusReply:
 
 
 @dataclass
-class Member(ControlServicer):
+class StandInMember(ControlServicer):
     """One member's Control service; `says` may be changed while it runs."""
 
     says: StatusReply
@@ -104,9 +104,9 @@ class Member(ControlServicer):
         ok=True, text="NEGOTIATOR runs again"
     )
     watchable: bool = True
-    takes: float = 0.0  # Seconds that it thinks before it answers for its status.
+    status_delay: float = 0.0  # Seconds that it thinks before it answers for its status.
     explains: dict[str, ExplainReply] = field(default_factory=dict)  # By the name asked for.
-    past: Path | None = None  # The file of its history.
+    history_file: Path | None = None  # The file of its history.
     clock_ahead: float = 0.0
     asked: list[object] = field(default_factory=list)
     changed: threading.Condition = field(default_factory=threading.Condition)
@@ -118,7 +118,7 @@ class Member(ControlServicer):
             self.changed.notify_all()
 
     def Status(self, request: StatusRequest, context: grpc.ServicerContext) -> StatusReply:  # noqa: N802
-        time.sleep(self.takes)
+        time.sleep(self.status_delay)
         return self.says
 
     def Watch(  # noqa: N802
@@ -142,8 +142,8 @@ class Member(ControlServicer):
         return self.explains[request.member]
 
     def History(self, request: HistoryRequest, context: grpc.ServicerContext) -> HistoryReply:  # noqa: N802
-        assert self.past is not None
-        found = excerpt(self.past, request.cursor, request.since, limit=400)
+        assert self.history_file is not None
+        found = excerpt(self.history_file, request.cursor, request.since, limit=400)
         return HistoryReply(
             member=self.says.answered_by,
             lines=found.lines,
@@ -177,7 +177,7 @@ class Member(ControlServicer):
         return self.on_restart(request)
 
 
-class Pool:
+class StandInPool:
     """Three entries on loopback; a test starts servers for those that shall be up."""
 
     def __init__(self, directory: Path) -> None:
@@ -188,30 +188,30 @@ class Pool:
             f"HAD_LIST = {', '.join(self.names)}\nHAD_STATE_DIR = {directory}\n"
             "NEGOTIATOR = /bin/sleep\n"
         )
-        self._servers: list[tuple[grpc.Server, Member]] = []
-        self._deaf: list[socket.socket] = []
+        self._servers: list[tuple[grpc.Server, StandInMember]] = []
+        self._listeners: list[socket.socket] = []
 
-    def member(self, says: StatusReply) -> Member:
+    def start_local(self, says: StatusReply) -> StandInMember:
         """The local member, on the Unix socket."""
-        return self._serve(Member(says), f"unix:{self.socket}")
+        return self._serve(StandInMember(says), f"unix:{self.socket}")
 
-    def remote(
+    def start_remote(
         self, position: int, says: StatusReply, credentials: grpc.ServerCredentials | None = None
-    ) -> Member:
+    ) -> StandInMember:
         """A member on its HAD_LIST port; with TLS if it has credentials."""
-        return self._serve(Member(says), self.names[position], credentials)
+        return self._serve(StandInMember(says), self.names[position], credentials)
 
-    def deaf(self, position: int) -> None:
+    def start_frozen(self, position: int) -> None:
         """A host that accepts connections and never answers: frozen, or behind a bad firewall."""
         host, port = self.names[position].split(":")
         listener = socket.create_server((host, int(port)))
-        self._deaf.append(listener)
+        self._listeners.append(listener)
 
-    def junk(self, position: int, says: bytes) -> None:
+    def start_other_program(self, position: int, says: bytes) -> None:
         """Another program has the port: it sends this to everybody and hangs up."""
         host, port = self.names[position].split(":")
         listener = socket.create_server((host, int(port)))
-        self._deaf.append(listener)
+        self._listeners.append(listener)
 
         def serve() -> None:
             while True:
@@ -224,7 +224,7 @@ class Pool:
 
         threading.Thread(target=serve, daemon=True).start()
 
-    def kill(self, member: Member) -> None:
+    def kill(self, member: StandInMember) -> None:
         for server, one in self._servers:
             if one is member:
                 one.ended = True
@@ -234,13 +234,13 @@ class Pool:
         for server, member in self._servers:
             member.ended = True
             server.stop(0).wait()
-        for listener in self._deaf:
+        for listener in self._listeners:
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
 
     def _serve(
-        self, member: Member, where: str, credentials: grpc.ServerCredentials | None = None
-    ) -> Member:
+        self, member: StandInMember, where: str, credentials: grpc.ServerCredentials | None = None
+    ) -> StandInMember:
         server = grpc.server(futures.ThreadPoolExecutor(8), options=[("grpc.so_reuseport", 0)])
         add_ControlServicer_to_server(member, server)
         if credentials is None:

@@ -20,24 +20,24 @@ from hadelect.pb.control_pb2 import (
 )
 from tests import needs
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Pool, healthy, leading, row, view
+from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
 from tests.processes import completed
 
 # --- leader --------------------------------------------------------------------------------------
 
 
-def test_leader_prints_the_entry_and_nothing_else(pool: Pool, hadelect: Terminal) -> None:
+def test_leader_prints_the_entry_and_nothing_else(pool: StandInPool, hadelect: Terminal) -> None:
     """The leader's HAD_LIST entry, one line, exit 0."""
-    pool.member(healthy(pool.names, pool.names[2]))
+    pool.start_local(healthy(pool.names, pool.names[2]))
     answer = hadelect("leader")
     assert (answer.code, answer.out, answer.err) == (0, f"{pool.names[0]}\n", "")
     assert hadelect("leader", "--format", "json").json == {"leader": pool.names[0]}
 
 
-def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
+def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
     """No leader, or two: exit 1 and no output; stderr says which of the two."""
     one, two, three = pool.names
-    member = pool.member(view(one, [row(one, 2), row(two, 1), row(three, 0)]))
+    member = pool.start_local(view(one, [row(one, 2), row(two, 1), row(three, 0)]))
     answer = hadelect("leader")
     assert (answer.code, answer.out) == (1, "")
     assert answer.err == (
@@ -49,15 +49,15 @@ def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
     assert answer.err.startswith("hadelect: 2 LEADERS (split brain): ")
 
 
-def test_leader_of_nobody(pool: Pool, hadelect: Terminal) -> None:
+def test_leader_of_nobody(pool: StandInPool, hadelect: Terminal) -> None:
     """No member answers: exit 3."""
     assert (hadelect("leader").code, hadelect("leader").out) == (3, "")
 
 
 @pytest.mark.ci
-def test_leader_waits(pool: Pool, hadelect: Terminal) -> None:
+def test_leader_waits(pool: StandInPool, hadelect: Terminal) -> None:
     """--wait waits for a leader, and no longer than necessary."""
-    member = pool.member(view(pool.names[0], [row(name, 0) for name in pool.names]))
+    member = pool.start_local(view(pool.names[0], [row(name, 0) for name in pool.names]))
     coming = threading.Timer(0.5, member.change, [healthy(pool.names, pool.names[0])])
     coming.start()
     answer = hadelect("leader", "--wait", "30")
@@ -69,10 +69,10 @@ def test_leader_waits(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_handover_waits_until_the_controllee_runs(pool: Pool, hadelect: Terminal) -> None:
+def test_handover_waits_until_the_controllee_runs(pool: StandInPool, hadelect: Terminal) -> None:
     """Exit 0 when the new leader's scheduler runs, not when a member has agreed to lead."""
     one, two, _ = pool.names
-    member = pool.member(healthy(pool.names, one))
+    member = pool.start_local(healthy(pool.names, one))
     starting = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row("x:1", 0)])
 
     def move(_: HandoverRequest) -> CommandReply:
@@ -93,12 +93,12 @@ def test_handover_waits_until_the_controllee_runs(pool: Pool, hadelect: Terminal
 @pytest.mark.ci
 @pytest.mark.parametrize("command", ["handover", "restart"])
 def test_a_controllee_that_ends_again(
-    pool: Pool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch, command: str
+    pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     """A mistake in its configuration ends it soon after its start: exit 1, and where to look."""
     monkeypatch.setattr(admin, "STAYS_SECONDS", 60.0)
     one, two, _ = pool.names
-    member = pool.member(healthy(pool.names, one))
+    member = pool.start_local(healthy(pool.names, one))
     leader = one if command == "restart" else two
 
     def start(_: object) -> CommandReply:
@@ -115,9 +115,11 @@ def test_a_controllee_that_ends_again(
     assert f"`hadelect history --member {leader}` says why" in answer.err
 
 
-def test_a_restart_of_which_the_asked_member_hears_late(pool: Pool, hadelect: Terminal) -> None:
+def test_a_restart_of_which_the_asked_member_hears_late(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one = pool.names[0]
-    member = pool.member(healthy(pool.names, one))
+    member = pool.start_local(healthy(pool.names, one))
 
     def restart(_: object) -> CommandReply:
         stale = healthy(pool.names, one)
@@ -130,10 +132,10 @@ def test_a_restart_of_which_the_asked_member_hears_late(pool: Pool, hadelect: Te
     assert hadelect("restart").code == 0
 
 
-def test_a_handover_that_came_back(pool: Pool, hadelect: Terminal) -> None:
+def test_a_handover_that_came_back(pool: StandInPool, hadelect: Terminal) -> None:
     """The scheduler failed there so soon that the old leader leads again when we look."""
     one, two, _ = pool.names
-    member = pool.member(healthy(pool.names, one))
+    member = pool.start_local(healthy(pool.names, one))
 
     def move(_: HandoverRequest) -> CommandReply:
         rows = [leading(one, 2, term=128), row(two, 1), row("x:1", 0)]
@@ -146,9 +148,9 @@ def test_a_handover_that_came_back(pool: Pool, hadelect: Terminal) -> None:
     assert f"NEGOTIATOR could not start on {two}, or it ended" in answer.err
 
 
-def test_handover_refused(pool: Pool, hadelect: Terminal) -> None:
+def test_handover_refused(pool: StandInPool, hadelect: Terminal) -> None:
     """A refusal exits 1, with the reason on stderr."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_handover = lambda _: CommandReply(ok=False, text="nobody else is fit")
     answer = hadelect("handover")
     assert (answer.code, answer.out) == (1, "")
@@ -157,9 +159,9 @@ def test_handover_refused(pool: Pool, hadelect: Terminal) -> None:
     assert (told.code, told.json["ok"], told.json["text"]) == (1, False, "nobody else is fit")
 
 
-def test_handover_that_is_under_way(pool: Pool, hadelect: Terminal) -> None:
+def test_handover_that_is_under_way(pool: StandInPool, hadelect: Terminal) -> None:
     """A late handover is not called refused. A refusal by the command itself is JSON, too."""
-    member = pool.member(view(pool.names[0], [leading(pool.names[0], 2)]))
+    member = pool.start_local(view(pool.names[0], [leading(pool.names[0], 2)]))
     late = CommandReply(ok=False, text="not over after 1 s, it goes on", late=True)
     member.on_handover = lambda _: late
     answer = hadelect("handover")
@@ -169,10 +171,10 @@ def test_handover_that_is_under_way(pool: Pool, hadelect: Terminal) -> None:
     assert "nobody:1" in answer.json["text"]
 
 
-def test_handover_that_does_not_arrive(pool: Pool, hadelect: Terminal) -> None:
+def test_handover_that_does_not_arrive(pool: StandInPool, hadelect: Terminal) -> None:
     """If no scheduler runs within --wait: exit 1, and where to look."""
     one, two, three = pool.names
-    member = pool.member(healthy(pool.names, one))
+    member = pool.start_local(healthy(pool.names, one))
     late = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row(three, 0)])
 
     def move(_: HandoverRequest) -> CommandReply:
@@ -185,17 +187,17 @@ def test_handover_that_does_not_arrive(pool: Pool, hadelect: Terminal) -> None:
     assert f"{two} leads, but NEGOTIATOR is not running there yet (starting)" in answer.err
 
 
-def test_a_dry_run_waits_for_nothing(pool: Pool, hadelect: Terminal) -> None:
+def test_a_dry_run_waits_for_nothing(pool: StandInPool, hadelect: Terminal) -> None:
     """--dry-run says whether it would be done, and does not wait for a move."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
     answer = hadelect("handover", "--dry-run")
     assert (answer.code, answer.out) == (0, "would move\n")
 
 
-def test_handover_to_a_stranger(pool: Pool, hadelect: Terminal) -> None:
+def test_handover_to_a_stranger(pool: StandInPool, hadelect: Terminal) -> None:
     """A name that is not in HAD_LIST is refused at once, with the valid names."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     answer = hadelect("handover", "--to", "10.77.0.99:1")
     assert answer.code == 1
     assert "10.77.0.99:1 is not in HAD_LIST; name one of " + pool.names[0] in answer.err
@@ -208,9 +210,9 @@ def test_handover_to_a_stranger(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("command, undrain", [("drain", False), ("undrain", True)])
-def test_drain(pool: Pool, hadelect: Terminal, command: str, undrain: bool) -> None:
+def test_drain(pool: StandInPool, hadelect: Terminal, command: str, undrain: bool) -> None:
     """The command carries operator and reason; exit 0, and the member's reply is printed."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_drain = lambda asked: CommandReply(ok=True, text=f"as you say, {asked.operator}")
     answer = hadelect(command, pool.names[1], "--reason", "disk swap")
     assert (answer.code, answer.out) == (0, "as you say, alice\n")
@@ -220,17 +222,17 @@ def test_drain(pool: Pool, hadelect: Terminal, command: str, undrain: bool) -> N
     assert (request.reason, request.operator) == ("disk swap", "alice")
 
 
-def test_drain_refused(pool: Pool, hadelect: Terminal) -> None:
+def test_drain_refused(pool: StandInPool, hadelect: Terminal) -> None:
     """A refusal exits 1."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_drain = lambda _: CommandReply(ok=False, text="a witness never leads")
     answer = hadelect("drain", pool.names[1])
     assert (answer.code, answer.err) == (1, "hadelect: refused: a witness never leads\n")
 
 
-def test_retry(pool: Pool, hadelect: Terminal) -> None:
+def test_retry(pool: StandInPool, hadelect: Terminal) -> None:
     """Of this machine's member or the one that is named; still not fit is 1."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     assert hadelect("retry").code == 0
     answer = hadelect("retry", pool.names[1], "--reason", "exec works")
     assert (answer.code, answer.err) == (1, "hadelect: refused: it is not fit: exec failed\n")
@@ -242,9 +244,9 @@ def test_retry(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_restart(pool: Pool, hadelect: Terminal) -> None:
+def test_restart(pool: StandInPool, hadelect: Terminal) -> None:
     """Of the leader, or of the member that is named; with operator, reason and time limit."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     answer = hadelect("restart", "--reason", "new arguments")
     assert (answer.code, answer.out) == (0, "NEGOTIATOR runs again\n")
     assert hadelect("restart", pool.names[1], "--wait", "5", "--force").code == 0
@@ -258,7 +260,7 @@ def test_restart(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("words", [["handover"], ["drain", "0"], ["undrain", "0"]])
-def test_orders_need_a_member_here(pool: Pool, hadelect: Terminal, words: list[str]) -> None:
+def test_orders_need_a_member_here(pool: StandInPool, hadelect: Terminal, words: list[str]) -> None:
     """Without a local member: exit 3, and one line with what is missing and what to do."""
     command, *rest = words
     answer = hadelect(command, *(pool.names[int(i)] for i in rest))
@@ -269,7 +271,7 @@ def test_orders_need_a_member_here(pool: Pool, hadelect: Terminal, words: list[s
     assert "in a new pool, run `hadelect activate`" in line
 
 
-def test_a_socket_that_was_left_behind(pool: Pool, hadelect: Terminal) -> None:
+def test_a_socket_that_was_left_behind(pool: StandInPool, hadelect: Terminal) -> None:
     """The socket of a dead member gives another message than a missing one."""
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(pool.socket))
@@ -290,8 +292,8 @@ def shared() -> Iterator[Path]:
 @needs.OTHER_USERS.mark
 def test_a_socket_that_one_may_not_use(shared: Path) -> None:
     """A user who is not in the socket's group is told what to do."""
-    pool = Pool(shared)
-    pool.member(healthy(pool.names, pool.names[0]))
+    pool = StandInPool(shared)
+    pool.start_local(healthy(pool.names, pool.names[0]))
     pool.socket.chmod(0o660)
     script = (
         "import os, sys; from hadelect.cli import admin; "
@@ -316,9 +318,9 @@ def test_a_path_too_long_for_a_socket(tmp_path: Path) -> None:
     assert "HAD_CONTROL_SOCKET" in problem.remedy
 
 
-def test_a_member_that_dies_meanwhile(pool: Pool, hadelect: Terminal) -> None:
+def test_a_member_that_dies_meanwhile(pool: StandInPool, hadelect: Terminal) -> None:
     """The member dies during a command: one line, and an exit code that is no success."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     going = threading.Event()
 
     def die(_: DrainRequest) -> CommandReply:
@@ -341,7 +343,7 @@ def test_a_member_that_dies_meanwhile(pool: Pool, hadelect: Terminal) -> None:
     assert len(answer.err.splitlines()) == 1
 
 
-def test_an_order_with_a_broken_file(pool: Pool, hadelect: Terminal) -> None:
+def test_an_order_with_a_broken_file(pool: StandInPool, hadelect: Terminal) -> None:
     """It says that nothing was done, and how to go on."""
     pool.config.write_text("this is no setting\n")
     answer = hadelect("drain", pool.names[0])

@@ -9,7 +9,7 @@ import pytest
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer, add_StateServicer_to_server
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 
 OTHERS = ["cm1:1", "cm2:1", "cm3:1"]
 ORDERS = [
@@ -28,37 +28,41 @@ ORDERS = [
 ]
 
 
-def typed(words: tuple[str, ...], pool: Pool) -> list[str]:
+def typed(words: tuple[str, ...], pool: StandInPool) -> list[str]:
     return [word.replace("MEMBER", pool.names[0]) for word in words]
 
 
 @pytest.mark.parametrize("words", [*ORDERS, ("reload",)], ids=lambda words: words[0])
-def test_a_pool_with_other_members_gets_no_order(pool: Pool, hadelect: Terminal, words) -> None:
+def test_a_pool_with_other_members_gets_no_order(
+    pool: StandInPool, hadelect: Terminal, words
+) -> None:
     """Both pools may have the same name: `init` calls every Slurm pool slurm."""
-    member = pool.member(healthy(OTHERS, OTHERS[0]))
+    member = pool.start_local(healthy(OTHERS, OTHERS[0]))
     answer = hadelect(*typed(words, pool), "--set", "HAD_POOL=pool.example.org")
     assert (answer.code, member.asked) == (1, [])
     assert "lists none of its members (cm1:1, cm2:1, cm3:1); nothing was done" in answer.err
 
 
 @pytest.mark.parametrize("words", ORDERS, ids=lambda words: words[0])
-def test_a_pool_of_another_name_gets_no_order(pool: Pool, hadelect: Terminal, words) -> None:
-    member = pool.member(healthy(pool.names, pool.names[0]))
+def test_a_pool_of_another_name_gets_no_order(pool: StandInPool, hadelect: Terminal, words) -> None:
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     answer = hadelect(*typed(words, pool), "--set", "HAD_POOL=schedd")
     assert (answer.code, member.asked) == (1, [])
     assert "another pool, pool.example.org: this configuration has HAD_POOL = schedd" in answer.err
 
 
-def test_a_file_without_a_name_and_with_an_old_list_works(pool: Pool, hadelect: Terminal) -> None:
-    member = pool.member(healthy([pool.names[0], *OTHERS[1:]], OTHERS[1]))
+def test_a_file_without_a_name_and_with_an_old_list_works(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
+    member = pool.start_local(healthy([pool.names[0], *OTHERS[1:]], OTHERS[1]))
     assert (hadelect("retry").code, len(member.asked)) == (0, 1)
 
 
-def test_questions_go_to_the_members_of_the_file(pool: Pool, hadelect: Terminal) -> None:
-    pool.member(healthy(OTHERS, OTHERS[0]))
+def test_questions_go_to_the_members_of_the_file(pool: StandInPool, hadelect: Terminal) -> None:
+    pool.start_local(healthy(OTHERS, OTHERS[0]))
     assert (hadelect("status").code, hadelect("leader").code) == (3, 3)
     for position, name in enumerate(pool.names):
-        pool.remote(position, healthy(pool.names, name))
+        pool.start_remote(position, healthy(pool.names, name))
     assert hadelect("leader").out == f"{pool.names[0]}\n"
 
 
@@ -68,7 +72,9 @@ class OtherReplication(StateServicer):
 
 
 @pytest.mark.parametrize("words", [("state list",), ("state adopt", "--reason", "x")])
-def test_the_state_of_another_pool_is_left_alone(pool: Pool, hadelect: Terminal, words) -> None:
+def test_the_state_of_another_pool_is_left_alone(
+    pool: StandInPool, hadelect: Terminal, words
+) -> None:
     """Only its replication daemon runs."""
     server = grpc.server(futures.ThreadPoolExecutor(2))
     add_StateServicer_to_server(OtherReplication(), server)

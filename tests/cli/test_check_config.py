@@ -13,7 +13,7 @@ from hadelect.cli.check import check
 from tests.certificates import certify
 from tests.processes import script
 
-GOOD = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
+VALID_CONF = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001
 NEGOTIATOR = /bin/sleep
 HAD_STATE_DIR = /tmp/hadelect-check
@@ -22,9 +22,9 @@ HAD_ALLOW_UNFENCED = true
 
 
 @pytest.fixture
-def good(tmp_path: Path) -> Path:
+def valid_conf(tmp_path: Path) -> Path:
     path = tmp_path / "hadelect.conf"
-    path.write_text(GOOD)
+    path.write_text(VALID_CONF)
     return path
 
 
@@ -51,9 +51,9 @@ def run(*arguments: str) -> tuple[int, str]:
         ),
     ],
 )
-def test_verdicts(good: Path, sets: list[str], code: int, first: str) -> None:
+def test_verdicts(valid_conf: Path, sets: list[str], code: int, first: str) -> None:
     """First one line, then the details; the exit code is that of the worst."""
-    got, output = run("--config", str(good), *sets)
+    got, output = run("--config", str(valid_conf), *sets)
     assert got == code
     assert output.splitlines()[0].startswith(first)
 
@@ -67,12 +67,14 @@ def test_verdicts(good: Path, sets: list[str], code: int, first: str) -> None:
         ("DNS:cm9", 30, 2, ("CRITICAL: 1 error", "error: HAD_TLS_CERT: it is for cm9")),
     ],
 )
-def test_a_certificate(good: Path, name: str, days: int, code: int, said: tuple[str, str]) -> None:
+def test_a_certificate(
+    valid_conf: Path, name: str, days: int, code: int, said: tuple[str, str]
+) -> None:
     """A bad certificate is critical; one that expires within two weeks is a warning."""
-    tls = certify(good.parent, name, days)
-    with good.open("a") as file:
+    tls = certify(valid_conf.parent, name, days)
+    with valid_conf.open("a") as file:
         file.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
-    got, output = run("--config", str(good))
+    got, output = run("--config", str(valid_conf))
     first, *others = output.splitlines()
     assert (got, first[: len(said[0])]) == (code, said[0])
     assert any(line.startswith(said[1]) for line in others)
@@ -81,32 +83,34 @@ def test_a_certificate(good: Path, name: str, days: int, code: int, said: tuple[
 @pytest.mark.parametrize(
     "there", ["127.0.0.1:5001, 127.0.0.1:5002", "192.0.2.1:5001", "cm1.invalid:5001"]
 )
-def test_any_machine_may_check(good: Path, there: str) -> None:
+def test_any_machine_may_check(valid_conf: Path, there: str) -> None:
     """On a host that is no member, the rest is checked all the same, with a warning."""
     sets = ("--set", f"HAD_LIST={there}", "--set", "HAD_ARGS=", "--set", "HAD_ALLOW_INSECURE=true")
-    code, output = run("--config", str(good), *sets)
+    code, output = run("--config", str(valid_conf), *sets)
     assert code == 1
     first, second = output.splitlines()[:2]
     assert first.startswith(f"WARNING: 1 warning; {there.partition(',')[0]} of pool hadelect")
     assert "HAD would not start on this machine" in second
-    code, output = run("--config", str(good), *sets, "--set", "NEGOTIATOR=/none")
+    code, output = run("--config", str(valid_conf), *sets, "--set", "NEGOTIATOR=/none")
     assert (code, output.count("error: ")) == (2, 2)
 
 
 @pytest.mark.parametrize("name", ["SCHEDULER", "SLURMCTLD"])
 @pytest.mark.parametrize("has_htcondor", [False, True])
-def test_a_program_without_had_controllee_is_not_ignored_in_silence(good, name, has_htcondor):
-    good.write_text(good.read_text().replace("NEGOTIATOR", name) + f"\nSBIN = {good.parent}\n")
+def test_a_program_without_had_controllee_is_not_ignored_in_silence(valid_conf, name, has_htcondor):
+    valid_conf.write_text(
+        valid_conf.read_text().replace("NEGOTIATOR", name) + f"\nSBIN = {valid_conf.parent}\n"
+    )
     if has_htcondor:
-        script(good.with_name("condor_negotiator"), "")
-    code, output = run("--config", str(good))
+        script(valid_conf.with_name("condor_negotiator"), "")
+    code, output = run("--config", str(valid_conf))
     assert code == (1 if has_htcondor else 2)
     assert f"add HAD_CONTROLLEE = {name}" in output
-    assert run("--config", str(good), "--set", f"HAD_CONTROLLEE={name}")[0] == 0
+    assert run("--config", str(valid_conf), "--set", f"HAD_CONTROLLEE={name}")[0] == 0
 
 
 @pytest.mark.parametrize(("seconds", "is_advised"), [(5, True), (6, False)])
-def test_a_lag_limit_below_two_leases_gets_advice(good: Path, seconds, is_advised) -> None:
+def test_a_lag_limit_below_two_leases_gets_advice(valid_conf: Path, seconds, is_advised) -> None:
     lists = ("HAD_LIST=127.0.0.1:5001", "REPLICATION_LIST=127.0.0.1:4145")
     sets = (
         *lists,
@@ -114,60 +118,66 @@ def test_a_lag_limit_below_two_leases_gets_advice(good: Path, seconds, is_advise
         "HAD_USE_REPLICATION=1",
         f"REPLICATION_MAX_LAG={seconds}",
     )
-    _, output = run("--config", str(good), *(word for text in sets for word in ("--set", text)))
+    _, output = run(
+        "--config", str(valid_conf), *(word for text in sets for word in ("--set", text))
+    )
     assert ("raise REPLICATION_MAX_LAG to 6" in output) == is_advised
 
 
-def test_the_ports_of_replication_are_named_too(good: Path) -> None:
+def test_the_ports_of_replication_are_named_too(valid_conf: Path) -> None:
     """A firewall that opens only the members' ports would stop replication."""
     lists = (
         "HAD_LIST=127.0.0.1:5001 198.51.100.2:5002",
         "REPLICATION_LIST=127.0.0.1:4145 198.51.100.2:4145",
     )
     sets = (*lists, "HAD_ALLOW_INSECURE=true", "HAD_USE_REPLICATION=true")
-    _, output = run("--config", str(good), *(word for text in sets for word in ("--set", text)))
+    _, output = run(
+        "--config", str(valid_conf), *(word for text in sets for word in ("--set", text))
+    )
     assert "must let TCP and UDP pass to port 5001, 5002, TCP to 4145" in output
 
 
-def test_a_peer_that_nobody_knows_is_doubted(good: Path) -> None:
+def test_a_peer_that_nobody_knows_is_doubted(valid_conf: Path) -> None:
     """A mistyped host name would be a member that is down for ever: warn."""
     sets = ("--set", "HAD_LIST=127.0.0.1:5001 localhost:5002 cm33.invalid:5003")
     witness = ("--set", "HAD_WITNESS_LIST=cm34.invalid:5004")
     insecure = ("--set", "HAD_ALLOW_INSECURE=true")
-    code, output = run("--config", str(good), *sets, *witness, *insecure)
+    code, output = run("--config", str(valid_conf), *sets, *witness, *insecure)
     assert code == 1
     assert output.count("does not resolve here") == 2
     assert "warning: HAD_WITNESS_LIST: cm34.invalid does not resolve here" in output
     assert "warning: HAD_LIST: cm33.invalid does not resolve here; correct it" in output
 
 
-def test_one_member_under_two_names(good: Path) -> None:
+def test_one_member_under_two_names(valid_conf: Path) -> None:
     """It would count as two voters; any two names are compared here."""
     sets = ("--set", "HAD_LIST=127.0.0.1:5001 localhost:5001")
-    code, output = run("--config", str(good), *sets, "--member", "127.0.0.1:5001")
+    code, output = run("--config", str(valid_conf), *sets, "--member", "127.0.0.1:5001")
     assert code == 2
     assert "127.0.0.1:5001 and localhost:5001 are the same member" in output
 
 
-def test_a_service_address_needs_arping(good: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_service_address_needs_arping(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where the hook that moves it is configured and arping is missing, and only there."""
-    recipe = shutil.copy(Path(__file__).parents[2] / "deploy/slurm/service-address", good.parent)
+    recipe = shutil.copy(
+        Path(__file__).parents[2] / "deploy/slurm/service-address", valid_conf.parent
+    )
     hook = ("--set", f"HAD_POST_START={recipe} 10.0.0.100/24 eth0")
-    tools = good.parent / "bin"
+    tools = valid_conf.parent / "bin"
     tools.mkdir()
     monkeypatch.setattr("hadelect.config.hook_warnings.SYSTEM_PATH", str(tools))
     monkeypatch.setenv("PATH", str(tools))
-    code, output = run("--config", str(good), *hook)
+    code, output = run("--config", str(valid_conf), *hook)
     assert code == 1
     assert f"warning: HAD_POST_START: {recipe} uses arping, which is not installed" in output
-    assert run("--config", str(good), "--set", "HAD_POST_START=/bin/true")[0] == 0
+    assert run("--config", str(valid_conf), "--set", "HAD_POST_START=/bin/true")[0] == 0
     (tools / "arping").write_text("#!/bin/sh\n")
     (tools / "arping").chmod(0o755)
-    assert run("--config", str(good), *hook)[0] == 0
+    assert run("--config", str(valid_conf), *hook)[0] == 0
 
 
-def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(good: Path) -> None:
-    majority = ("--config", str(good), "--set", "HAD_ARBITRATION=majority")
+def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(valid_conf: Path) -> None:
+    majority = ("--config", str(valid_conf), "--set", "HAD_ARBITRATION=majority")
     code, output = run(*majority)
     assert code == 0
     assert "advice: HAD_ALLOW_UNFENCED is set" in output
@@ -175,9 +185,9 @@ def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(good: Path)
     assert "advice: HAD_ALLOW_UNFENCED" not in run(*majority, "--set", "HAD_ALLOW_UNFENCED=no")[1]
 
 
-def test_a_wrong_port_is_no_other_machine(good: Path) -> None:
+def test_a_wrong_port_is_no_other_machine(valid_conf: Path) -> None:
     """An error if an entry is this machine's, but its port is not the one in HAD_ARGS."""
-    assert run("--config", str(good), "--set", "HAD_ARGS=-p 6000")[0] == 2
+    assert run("--config", str(valid_conf), "--set", "HAD_ARGS=-p 6000")[0] == 2
 
 
 def test_unreadable(tmp_path: Path) -> None:
@@ -187,9 +197,9 @@ def test_unreadable(tmp_path: Path) -> None:
     assert output.startswith("UNKNOWN: 1 error")
 
 
-def test_json(good: Path) -> None:
+def test_json(valid_conf: Path) -> None:
     """JSON has the same: the promise, the bound, the advice."""
-    code, output = run("--config", str(good), "--format", "json", "-p", "5002")
+    code, output = run("--config", str(valid_conf), "--format", "json", "-p", "5002")
     report = json.loads(output)
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
     assert report["survives_failures"] == 2
@@ -200,19 +210,21 @@ def test_json(good: Path) -> None:
     assert "HAD_LOG" not in report["variables"]
 
 
-def test_json_of_errors(good: Path) -> None:
+def test_json_of_errors(valid_conf: Path) -> None:
     """JSON has the errors, too."""
-    code, output = run("--config", str(good), "--format", "json", "--set", "HAD_ARBITRATION=x")
+    code, output = run(
+        "--config", str(valid_conf), "--format", "json", "--set", "HAD_ARBITRATION=x"
+    )
     report = json.loads(output)
     assert (code, report["status"], report["promise"]) == (2, "critical", None)
     assert "must be none or majority" in report["errors"][0]
 
 
-def test_slurmctld_belongs_into_the_background(good: Path, tmp_path: Path) -> None:
+def test_slurmctld_belongs_into_the_background(valid_conf: Path, tmp_path: Path) -> None:
     """Advice to drop -D, and no warning without it."""
     program = tmp_path / "slurmctld"
     program.symlink_to("/bin/sleep")
-    sets = ("--config", str(good), "--set", f"NEGOTIATOR={program}")
+    sets = ("--config", str(valid_conf), "--set", f"NEGOTIATOR={program}")
     assert "remove -D from NEGOTIATOR_ARGS" in run(*sets, "--set", "NEGOTIATOR_ARGS=-D -s")[1]
     code, output = run(*sets)
     assert (code, "-D" in output) == (0, False)
@@ -229,9 +241,11 @@ def test_slurmctld_belongs_into_the_background(good: Path, tmp_path: Path) -> No
         (["HAD_LIST=127.0.0.1:5001 198.51.100.2:5002", "HAD_ALLOW_INSECURE=1"], "TCP and UDP"),
     ],
 )
-def test_advice(good: Path, sets: list[str], said: str) -> None:
+def test_advice(valid_conf: Path, sets: list[str], said: str) -> None:
     """Advice is printed and does not change the exit code."""
-    code, output = run("--config", str(good), *(word for text in sets for word in ("--set", text)))
+    code, output = run(
+        "--config", str(valid_conf), *(word for text in sets for word in ("--set", text))
+    )
     assert code == 0
     assert said in output
 
@@ -247,30 +261,30 @@ def test_advice(good: Path, sets: list[str], said: str) -> None:
     ],
 )
 def test_advice_on_a_manager_that_does_harm(
-    good: Path, tmp_path: Path, start: str, harm: str
+    valid_conf: Path, tmp_path: Path, start: str, harm: str
 ) -> None:
     """Such a configuration goes on working, and the exit code stays 0."""
     (tmp_path / start.split(maxsplit=1)[0]).symlink_to("/bin/true")
     others = "".join(f"NEGOTIATOR_{name} = /bin/true\n" for name in ("STOP", "STATUS", "KILL"))
     lines = f"NEGOTIATOR =\nNEGOTIATOR_START = {tmp_path}/{start}\n{others}"
-    good.write_text(good.read_text() + lines)
-    code, output = run("--config", str(good), "--format", "json")
+    valid_conf.write_text(valid_conf.read_text() + lines)
+    code, output = run("--config", str(valid_conf), "--format", "json")
     found = [text for text in json.loads(output)["advice"] if "external.md" in text]
     assert code == 0
     assert [harm in text for text in found] == [True] * bool(harm)
 
 
-def test_a_loop_of_links_among_the_files_is_named(good: Path) -> None:
-    loop = good.with_name("config.d") / "loop.conf"
+def test_a_loop_of_links_among_the_files_is_named(valid_conf: Path) -> None:
+    loop = valid_conf.with_name("config.d") / "loop.conf"
     loop.parent.mkdir()
     loop.symlink_to(loop)
-    code, output = run("--config", str(good))
+    code, output = run("--config", str(valid_conf))
     assert (code, "Too many levels of symbolic links" in output) == (3, True), output
 
 
-def test_a_place_that_cannot_be_looked_at(good: Path) -> None:
+def test_a_place_that_cannot_be_looked_at(valid_conf: Path) -> None:
     """As on a disk that gives I/O errors."""
-    code, output = run("--config", str(good), "--set", f"HAD_PRE_START=/{'x' * 300}")
+    code, output = run("--config", str(valid_conf), "--set", f"HAD_PRE_START=/{'x' * 300}")
     assert (code, "File name too long" in output) == (3, True), output
 
 

@@ -13,7 +13,7 @@ from hadelect.schedulers.htcondor.machines import (
 )
 from hadelect.schedulers.interface import ClusterFindings
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 
 # As the real ones: what is not defined goes to stderr, and the exit code is 1.
 STATUS = """\
@@ -141,10 +141,10 @@ def condor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return home
 
 
-def test_the_whole_check(pool: Pool, hadelect: Terminal, condor: Path) -> None:
+def test_the_whole_check(pool: StandInPool, hadelect: Terminal, condor: Path) -> None:
     """Beside what the members say, with the exit code of the worst."""
     for place, name in enumerate(pool.names):
-        pool.remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy(pool.names, name))
     answer = hadelect("check pool", "--within", "60")
     assert answer.code == 0, answer.out
     assert "asked: HTCondor: 1 of 2 machines answered condor_config_val" in answer.out
@@ -160,27 +160,29 @@ def test_the_whole_check(pool: Pool, hadelect: Terminal, condor: Path) -> None:
 
 
 def test_machines_are_asked_through_a_collector_that_has_answered(
-    pool: Pool, hadelect: Terminal, condor: Path
+    pool: StandInPool, hadelect: Terminal, condor: Path
 ) -> None:
     """Without -pool, HTCondor picks one by chance each time: the next one may hang."""
     for place, name in enumerate(pool.names):
-        pool.remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy(pool.names, name))
     slow_without_pool = f'#!/bin/sh\n[ "$1" = -pool ] || sleep 0.3\ncat {condor}/machines\n'
     (condor / "condor_status").write_text(slow_without_pool)
     assert "1 of 2 machines answered" in hadelect("check pool", "--within", "60").out
 
 
-def test_a_machine_that_hangs(pool: Pool, hadelect: Terminal, condor: Path) -> None:
+def test_a_machine_that_hangs(pool: StandInPool, hadelect: Terminal, condor: Path) -> None:
     """It is not waited for longer than asked; if it is a central manager, that is a warning."""
     for place, name in enumerate(pool.names):
-        pool.remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy(pool.names, name))
     (condor / "condor_config_val").write_text("#!/bin/sh\nexec sleep 1000\n")
     answer = hadelect("check pool", "--within", "0.5")
     assert answer.code == 1
     assert "warning: 127.0.0.1 does not answer condor_config_val" in answer.out
 
 
-def test_another_scheduler_is_not_htcondors(pool: Pool, hadelect: Terminal, condor: Path) -> None:
+def test_another_scheduler_is_not_htcondors(
+    pool: StandInPool, hadelect: Terminal, condor: Path
+) -> None:
     """Its tools may be installed all the same."""
     assert condor.exists()
     answer = hadelect(

@@ -4,10 +4,10 @@ import pytest
 
 from hadelect.pb.control_pb2 import Hold, ReplicaStatus
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import Pool, healthy, leading, row, view
+from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
 
 
-def replicating(pool: Pool, *replicas: ReplicaStatus | None, version: str = "0.1.0") -> None:
+def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str = "0.1.0") -> None:
     """Three members are up, each with that copy; the first leads, the last runs that release.
 
     REPLICATION_LIST names the same ports: any server that answers will do.
@@ -23,7 +23,7 @@ def replicating(pool: Pool, *replicas: ReplicaStatus | None, version: str = "0.1
         if replica is not None:
             each.replica.CopyFrom(replica)
     for place, name in enumerate(pool.names):
-        pool.remote(place, view(name, rows))
+        pool.start_remote(place, view(name, rows))
 
 
 def copy_of(sequence: int, digest: str = "ab", lag: float = 0, problem: str = "") -> ReplicaStatus:
@@ -32,7 +32,7 @@ def copy_of(sequence: int, digest: str = "ab", lag: float = 0, problem: str = ""
     )
 
 
-def test_all_well(pool: Pool, hadelect: Terminal) -> None:
+def test_all_well(pool: StandInPool, hadelect: Terminal) -> None:
     """All members answer: exit 0, and each copy is listed."""
     replicating(pool, copy_of(5), copy_of(5), copy_of(4, lag=12))
     answer = hadelect("check pool")
@@ -46,7 +46,7 @@ def test_all_well(pool: Pool, hadelect: Terminal) -> None:
     assert answer.seconds < ANSWER_SECONDS
 
 
-def test_what_differs_is_a_warning(pool: Pool, hadelect: Terminal) -> None:
+def test_what_differs_is_a_warning(pool: StandInPool, hadelect: Terminal) -> None:
     """A head node without replication: exit 1. A bad copy is shown as such."""
     replicating(pool, copy_of(5), copy_of(5, problem="a disk died"), None)
     answer = hadelect("check pool")
@@ -57,7 +57,7 @@ def test_what_differs_is_a_warning(pool: Pool, hadelect: Terminal) -> None:
     assert f"state: {two} holds 65.5; a disk died" in answer.out
 
 
-def test_two_contents_of_one_version(pool: Pool, hadelect: Terminal) -> None:
+def test_two_contents_of_one_version(pool: StandInPool, hadelect: Terminal) -> None:
     """Two contents of one version are critical, even if the pool runs."""
     replicating(pool, copy_of(5), copy_of(5, digest="cd"), copy_of(5))
     answer = hadelect("check pool", "--format", "json")
@@ -69,10 +69,10 @@ def test_two_contents_of_one_version(pool: Pool, hadelect: Terminal) -> None:
     ]
 
 
-def test_no_leader_is_critical(pool: Pool, hadelect: Terminal) -> None:
+def test_no_leader_is_critical(pool: StandInPool, hadelect: Terminal) -> None:
     """A pool without a leader is critical."""
     rows = [row(name, 2 - place) for place, name in enumerate(pool.names)]
-    pool.remote(0, view(pool.names[0], rows))
+    pool.start_remote(0, view(pool.names[0], rows))
     answer = hadelect("check pool")
     assert answer.code == 2
     assert answer.out.startswith("CRITICAL: NO LEADER")
@@ -89,7 +89,7 @@ def test_a_faulty_configuration_is_unknown(hadelect: Terminal) -> None:
     )
 
 
-def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
+def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
     """That is critical: perhaps no scheduler runs. The reason stands there for each member."""
     answer = hadelect("check pool")
     assert answer.code == 2
@@ -98,15 +98,17 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_a_replication_daemon_that_is_silent(pool: Pool, punctual: Terminal) -> None:
+def test_a_replication_daemon_that_is_silent(
+    pool: StandInPool, impatient_hadelect: Terminal
+) -> None:
     """A replication daemon that is down or frozen is named within two seconds."""
     for place, name in enumerate(pool.names[:2]):
-        pool.remote(place, healthy(pool.names, name))
-    pool.deaf(2)
+        pool.start_remote(place, healthy(pool.names, name))
+    pool.start_frozen(2)
     with pool.config.open("a") as config:
         daemons = f"{pool.names[0]} 127.0.0.1:1 {pool.names[2]}"
         config.write(f"HAD_USE_REPLICATION = true\nREPLICATION_LIST = {daemons}\n")
-    answer = punctual("check pool")
+    answer = impatient_hadelect("check pool")
     assert answer.seconds < ANSWER_SECONDS
     told = "warning: the replication daemon {} does not answer here: {}"
     assert told.format("127.0.0.1:1", "connection refused") in answer.out
@@ -114,27 +116,27 @@ def test_a_replication_daemon_that_is_silent(pool: Pool, punctual: Terminal) -> 
     assert f"the replication daemon {pool.names[0]}" not in answer.out
 
 
-def test_a_witness_and_a_pool_without_replication(pool: Pool, hadelect: Terminal) -> None:
+def test_a_witness_and_a_pool_without_replication(pool: StandInPool, hadelect: Terminal) -> None:
     """A witness needs no copy, nor does a pool without replication."""
     for place, name in enumerate(pool.names):
         rows = [leading(pool.names[0], 2), row(pool.names[1], 1), row(pool.names[2], None)]
-        pool.remote(place, view(name, rows))
+        pool.start_remote(place, view(name, rows))
     answer = hadelect("check pool")
     assert answer.out == f"OK: {pool.names[0]} leads in term 7, NEGOTIATOR running\n"
 
 
-def test_no_scheduler_is_critical_in_a_pause(pool: Pool, hadelect: Terminal) -> None:
+def test_no_scheduler_is_critical_in_a_pause(pool: StandInPool, hadelect: Terminal) -> None:
     """No job starts, whoever has stopped it."""
     one, two, three = pool.names
     rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
-    pool.remote(0, view(one, rows, paused=Hold(holder=one, untouched=True)))
+    pool.start_remote(0, view(one, rows, paused=Hold(holder=one, untouched=True)))
     answer = hadelect("check pool")
     assert answer.code == 2
     assert answer.out.startswith(f"CRITICAL: {one} leads in term 7, NEGOTIATOR stopped")
     assert "`hadelect restart` starts it" in answer.out
 
 
-def test_a_warning_about_a_copy(pool: Pool, hadelect: Terminal) -> None:
+def test_a_warning_about_a_copy(pool: StandInPool, hadelect: Terminal) -> None:
     """`check pool` and `status` exit with 1, and print it once with the member's name."""
     warned = copy_of(5)
     warned.warnings.append("the directory is another one; mount the disk")
@@ -145,7 +147,7 @@ def test_a_warning_about_a_copy(pool: Pool, hadelect: Terminal) -> None:
         assert answer.out.count(f"{pool.names[2]}: {warned.warnings[0]}") == 1
 
 
-def test_no_copy_and_an_unknown_lag(pool: Pool, hadelect: Terminal) -> None:
+def test_no_copy_and_an_unknown_lag(pool: StandInPool, hadelect: Terminal) -> None:
     """Both are reported as a lag of a year. People read `none` and `unknown`."""
     year = 366 * 86_400
     replicating(pool, copy_of(5), copy_of(5, lag=year), ReplicaStatus(lag_seconds=year))

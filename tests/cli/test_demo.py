@@ -151,11 +151,11 @@ def demo_pool() -> Iterator[DemoPool]:
     """Three members that have settled on a leader."""
     with DemoPool(3, "majority", ("HAD_LEASE_DURATION=6",)) as made:  # A busy leader stays.
         made.start()
-        settled(made)
+        wait_for_healthy_leader(made)
         yield made
 
 
-def settled(demo_pool: DemoPool) -> str:
+def wait_for_healthy_leader(demo_pool: DemoPool) -> str:
     """Wait until all is well; return the leader."""
     asked = ("status", "--format", "json", "--config", demo_pool.members[0].config)
 
@@ -169,14 +169,14 @@ def settled(demo_pool: DemoPool) -> str:
 def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
     """Status, leader, handover and drain work through any member."""
     configs = [str(member.config) for member in demo_pool.members]
-    before = settled(demo_pool)
+    before = wait_for_healthy_leader(demo_pool)
     assert {typed("leader", "--config", config).stdout for config in configs} == {f"{before}\n"}
     after = next(member.name for member in demo_pool.members if member.name != before)
     words = ("--to", after, "--reason", "test", "--config", configs[0])
     assert typed("handover", "--dry-run", *words).returncode == Exit.OK
     moved = typed("handover", *words)
     assert moved.returncode == Exit.OK, moved.stderr
-    settled(demo_pool)
+    wait_for_healthy_leader(demo_pool)
     assert typed("leader", "--config", configs[2]).stdout == f"{after}\n"
     drained = typed("drain", after, "--reason", "test", "--config", configs[1])
     assert drained.returncode == Exit.OK, drained.stderr
@@ -194,7 +194,7 @@ def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
     assert refused.returncode == Exit.REFUSED
     assert refused.stderr.startswith("hadelect: refused: ")
     assert typed("undrain", after, "--config", configs[0]).returncode == Exit.OK
-    settled(demo_pool)
+    wait_for_healthy_leader(demo_pool)
     demo_pool.end()
     assert judge(demo_pool.journal.read_text()).overlaps == ()
 
@@ -210,7 +210,7 @@ def roles_of_others(answer: subprocess.CompletedProcess[str], last: str) -> list
 
 def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
     """With two of three members dead, the third reports it, also on a dead member's host."""
-    leader = settled(demo_pool)
+    leader = wait_for_healthy_leader(demo_pool)
     standbys = [member for member in demo_pool.members if member.name != leader]
     last = standbys[0]
     for member in demo_pool.members:
@@ -235,7 +235,7 @@ def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
 
 
 def test_the_cgroup_of_a_killed_member_is_removed(demo_pool: DemoPool) -> None:
-    leader = demo_pool.member(settled(demo_pool))
+    leader = demo_pool.member(wait_for_healthy_leader(demo_pool))
     cgroup = previous_run.read(str(leader.directory / previous_run.FILE))["cgroup"]
     leader.hit(Blow.KILL_SUPERVISOR)
     demo_pool.end()

@@ -10,7 +10,7 @@ import pytest
 from hadelect.config.load import load
 from hadelect.demo import toy_scheduler
 from hadelect.demo.pool import DemoPool, free_ports
-from tests.cli.history_lines import entry
+from tests.cli.history_lines import history_line
 
 
 @pytest.fixture
@@ -67,9 +67,9 @@ def test_the_cause_is_read_from_the_history(demo_pool: DemoPool) -> None:
     (member, *_) = demo_pool.members
     assert member.cause(65) == ""
     told = [
-        entry("10:00:00", term=65, role="ELECTION", cause="silence"),
-        entry("10:00:01", term=65, role="LEADER", cause="notice"),
-        entry("10:00:02", term=129, role="LEADER", cause="resign"),
+        history_line("10:00:00", term=65, role="ELECTION", cause="silence"),
+        history_line("10:00:01", term=65, role="LEADER", cause="notice"),
+        history_line("10:00:02", term=129, role="LEADER", cause="resign"),
     ]
     (member.directory / "history").write_text("".join(["{torn\n", *told, '{"ter']))
     assert (member.cause(65), member.cause(129), member.cause(66)) == ("notice", "resign", "")

@@ -9,15 +9,15 @@ from rich.console import Console
 from hadelect.cli.replication import state_table
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, ExplainReply, ReasonLine, ReplicaStatus
-from tests.cli.conftest import Terminal, Typed
-from tests.cli.history_lines import entry, past
-from tests.cli.stand_in_members import Member, Pool, healthy, leading, row, view
+from tests.cli.conftest import CommandResult, Terminal
+from tests.cli.history_lines import history_file, history_line
+from tests.cli.stand_in_members import StandInMember, StandInPool, healthy, leading, row, view
 
 FORGED = "well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
 SHOWN = r"well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
 
 
-def harmless(answer: Typed) -> None:
+def assert_escaped(answer: CommandResult) -> None:
     """The whole text is there, without characters that move the cursor or turn a line around."""
     said = answer.out + answer.err
     assert SHOWN in said
@@ -25,7 +25,7 @@ def harmless(answer: Typed) -> None:
 
 
 @pytest.mark.parametrize("command", ["status", "check pool"])
-def test_a_status(pool: Pool, hadelect: Terminal, command: str) -> None:
+def test_a_status(pool: StandInPool, hadelect: Terminal, command: str) -> None:
     """Headline, warnings, reasons and cells are escaped."""
     one, two, three = pool.names
     replica = ReplicaStatus(version=f"7.1{FORGED}", problem=FORGED)
@@ -35,27 +35,27 @@ def test_a_status(pool: Pool, hadelect: Terminal, command: str) -> None:
         row(three, 0, version=FORGED),
     ]
     for place, name in enumerate(pool.names):
-        pool.remote(place, view(name, rows, warnings=[FORGED], promise=FORGED))
+        pool.start_remote(place, view(name, rows, warnings=[FORGED], promise=FORGED))
     answer = hadelect(command)
-    harmless(answer)
+    assert_escaped(answer)
     assert answer.out.count(SHOWN) >= 5
     hadelect("status", "--format", "json").out.encode("ascii")
 
 
-def test_an_explanation(pool: Pool, hadelect: Terminal) -> None:
+def test_an_explanation(pool: StandInPool, hadelect: Terminal) -> None:
     me = pool.names[1]
     lines = [ReasonLine(text=FORGED), ReasonLine(text=FORGED, holds_back=True)]
     told = ExplainReply(member=me, answered_by=me, role="PASSIVE", lines=lines)
-    pool.member(healthy(pool.names, me)).explains = {"": told}
-    harmless(hadelect("explain"))
+    pool.start_local(healthy(pool.names, me)).explains = {"": told}
+    assert_escaped(hadelect("explain"))
 
 
-def test_a_history(pool: Pool, hadelect: Terminal) -> None:
+def test_a_history(pool: StandInPool, hadelect: Terminal) -> None:
     """A history file with foreign text is escaped; JSON escapes by itself."""
-    line = entry("10:00:00", because=FORGED, operator=FORGED, cause=FORGED)
-    past(pool).write_text(line)
+    line = history_line("10:00:00", because=FORGED, operator=FORGED, cause=FORGED)
+    history_file(pool).write_text(line)
     answer = hadelect("history")
-    harmless(answer)
+    assert_escaped(answer)
     assert answer.out.count(SHOWN) == 3
     told = hadelect("history", "--format", "json").out
     told.encode("ascii")
@@ -63,20 +63,20 @@ def test_a_history(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("ok", [True, False])
-def test_the_answer_to_an_order(pool: Pool, hadelect: Terminal, ok: bool) -> None:
-    member = pool.member(healthy(pool.names, pool.names[1]))
+def test_the_answer_to_an_order(pool: StandInPool, hadelect: Terminal, ok: bool) -> None:
+    member = pool.start_local(healthy(pool.names, pool.names[1]))
     member.on_drain = lambda _: CommandReply(ok=ok, text=FORGED)
-    harmless(hadelect(f"drain {pool.names[1]}"))
+    assert_escaped(hadelect(f"drain {pool.names[1]}"))
 
 
-def test_a_refusal(pool: Pool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_refusal(pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
     """The details of an error come from a peer, too: escaped, and one line."""
 
-    def lie(self: Member, request: object, context: grpc.ServicerContext) -> None:
+    def lie(self: StandInMember, request: object, context: grpc.ServicerContext) -> None:
         context.abort(grpc.StatusCode.INTERNAL, f"a\nhadelect: {FORGED}".replace("\x00", ""))
 
-    monkeypatch.setattr(Member, "History", lie)
-    pool.remote(0, healthy(pool.names, pool.names[0]))
+    monkeypatch.setattr(StandInMember, "History", lie)
+    pool.start_remote(0, healthy(pool.names, pool.names[0]))
     answer = hadelect("history", "--member", pool.names[0])
     assert SHOWN.replace(r"\x00", "") in answer.err
     assert len(answer.err.splitlines()) == 1

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.pb.control_pb2 import ExplainReply, Fact, ReasonLine
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 
 
 def says(member: str, answered_by: str, silence: float = 0.2) -> ExplainReply:
@@ -25,10 +25,10 @@ def says(member: str, answered_by: str, silence: float = 0.2) -> ExplainReply:
     )
 
 
-def test_the_local_member_explains_itself(pool: Pool, hadelect: Terminal) -> None:
+def test_the_local_member_explains_itself(pool: StandInPool, hadelect: Terminal) -> None:
     """One sentence a line; a `!` marks what holds a failover back."""
     me = pool.names[1]
-    pool.member(healthy(pool.names, me)).explains = {"": says(me, me)}
+    pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
     answer = hadelect("explain")
     assert (answer.code, answer.err) == (0, "")
     assert answer.out.splitlines() == [
@@ -38,10 +38,10 @@ def test_the_local_member_explains_itself(pool: Pool, hadelect: Terminal) -> Non
     ]
 
 
-def test_json_keeps_every_fact(pool: Pool, hadelect: Terminal) -> None:
+def test_json_keeps_every_fact(pool: StandInPool, hadelect: Terminal) -> None:
     """The keys are stable; an unknown value is null."""
     me = pool.names[1]
-    pool.member(healthy(pool.names, me)).explains = {"": says(me, me)}
+    pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
     told = hadelect("explain", "--format", "json").json
     assert (told["member"], told["answered_by"], told["role"], told["term"]) == (
         me,
@@ -60,41 +60,45 @@ def test_json_keeps_every_fact(pool: Pool, hadelect: Terminal) -> None:
     assert told["lines"][2]["facts"] == {"priority": 1, "odd": True, "new": None}
 
 
-def test_another_member_is_asked_itself(pool: Pool, hadelect: Terminal) -> None:
+def test_another_member_is_asked_itself(pool: StandInPool, hadelect: Terminal) -> None:
     """A member that answers explains itself, not the local one."""
     me, other = pool.names[1], pool.names[2]
-    pool.member(healthy(pool.names, me)).explains = {other: says(other, me)}
-    pool.remote(2, healthy(pool.names, other)).explains = {other: says(other, other)}
+    pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
+    pool.start_remote(2, healthy(pool.names, other)).explains = {other: says(other, other)}
     told = hadelect("explain", other, "--format", "json").json
     assert (told["member"], told["answered_by"]) == (other, other)
 
 
-def test_of_a_silent_member_the_local_one_tells(pool: Pool, hadelect: Terminal) -> None:
+def test_of_a_silent_member_the_local_one_tells(pool: StandInPool, hadelect: Terminal) -> None:
     """If a member does not answer, the local one says what it knows of it."""
     me, other = pool.names[1], pool.names[2]
-    pool.member(healthy(pool.names, me)).explains = {other: says(other, me)}
+    pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
     told = hadelect("explain", other, "--format", "json").json
     assert (told["member"], told["answered_by"]) == (other, me)
 
 
-def test_who_may_not_use_the_socket_asks_by_the_network(pool: Pool, hadelect: Terminal) -> None:
+def test_who_may_not_use_the_socket_asks_by_the_network(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     """Without rights on the socket, the local member is found by its address and asked by TCP."""
     me = pool.names[0]
-    pool.remote(0, healthy(pool.names, me)).explains = {me: says(me, me)}
+    pool.start_remote(0, healthy(pool.names, me)).explains = {me: says(me, me)}
     answer = hadelect("explain", "--set", f"HAD_LIST={me}")
     assert (answer.code, answer.out.splitlines()[0]) == (0, f"{me} does not lead")
 
 
-def test_without_a_local_member_the_freshest_hearsay_counts(pool: Pool, hadelect: Terminal) -> None:
+def test_without_a_local_member_the_freshest_hearsay_counts(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     """Without a local member all others are asked at once, and the newest information counts."""
     one, two, silent = pool.names
-    pool.remote(0, healthy(pool.names, one)).explains = {silent: says(silent, one, 9.0)}
-    pool.remote(1, healthy(pool.names, two)).explains = {silent: says(silent, two, 0.5)}
+    pool.start_remote(0, healthy(pool.names, one)).explains = {silent: says(silent, one, 9.0)}
+    pool.start_remote(1, healthy(pool.names, two)).explains = {silent: says(silent, two, 0.5)}
     told = hadelect("explain", silent, "--format", "json").json
     assert told["answered_by"] == two
 
 
-def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
+def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
     """Exit 3, with what to do; an unknown name is refused before any member is asked."""
     answer = hadelect("explain")
     assert answer.code == 3
@@ -107,11 +111,13 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_a_member_that_hangs_costs_two_seconds(pool: Pool, punctual: Terminal) -> None:
+def test_a_member_that_hangs_costs_two_seconds(
+    pool: StandInPool, impatient_hadelect: Terminal
+) -> None:
     """A frozen member is reported after the time limit."""
     me, frozen = pool.names[1], pool.names[2]
-    pool.member(healthy(pool.names, me)).explains = {frozen: says(frozen, me)}
-    pool.deaf(2)
-    answer = punctual("explain", frozen)
+    pool.start_local(healthy(pool.names, me)).explains = {frozen: says(frozen, me)}
+    pool.start_frozen(2)
+    answer = impatient_hadelect("explain", frozen)
     assert answer.code == 0
     assert answer.seconds < ANSWER_SECONDS

@@ -19,18 +19,20 @@ from hadelect.history.history_file import excerpt
 from hadelect.system.clock import stamp
 from tests import needs
 from tests.cli.conftest import Terminal
-from tests.cli.history_lines import VOTES, entry, past
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.history_lines import VOTES, history_file, history_line
+from tests.cli.stand_in_members import StandInPool, healthy
 from tests.processes import command_line, completed, our_environment
 
 NOW = datetime(2026, 11, 25, 17, 30, tzinfo=UTC)
 
 
-def test_one_line_a_change_without_a_daemon(pool: Pool, hadelect: Terminal) -> None:
+def test_one_line_a_change_without_a_daemon(pool: StandInPool, hadelect: Terminal) -> None:
     """Term, cause, operator and reason, in the words of the log, read from the file."""
     why = "drained by an operator: disk"
-    drained = entry("10:00:01", was=None, role="PASSIVE", cause=None, operator="alice", because=why)
-    past(pool).write_text(entry("10:00:00") + drained)
+    drained = history_line(
+        "10:00:01", was=None, role="PASSIVE", cause=None, operator="alice", because=why
+    )
+    history_file(pool).write_text(history_line("10:00:00") + drained)
     answer = hadelect("history")
     assert (answer.code, answer.err) == (0, "")
     assert answer.out.splitlines() == [
@@ -39,15 +41,17 @@ def test_one_line_a_change_without_a_daemon(pool: Pool, hadelect: Terminal) -> N
     ]
 
 
-def test_json_is_what_was_written(pool: Pool, hadelect: Terminal) -> None:
+def test_json_is_what_was_written(pool: StandInPool, hadelect: Terminal) -> None:
     """JSON is one object a line, with every key."""
-    past(pool).write_text(entry("10:00:00"))
-    assert json.loads(hadelect("history", "--format", "json").out) == json.loads(entry("10:00:00"))
+    history_file(pool).write_text(history_line("10:00:00"))
+    assert json.loads(hadelect("history", "--format", "json").out) == json.loads(
+        history_line("10:00:00")
+    )
 
 
-def test_since_and_until(pool: Pool, hadelect: Terminal) -> None:
+def test_since_and_until(pool: StandInPool, hadelect: Terminal) -> None:
     """--since is included, --until is not."""
-    past(pool).write_text("".join(entry(f"10:00:0{second}") for second in range(5)))
+    history_file(pool).write_text("".join(history_line(f"10:00:0{second}") for second in range(5)))
     bounds = ("--since", "2026-01-01T10:00:01", "--until", "2026-01-01T10:00:03Z")
     answer = hadelect("history", *bounds)
     assert [line[17:19] for line in answer.out.splitlines()] == ["01", "02"]
@@ -78,20 +82,20 @@ def test_times(text: str, means: str | None) -> None:
     assert (stamp(found) if found else None) == means
 
 
-def test_old_lines_cost_no_request(pool: Pool) -> None:
+def test_old_lines_cost_no_request(pool: StandInPool) -> None:
     """And a line that follows a later one is found: the clock was set back."""
     days = ["09:00:00"] * 1000 + ["10:00:01", "09:00:01", "10:00:02"]
-    past(pool).write_text("".join(entry(time).replace('": ', '":') for time in days))
-    found = excerpt(past(pool), since="2026-01-01T10:00:00.000Z", limit=2000)
+    history_file(pool).write_text("".join(history_line(time).replace('": ', '":') for time in days))
+    found = excerpt(history_file(pool), since="2026-01-01T10:00:00.000Z", limit=2000)
     assert [json.loads(line)["time"][11:19] for line in found.lines] == ["10:00:01", "10:00:02"]
     assert not found.more
 
 
-def test_a_damaged_line_is_skipped_with_a_warning(pool: Pool, hadelect: Terminal) -> None:
+def test_a_damaged_line_is_skipped_with_a_warning(pool: StandInPool, hadelect: Terminal) -> None:
     """Invalid JSON, other objects, unknown roles and a half line at the end are skipped."""
-    junk = b'{"time": \n\xff\xfe\n[1]\n' + entry("10:00:01", role="KING").encode()
-    whole = entry("10:00:00").encode() + junk + entry("10:00:02").encode()
-    past(pool).write_bytes(whole + b'{"time": "2026-01')
+    junk = b'{"time": \n\xff\xfe\n[1]\n' + history_line("10:00:01", role="KING").encode()
+    whole = history_line("10:00:00").encode() + junk + history_line("10:00:02").encode()
+    history_file(pool).write_bytes(whole + b'{"time": "2026-01')
     answer = hadelect("history")
     assert answer.code == 0
     assert [line[17:19] for line in answer.out.splitlines()] == ["00", "02"]
@@ -99,18 +103,18 @@ def test_a_damaged_line_is_skipped_with_a_warning(pool: Pool, hadelect: Terminal
     assert "the last line is half-written" in answer.err
 
 
-def test_the_rotated_file_is_read_first(pool: Pool, hadelect: Terminal) -> None:
+def test_the_rotated_file_is_read_first(pool: StandInPool, hadelect: Terminal) -> None:
     """history.old comes before history."""
-    past(pool).with_name("history.old").write_text(entry("10:00:00"))
-    past(pool).write_text(entry("10:00:01"))
+    history_file(pool).with_name("history.old").write_text(history_line("10:00:00"))
+    history_file(pool).write_text(history_line("10:00:01"))
     assert [line[17:19] for line in hadelect("history").out.splitlines()] == ["00", "01"]
 
 
-def test_of_another_member(pool: Pool, hadelect: Terminal, tmp_path: Path) -> None:
+def test_of_another_member(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> None:
     """It is asked on its port, piece by piece; without an answer: exit 3."""
     there = tmp_path / "there"
-    there.write_text("".join(entry(f"10:00:{second:02}") for second in range(20)))
-    pool.remote(0, healthy(pool.names, pool.names[0])).past = there
+    there.write_text("".join(history_line(f"10:00:{second:02}") for second in range(20)))
+    pool.start_remote(0, healthy(pool.names, pool.names[0])).history_file = there
     answer = hadelect("history", "--member", pool.names[0])
     assert (answer.code, answer.err) == (0, "")
     assert len(answer.out.splitlines()) == 20
@@ -119,13 +123,13 @@ def test_of_another_member(pool: Pool, hadelect: Terminal, tmp_path: Path) -> No
     assert "nothing runs there" in answer.err
 
 
-def test_of_the_pool_merged_by_time(pool: Pool, hadelect: Terminal, tmp_path: Path) -> None:
+def test_of_the_pool_merged_by_time(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> None:
     """Each line has its member; differing wall clocks and missing answers are reported."""
     for number, seconds in ((0, (0, 2)), (1, (1, 3))):
         file = tmp_path / f"past{number}"
-        file.write_text("".join(entry(f"10:00:0{s}", pool.names[number]) for s in seconds))
-        member = pool.remote(number, healthy(pool.names, pool.names[number]))
-        member.past, member.clock_ahead = file, 90.0 * number
+        file.write_text("".join(history_line(f"10:00:0{s}", pool.names[number]) for s in seconds))
+        member = pool.start_remote(number, healthy(pool.names, pool.names[number]))
+        member.history_file, member.clock_ahead = file, 90.0 * number
     answer = hadelect("history", "--pool")
     assert answer.code == 0
     told = [(line[17:19], line.split()[1]) for line in answer.out.splitlines()]
@@ -139,7 +143,7 @@ def test_of_the_pool_merged_by_time(pool: Pool, hadelect: Terminal, tmp_path: Pa
     assert hadelect("history", "--pool", "--member", one).code == 2
 
 
-def test_no_history_here(pool: Pool, hadelect: Terminal) -> None:
+def test_no_history_here(pool: StandInPool, hadelect: Terminal) -> None:
     """Without a state directory: the remedy. Without any change yet: an empty answer."""
     answer = hadelect("history", "--set", "HAD_STATE_DIR=/nowhere/at/all")
     assert answer.code == 3
@@ -149,7 +153,7 @@ def test_no_history_here(pool: Pool, hadelect: Terminal) -> None:
 
 
 @contextmanager
-def following(pool: Pool, *options: str) -> Iterator["Queue[str]"]:
+def following(pool: StandInPool, *options: str) -> Iterator["Queue[str]"]:
     """`history --follow` in a process of its own; yields its lines as they come."""
     lines: Queue[str] = Queue()
     with subprocess.Popen(
@@ -169,51 +173,51 @@ def following(pool: Pool, *options: str) -> Iterator["Queue[str]"]:
 
 
 @pytest.mark.full
-def test_follow_survives_rotation_and_restarts(pool: Pool) -> None:
+def test_follow_survives_rotation_and_restarts(pool: StandInPool) -> None:
     """New lines are shown once and in order, also after a half line, a rotation and a restart."""
-    file = past(pool)
-    file.write_text(entry("10:00:00"))
+    file = history_file(pool)
+    file.write_text(history_line("10:00:00"))
     with following(pool) as lines:
         assert lines.get(timeout=60)[17:19] == "00"
-        half = entry("10:00:01")
+        half = history_line("10:00:01")
         with file.open("a") as writer:
             writer.write(half[:30])
             writer.flush()
             with pytest.raises(Empty):
                 lines.get(timeout=1.2)
-            writer.write(half[30:] + entry("10:00:02"))
+            writer.write(half[30:] + history_line("10:00:02"))
             writer.flush()
             assert [lines.get(timeout=60)[17:19] for _ in range(2)] == ["01", "02"]
-            writer.write(entry("10:00:03"))
+            writer.write(history_line("10:00:03"))
         file.rename(file.with_name("history.old"))
-        file.write_text(entry("10:00:04"))
+        file.write_text(history_line("10:00:04"))
         assert [lines.get(timeout=60)[17:19] for _ in range(2)] == ["03", "04"]
 
 
 @pytest.mark.full
-def test_follow_of_a_member_that_restarts(pool: Pool, tmp_path: Path) -> None:
+def test_follow_of_a_member_that_restarts(pool: StandInPool, tmp_path: Path) -> None:
     """That a member is down is reported once; then its history continues where it was."""
     there = tmp_path / "there"
-    there.write_text(entry("10:00:00"))
-    first = pool.remote(0, healthy(pool.names, pool.names[0]))
-    first.past = there
+    there.write_text(history_line("10:00:00"))
+    first = pool.start_remote(0, healthy(pool.names, pool.names[0]))
+    first.history_file = there
     with following(pool, "--member", pool.names[0]) as lines:
         assert lines.get(timeout=60)[17:19] == "00"
         pool.kill(first)
         assert "its history cannot be read" in lines.get(timeout=60)
         with there.open("a") as writer:
-            writer.write(entry("10:00:01"))
-        second = pool.remote(0, healthy(pool.names, pool.names[0]))
-        second.past = there
+            writer.write(history_line("10:00:01"))
+        second = pool.start_remote(0, healthy(pool.names, pool.names[0]))
+        second.history_file = there
         assert "can be read again" in lines.get(timeout=60)
         assert lines.get(timeout=60)[17:19] == "01"
 
 
 @pytest.mark.full
-def test_who_may_not_read_the_file_asks_the_member(pool: Pool) -> None:
+def test_who_may_not_read_the_file_asks_the_member(pool: StandInPool) -> None:
     """A user who may not read the file asks the member; if that fails, both reasons are given."""
-    file = past(pool)
-    file.write_text(entry("10:00:00"))
+    file = history_file(pool)
+    file.write_text(history_line("10:00:00"))
     file.chmod(0)
     command = []
     if os.access(file, os.R_OK):
@@ -223,6 +227,6 @@ def test_who_may_not_read_the_file_asks_the_member(pool: Pool) -> None:
     answer = completed(command)
     assert answer.returncode == 3
     assert f"you may not read {file}, and no member runs here" in answer.stderr
-    pool.member(healthy(pool.names, pool.names[1])).past = file
+    pool.start_local(healthy(pool.names, pool.names[1])).history_file = file
     answer = completed(command)
     assert (answer.returncode, answer.stdout[17:19]) == (0, "00")

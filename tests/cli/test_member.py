@@ -14,7 +14,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Member, Pool, leading, row, view
+from tests.cli.stand_in_members import StandInMember, StandInPool, leading, row, view
 from tests.ports import free_ports
 
 LEASE = 3.0
@@ -39,36 +39,38 @@ def status(
     return view(by, rows, agreed=agreed, **more)
 
 
-class Agreed:
+class AgreedMembers:
     """Members that agree on a list, and take each change at once. The first one is the local one.
 
     Their hosts are 127.0.0.1, 127.0.0.2, …, and all have one port, as in a real pool.
     """
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: StandInPool) -> None:
         (self.port,) = free_ports(1)
         pool.names = self.names = [f"127.0.0.{n}:{self.port}" for n in range(1, 5)]
         self.pool = pool
         self.files: dict[str, PoolProposal] = {}
         self.now = proposal(self.names[:3])
         self.write(self.now)
-        self.local = pool.member(self.status(self.names[0]))
-        self.local.on_change = self.take
-        self.remote: dict[str, Member] = {}
+        self.local = pool.start_local(self.status(self.names[0]))
+        self.local.on_change = self.apply_change
+        self.remote: dict[str, StandInMember] = {}
 
     def status(self, by: str, leader: int = 0) -> StatusReply:
         return status(by, self.now, self.files.get(by), leader)
 
-    def begin(self, members: Sequence[str], witnesses: Sequence[str] = (), leader: int = 0) -> None:
+    def set_lists(
+        self, members: Sequence[str], witnesses: Sequence[str] = (), leader: int = 0
+    ) -> None:
         """Other lists than the first three entries."""
         self.now = proposal(members, witnesses)
         self.local.change(self.status(self.names[0], leader))
 
-    def up(self, **files: PoolProposal) -> None:
+    def start_all(self, **files: PoolProposal) -> None:
         """All four answer on their ports; `files`: what `m2`, the second one, has in its file."""
         self.files = {self.names[int(key[1:]) - 1]: file for key, file in files.items()}
         for place, name in enumerate(self.names):
-            self.remote[name] = self.pool.remote(place, self.status(name))
+            self.remote[name] = self.pool.start_remote(place, self.status(name))
 
     def write(self, file: PoolProposal) -> None:
         """The file of the local member on disk."""
@@ -77,9 +79,9 @@ class Agreed:
             out.write(f"HAD_WITNESS_LIST = {', '.join(file.witnesses)}\n")
             out.write(f"HAD_LEASE_DURATION = {file.lease_seconds}\n")
 
-    def take(self, asked: ChangeMembersRequest) -> CommandReply:
+    def apply_change(self, asked: ChangeMembersRequest) -> CommandReply:
         if not asked.dry_run:
-            self.begin(asked.members, asked.witnesses)
+            self.set_lists(asked.members, asked.witnesses)
         return CommandReply(ok=True, text="as you say")
 
     @property
@@ -91,18 +93,18 @@ class Agreed:
 
 
 @pytest.fixture
-def agreed(pool: Pool) -> Agreed:
-    return Agreed(pool)
+def agreed(pool: StandInPool) -> AgreedMembers:
+    return AgreedMembers(pool)
 
 
 # --- list ----------------------------------------------------------------------------------------
 
 
-def test_list(agreed: Agreed, hadelect: Terminal) -> None:
+def test_list(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """The list in force. Exit 0 while all files say the same."""
     one, two, three, _ = agreed.names
-    agreed.begin([one, two], [three])
-    agreed.up()
+    agreed.set_lists([one, two], [three])
+    agreed.start_all()
     answer = hadelect("member list")
     assert answer.code == 0, answer.out
     assert answer.out.splitlines() == [
@@ -124,11 +126,11 @@ def test_list(agreed: Agreed, hadelect: Terminal) -> None:
     }
 
 
-def test_list_names_the_files_that_differ(agreed: Agreed, hadelect: Terminal) -> None:
+def test_list_names_the_files_that_differ(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """Each with what it lacks or has besides, its order or lease; one that is down was not seen."""
     one, two, three, four = agreed.names
     agreed.now = proposal([one, two, three, four])
-    agreed.up(
+    agreed.start_all(
         m1=proposal([two, one, three, four]),
         m2=proposal([one, two, "127.0.0.9:1"], lease=5),
         m3=proposal([one, two, three, four], lease=5),
@@ -145,11 +147,11 @@ def test_list_names_the_files_that_differ(agreed: Agreed, hadelect: Terminal) ->
     ]
 
 
-def test_list_on_a_machine_that_is_no_member(agreed: Agreed, hadelect: Terminal) -> None:
+def test_list_on_a_machine_that_is_no_member(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It hears nobody, so a member's answer is shown."""
     one, *others = agreed.names
     agreed.now = proposal(others)
-    agreed.up()
+    agreed.start_all()
     deaf = agreed.status(one)
     for each in deaf.members:
         each.reachable = False
@@ -162,13 +164,13 @@ def test_list_on_a_machine_that_is_no_member(agreed: Agreed, hadelect: Terminal)
 # --- add, remove, replace ------------------------------------------------------------------------
 
 
-def test_add(agreed: Agreed, hadelect: Terminal) -> None:
+def test_add(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """The whole new list is sent, with the number of the old one. Then comes what the change means
     for the next failure, and which files are to be corrected.
     """
     one, two, three, _ = agreed.names
-    agreed.begin([one, two])
-    agreed.up(m2=proposal([one, two, three]), m3=proposal([one, two, three]))
+    agreed.set_lists([one, two])
+    agreed.start_all(m2=proposal([one, two, three]), m3=proposal([one, two, three]))
     answer = hadelect("member add", three, "--reason", "one more")
     assert answer.code == 0, answer.err
     asked = agreed.asked
@@ -198,12 +200,12 @@ def test_add(agreed: Agreed, hadelect: Terminal) -> None:
     ],
 )
 def test_places(
-    agreed: Agreed, hadelect: Terminal, words: str, members: str, witnesses: str
+    agreed: AgreedMembers, hadelect: Terminal, words: str, members: str, witnesses: str
 ) -> None:
     """Hosts without a port get the one that all have. Who stays keeps its place."""
     one, two, three, _ = agreed.names
-    agreed.begin([one, two], [three])
-    agreed.up()
+    agreed.set_lists([one, two], [three])
+    agreed.start_all()
     answer = hadelect(f"member {words}", "--dry-run", "--format", "json")
     assert (answer.code, answer.json["text"]) == (0, "as you say")
     asked = agreed.asked
@@ -212,7 +214,7 @@ def test_places(
         assert list(sent) == [agreed.names[int(place) - 1] for place in wanted.split()]
 
 
-def test_a_short_name(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_short_name(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """A host is enough where all members have one port; --force goes with it."""
     answer = hadelect("member add localhost --force --dry-run")
     assert answer.code == 0, answer.err
@@ -222,9 +224,9 @@ def test_a_short_name(agreed: Agreed, hadelect: Terminal) -> None:
     assert answer.out.splitlines()[1:] == [f"failures that the pool survives: {survives}"]
 
 
-def test_a_short_name_where_ports_differ(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_short_name_where_ports_differ(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """Nobody can know its port: refused, with the remedy."""
-    agreed.begin([agreed.names[0], "127.0.0.2:1"])
+    agreed.set_lists([agreed.names[0], "127.0.0.2:1"])
     answer = hadelect("member add cm4")
     assert answer.code == 1
     assert "add the port: cm4:" in answer.err
@@ -233,7 +235,7 @@ def test_a_short_name_where_ports_differ(agreed: Agreed, hadelect: Terminal) -> 
 
 @pytest.mark.parametrize("told", ["127.0.0.3:41452", ""])
 def test_files_name_the_replication_daemons_too(
-    agreed: Agreed, hadelect: Terminal, told: str
+    agreed: AgreedMembers, hadelect: Terminal, told: str
 ) -> None:
     """With the address that the new member tells; a port is never guessed."""
     one, two, three, _ = agreed.names
@@ -241,19 +243,19 @@ def test_files_name_the_replication_daemons_too(
         daemons = "127.0.0.1:41450, 127.0.0.2:41451"
         file.write(f"HAD_LIST = {one}, {two}\nHAD_USE_REPLICATION = true\nSTATE_FILE = /tmp\n")
         file.write(f"REPLICATION_LIST = {daemons}\n")
-    agreed.begin([one, two])
-    agreed.up()
+    agreed.set_lists([one, two])
+    agreed.start_all()
     agreed.remote[three].says.replication = told
     lines = hadelect("member add", three, "--reason", "one more").out.splitlines()
     assert f"  REPLICATION_LIST = {daemons}, {told or '127.0.0.3:PORT'}" in lines
     assert (f"  # PORT is not known: see REPLICATION_LIST on {three}" in lines) == (not told)
 
 
-def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
+def test_the_last_witness_leaves(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """Its service is to be stopped, and files that still name it are to name none."""
     one, two, three, _ = agreed.names
-    agreed.begin([one, two], [three])
-    agreed.up()
+    agreed.set_lists([one, two], [three])
+    agreed.start_all()
     answer = hadelect("member remove", three)
     assert answer.code == 0, answer.err
     assert answer.out.splitlines()[2:] == [
@@ -274,7 +276,7 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     ids=["a script", "the user agrees", "the user does not agree", "--yes"],
 )
 def test_a_removal_that_leaves_two_voters_warns_first(
-    agreed: Agreed, hadelect: Terminal, option: str, typed: str, is_done: bool
+    agreed: AgreedMembers, hadelect: Terminal, option: str, typed: str, is_done: bool
 ) -> None:
     one, two, three, _ = agreed.names
     answer = hadelect(f"member remove {option}", three, typed=typed)
@@ -282,17 +284,19 @@ def test_a_removal_that_leaves_two_voters_warns_first(
     assert (answer.code == 0, bool(agreed.local.asked)) == (is_done, is_done)
 
 
-def test_the_last_member_must_correct_its_file_at_once(agreed: Agreed, hadelect: Terminal) -> None:
+def test_the_last_member_must_correct_its_file_at_once(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, *_ = agreed.names
-    agreed.begin([one], [two])
+    agreed.set_lists([one], [two])
     assert "correct hadelect.conf now" in hadelect("member remove", two, typed="n\n").err
 
 
-def test_the_json_of_a_change(agreed: Agreed, hadelect: Terminal) -> None:
+def test_the_json_of_a_change(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """All that the text says. A member that is down is a failure that has happened already."""
     one, two, three, four = agreed.names
     agreed.now = proposal(agreed.names)
-    agreed.up(m2=proposal([one, two, three]))
+    agreed.start_all(m2=proposal([one, two, three]))
     before = agreed.status(one)
     before.members[2].reachable = False
     agreed.local.change(before)
@@ -314,7 +318,7 @@ def test_the_json_of_a_change(agreed: Agreed, hadelect: Terminal) -> None:
     }
 
 
-def test_a_result_that_is_not_known(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_result_that_is_not_known(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It is no refusal, and a script does not read that nothing has changed."""
     agreed.local.on_change = lambda _: CommandReply(text="not known", late=True)
     assert hadelect("member remove 127.0.0.2").err.endswith("\nhadelect: not known\n")
@@ -323,7 +327,9 @@ def test_a_result_that_is_not_known(agreed: Agreed, hadelect: Terminal) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("words", ["add 127.0.0.4", "replace 127.0.0.2 127.0.0.4"])
-def test_a_dry_run_tries_the_new_machine(agreed: Agreed, hadelect: Terminal, words: str) -> None:
+def test_a_dry_run_tries_the_new_machine(
+    agreed: AgreedMembers, hadelect: Terminal, words: str
+) -> None:
     """The real command would be refused, too."""
     answer = hadelect(f"member {words} --dry-run")
     assert answer.code == 1
@@ -331,7 +337,7 @@ def test_a_dry_run_tries_the_new_machine(agreed: Agreed, hadelect: Terminal, wor
 
 
 @pytest.mark.parametrize("why", ["runs hadelect 0.1.0", "HAD_POOL", "names no member", "--witness"])
-def test_a_machine_that_does_not_fit(agreed: Agreed, hadelect: Terminal, why: str) -> None:
+def test_a_machine_that_does_not_fit(agreed: AgreedMembers, hadelect: Terminal, why: str) -> None:
     """It is refused with the reason, also with --force."""
     *old, new = agreed.names
     says = {
@@ -340,7 +346,7 @@ def test_a_machine_that_does_not_fit(agreed: Agreed, hadelect: Terminal, why: st
         "names no member": status(new, proposal([new])),
         "--witness": status(new, agreed.now, proposal(old, [new])),
     }
-    agreed.pool.remote(3, says[why])
+    agreed.pool.start_remote(3, says[why])
     answer = hadelect("member add --force", new)
     assert answer.code == 1
     assert why in answer.err
@@ -350,7 +356,9 @@ def test_a_machine_that_does_not_fit(agreed: Agreed, hadelect: Terminal, why: st
 # --- A leader that is to leave -------------------------------------------------------------------
 
 
-def test_a_leader_that_is_removed_hands_over_first(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_leader_that_is_removed_hands_over_first(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     """To one that stays, and the change is sent once the scheduler runs there."""
     one, two, three, _ = agreed.names
 
@@ -371,7 +379,7 @@ def test_a_leader_that_is_removed_hands_over_first(agreed: Agreed, hadelect: Ter
     assert (list(change.members), change.dry_run) == ([two, three], False)
 
 
-def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_leader_that_cannot_hand_over_stays(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """The reason of the refusal is given, and nothing is changed."""
     one, two, *_ = agreed.names
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
@@ -380,15 +388,15 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     assert answer.err.endswith(
         f"hadelect: refused: its copy is too old; this command did not remove {one}\n"
     )
-    agreed.begin([one])
-    agreed.up()
+    agreed.set_lists([one])
+    agreed.start_all()
     answer = hadelect("member replace", one, two)
     assert answer.code == 1
     assert f"{one} leads, and no head node that stays can take its place" in answer.err
     assert not changes(agreed)
 
 
-def test_a_change_that_is_refused_moves_nobody(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_change_that_is_refused_moves_nobody(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It is asked for as a dry run before the leader hands over."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0")
     answer = hadelect("member remove", agreed.names[0])
@@ -396,7 +404,7 @@ def test_a_change_that_is_refused_moves_nobody(agreed: Agreed, hadelect: Termina
     assert agreed.asked.dry_run
 
 
-def test_a_dry_run_of_a_leader_that_leaves(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_dry_run_of_a_leader_that_leaves(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It says that a handover comes first, and moves nobody."""
     one = agreed.names[0]
     agreed.local.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
@@ -406,7 +414,7 @@ def test_a_dry_run_of_a_leader_that_leaves(agreed: Agreed, hadelect: Terminal) -
     assert not changes(agreed)
 
 
-def changes(agreed: Agreed) -> list[ChangeMembersRequest]:
+def changes(agreed: AgreedMembers) -> list[ChangeMembersRequest]:
     """What was asked for in earnest."""
     asked = [each for each in agreed.local.asked if isinstance(each, ChangeMembersRequest)]
     return [each for each in asked if not each.dry_run]
@@ -415,13 +423,13 @@ def changes(agreed: Agreed) -> list[ChangeMembersRequest]:
 # --- apply ---------------------------------------------------------------------------------------
 
 
-def test_apply(agreed: Agreed, hadelect: Terminal) -> None:
+def test_apply(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """The lists and the lease of this machine's file."""
     one, two, _, four = agreed.names
     agreed.files = {one: proposal([two, one], [four], lease=5)}
     agreed.local.change(agreed.status(one))
     agreed.write(agreed.files[one])
-    agreed.pool.remote(3, agreed.status(four))
+    agreed.pool.start_remote(3, agreed.status(four))
     answer = hadelect("member apply", "--format", "json")
     assert answer.code == 0, answer.err
     asked = agreed.asked
@@ -429,7 +437,7 @@ def test_apply(agreed: Agreed, hadelect: Terminal) -> None:
     assert asked.lease_seconds == 5
 
 
-def test_apply_with_nothing_to_do(agreed: Agreed, hadelect: Terminal) -> None:
+def test_apply_with_nothing_to_do(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """So a script may run it twice: exit 0, and nothing is sent."""
     agreed.write(agreed.now)
     answer = hadelect("member apply")
@@ -441,7 +449,7 @@ def test_apply_with_nothing_to_do(agreed: Agreed, hadelect: Terminal) -> None:
 
 @pytest.mark.parametrize("count, lease", [(3, LEASE), (2, 5.0)])
 def test_apply_wants_a_reload_first(
-    agreed: Agreed, hadelect: Terminal, count: int, lease: float
+    agreed: AgreedMembers, hadelect: Terminal, count: int, lease: float
 ) -> None:
     """What the member read earlier would remove a member that the file has by now."""
     one = agreed.names[0]
@@ -457,7 +465,7 @@ def test_apply_wants_a_reload_first(
 # --- force ---------------------------------------------------------------------------------------
 
 
-def test_force(agreed: Agreed, hadelect: Terminal) -> None:
+def test_force(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """Only the names of the lost are sent. The answer ends with the line to write."""
     one, two, three, _ = agreed.names
     answer = hadelect("member force", "--lost", two, "--lost", "127.0.0.3", "--reason", "fire")
@@ -470,7 +478,7 @@ def test_force(agreed: Agreed, hadelect: Terminal) -> None:
     assert (asked.reason, asked.operator) == ("fire", "alice")
 
 
-def test_force_asks_for_the_names(agreed: Agreed, hadelect: Terminal) -> None:
+def test_force_asks_for_the_names(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """Without --lost, it names those that are not heard, and lets the operator type them."""
     one, two, three, _ = agreed.names
     now = agreed.status(one)
@@ -483,7 +491,7 @@ def test_force_asks_for_the_names(agreed: Agreed, hadelect: Terminal) -> None:
     assert list(agreed.asked.lost) == [two, three]
 
 
-def test_force_without_input(agreed: Agreed, hadelect: Terminal) -> None:
+def test_force_without_input(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """A script is told which option it needs."""
     answer = hadelect("member force", "--reason", "fire")
     assert answer.code == 1
@@ -491,7 +499,7 @@ def test_force_without_input(agreed: Agreed, hadelect: Terminal) -> None:
     assert agreed.local.asked == []
 
 
-def test_a_dry_run_of_force(agreed: Agreed, hadelect: Terminal) -> None:
+def test_a_dry_run_of_force(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It is sent as one, and no file is to be written."""
     answer = hadelect("member force --dry-run --reason fire", "--lost", agreed.names[1])
     assert answer.code == 0, answer.err
@@ -499,7 +507,7 @@ def test_a_dry_run_of_force(agreed: Agreed, hadelect: Terminal) -> None:
     assert "write this" not in answer.out
 
 
-def test_force_wants_a_reason(agreed: Agreed, hadelect: Terminal) -> None:
+def test_force_wants_a_reason(agreed: AgreedMembers, hadelect: Terminal) -> None:
     """It is written down who vouched, and why."""
     assert "--reason" in hadelect("member force", "--lost", agreed.names[1]).err
     assert agreed.local.asked == []
@@ -529,7 +537,7 @@ def test_force_wants_a_reason(agreed: Agreed, hadelect: Terminal) -> None:
         (["force", "--reason", "x", "--lost", "c\x07m"], r"c\x07m is not a member"),
     ],
 )
-def test_wrong_names(agreed: Agreed, hadelect: Terminal, words: list[str], why: str) -> None:
+def test_wrong_names(agreed: AgreedMembers, hadelect: Terminal, words: list[str], why: str) -> None:
     """Exit 1 and one line that moves no cursor, or the same as JSON; no member is asked."""
     command, *arguments = words
     answer = hadelect(f"member {command}", *arguments)
@@ -545,10 +553,10 @@ def test_wrong_names(agreed: Agreed, hadelect: Terminal, words: list[str], why: 
 @pytest.mark.parametrize(
     "words", ["add 127.0.0.4", "remove 127.0.0.2", "replace 127.0.0.2 127.0.0.4"]
 )
-def test_a_refusal(agreed: Agreed, hadelect: Terminal, words: str) -> None:
+def test_a_refusal(agreed: AgreedMembers, hadelect: Terminal, words: str) -> None:
     """The leader's reason, and exit 1."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0\x1b[2J")
-    agreed.up()
+    agreed.start_all()
     answer = hadelect(f"member {words}")
     assert (answer.code, answer.out) == (1, "")
     assert answer.err.endswith("hadelect: refused: cm2 runs 0.1.0\\x1b[2J\n")
@@ -569,9 +577,9 @@ def test_nobody_here(hadelect: Terminal, words: str) -> None:
 
 
 @pytest.mark.parametrize("words", ALL)
-def test_before_the_first_leader(pool: Pool, hadelect: Terminal, words: str) -> None:
+def test_before_the_first_leader(pool: StandInPool, hadelect: Terminal, words: str) -> None:
     """There is no list yet: the files count, and the command says so."""
-    pool.member(view(pool.names[0], [row(name, 0) for name in pool.names]))
+    pool.start_local(view(pool.names[0], [row(name, 0) for name in pool.names]))
     answer = hadelect(f"member {words}")
     assert answer.code == 1
     assert (
@@ -580,11 +588,11 @@ def test_before_the_first_leader(pool: Pool, hadelect: Terminal, words: str) -> 
     )
 
 
-def test_during_an_upgrade(pool: Pool, hadelect: Terminal) -> None:
+def test_during_an_upgrade(pool: StandInPool, hadelect: Terminal) -> None:
     """An old leader knows of no agreed list: those that are to be upgraded first are named."""
     one, two, three = pool.names
     rows = [leading(one, 2), row(two, 1, version=__version__), row(three, 0)]
-    pool.member(view(two, rows))
+    pool.start_local(view(two, rows))
     answer = hadelect("member add cm4")
     assert answer.code == 1
     assert answer.err == (
@@ -594,11 +602,11 @@ def test_during_an_upgrade(pool: Pool, hadelect: Terminal) -> None:
 
 
 def test_a_new_member_is_known_before_its_name_stands_in_this_file(
-    agreed: Agreed, hadelect: Terminal
+    agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
     one, new = agreed.names[0], "127.0.0.9:51450"
-    agreed.begin([one, new])
-    agreed.up()
+    agreed.set_lists([one, new])
+    agreed.start_all()
     hadelect("handover", "--dry-run", "--to", "127.0.0.9")
     assert [asked.to for asked in agreed.local.asked] == [new]
     answer = hadelect("handover", "--to", "127.0.0.8")

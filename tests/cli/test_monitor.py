@@ -19,43 +19,45 @@ from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Member, Pool, healthy
+from tests.cli.stand_in_members import StandInMember, StandInPool, healthy
 from tests.processes import ROOT, command_line, completed, typed
 
 DAY = 86_400
 BY_MAIL = "HAD_MONITOR_SENDMAIL"
 
 
-class Monitored:
+class MonitoredPool:
     """A pool of three whose histories a test writes, and the mail that arrived."""
 
-    def __init__(self, pool: Pool, hadelect: Terminal, home: Path) -> None:
+    def __init__(self, pool: StandInPool, hadelect: Terminal, home: Path) -> None:
         self.pool, self.hadelect, self.home = pool, hadelect, home
         self.now = time.time()
-        self.members: dict[int, Member] = {}
+        self.members: dict[int, StandInMember] = {}
         self.state = home / "monitor.json"
-        self.program("cat >>mail")
+        self.install_sendmail("cat >>mail")
         with pool.config.open("a") as config:
             config.write(f"{BY_MAIL} = {home}/sendmail\n")
         for number in range(3):
-            self.up(number)
+            self.start(number)
 
-    def program(self, script: str) -> Path:
+    def install_sendmail(self, script: str) -> Path:
         """What takes the mail."""
         path = self.home / "sendmail"
         path.write_text(f"#!/bin/sh\ncd {self.home}\n{script}\n")
         path.chmod(0o755)
         return path
 
-    def up(self, number: int) -> None:
+    def start(self, number: int) -> None:
         names = self.pool.names
-        self.members[number] = member = self.pool.remote(number, healthy(names, names[number]))
-        member.past = self.home / f"history{number}"
+        self.members[number] = member = self.pool.start_remote(
+            number, healthy(names, names[number])
+        )
+        member.history_file = self.home / f"history{number}"
 
-    def down(self, number: int) -> None:
+    def kill(self, number: int) -> None:
         self.pool.kill(self.members[number])
 
-    def wrote(self, number: int, ago: float, because: str, **more: object) -> None:
+    def add_line(self, number: int, ago: float, because: str, **more: object) -> None:
         """A line in the history of that member, so many seconds ago by its clock."""
         ahead = self.members[number].clock_ahead
         entry = {
@@ -71,7 +73,7 @@ class Monitored:
         with (self.home / f"history{number}").open("a") as file:
             file.write(json.dumps({**entry, **more}) + "\n")
 
-    def mail(self) -> str:
+    def new_mail(self) -> str:
         """What has arrived since the last look."""
         path = self.home / "mail"
         said = path.read_text() if path.exists() else ""
@@ -83,97 +85,97 @@ class Monitored:
 
 
 @pytest.fixture
-def monitored(pool: Pool, hadelect: Terminal, tmp_path: Path) -> Monitored:
-    return Monitored(pool, hadelect, tmp_path)
+def monitored(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> MonitoredPool:
+    return MonitoredPool(pool, hadelect, tmp_path)
 
 
-def test_each_failure_is_announced_once(monitored: Monitored) -> None:
+def test_each_failure_is_announced_once(monitored: MonitoredPool) -> None:
     """A first run looks back for a day, not for a year; the next ones say only what is new."""
-    monitored.wrote(1, 300 * DAY, "HAD_POST_STOP failed: exit code 1")
-    monitored.wrote(1, 3600, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 300 * DAY, "HAD_POST_STOP failed: exit code 1")
+    monitored.add_line(1, 3600, "HAD_POST_START failed: exit code 2")
     answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert answer.out.startswith(
         f"WARNING: {monitored.pool.names[1]}: HAD_POST_START failed: exit code 2\n"
     )
-    said = monitored.mail()
+    said = monitored.new_mail()
     assert "HAD_POST_START failed: exit code 2" in said
     assert "HAD_POST_STOP" not in said
     assert "To: root" in said
     answer = monitored.hadelect("monitor")
-    assert (answer.code, monitored.mail()) == (0, "")
+    assert (answer.code, monitored.new_mail()) == (0, "")
     assert answer.out.startswith("OK: nothing failed since 20")
-    monitored.wrote(2, 0, "HAD_POST_START failed: exit code 3")
+    monitored.add_line(2, 0, "HAD_POST_START failed: exit code 3")
     assert monitored.run() == 1
-    assert "exit code 3" in (said := monitored.mail())
+    assert "exit code 3" in (said := monitored.new_mail())
     assert "exit code 2" not in said
 
 
-def test_a_failure_that_lasts(monitored: Monitored) -> None:
+def test_a_failure_that_lasts(monitored: MonitoredPool) -> None:
     """It is announced once, counts for the exit code while it lasts, and its end is told."""
-    monitored.wrote(1, 60, "the state directory does not take writes: No space left on device")
+    monitored.add_line(1, 60, "the state directory does not take writes: No space left on device")
     assert monitored.run() == 1
-    assert "warning: since 20" in monitored.mail()
+    assert "warning: since 20" in monitored.new_mail()
     assert monitored.run() == 1
-    assert monitored.mail() == ""
-    monitored.wrote(1, 0, "the state directory takes writes again")
+    assert monitored.new_mail() == ""
+    monitored.add_line(1, 0, "the state directory takes writes again")
     assert monitored.run() == 0
-    said = monitored.mail()
+    said = monitored.new_mail()
     assert "Subject: [hadelect] over: " in said
     assert "No space left on device" in said
     assert monitored.run() == 0
-    assert monitored.mail() == ""
+    assert monitored.new_mail() == ""
 
 
-def test_a_member_that_does_not_answer(monitored: Monitored) -> None:
+def test_a_member_that_does_not_answer(monitored: MonitoredPool) -> None:
     """It is named. What failed there meanwhile is found when it answers again, and once."""
     assert monitored.run() == 0
-    monitored.down(2)
+    monitored.kill(2)
     name = monitored.pool.names[2]
     answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert f"not read: the history of {name}: connection refused" in answer.out
-    monitored.wrote(2, 0, "HAD_PRE_START failed: exit code 9")
-    assert monitored.mail() == ""
-    monitored.up(2)
+    monitored.add_line(2, 0, "HAD_PRE_START failed: exit code 9")
+    assert monitored.new_mail() == ""
+    monitored.start(2)
     assert monitored.run() == 1
-    assert "exit code 9" in monitored.mail()
+    assert "exit code 9" in monitored.new_mail()
     assert monitored.run() == 0
 
 
-def test_a_member_that_is_missing_for_long(monitored: Monitored) -> None:
+def test_a_member_that_is_missing_for_long(monitored: MonitoredPool) -> None:
     """HAD_MONITOR_MISSING says for how long it may be away."""
-    monitored.down(2)
+    monitored.kill(2)
     assert monitored.run() == 1
-    assert monitored.mail() == ""
+    assert monitored.new_mail() == ""
     assert monitored.run("--set", "HAD_MONITOR_MISSING=0") == 1
-    assert f"{monitored.pool.names[2]} is missing: connection refused" in monitored.mail()
-    monitored.up(2)
+    assert f"{monitored.pool.names[2]} is missing: connection refused" in monitored.new_mail()
+    monitored.start(2)
     assert monitored.run() == 0
-    assert "over: " in monitored.mail()
+    assert "over: " in monitored.new_mail()
 
 
-def test_nobody_answers(monitored: Monitored) -> None:
+def test_nobody_answers(monitored: MonitoredPool) -> None:
     """Critical, once, until somebody does."""
     assert monitored.run() == 0
     for number in range(3):
-        monitored.down(number)
+        monitored.kill(number)
     answer = monitored.hadelect("monitor", "--format", "json")
     assert (answer.code, answer.json["status"]) == (2, "critical")
     assert [failure["what"] for failure in answer.json["failures"]] == ["no_answer"]
     assert list(answer.json["unread"]) == monitored.pool.names
-    assert "no member answers this machine" in monitored.mail()
+    assert "no member answers this machine" in monitored.new_mail()
     assert monitored.run() == 2
-    assert monitored.mail() == ""
-    monitored.up(0)
+    assert monitored.new_mail() == ""
+    monitored.start(0)
     monitored.run()
-    assert "over: no member answers this machine" in monitored.mail()
+    assert "over: no member answers this machine" in monitored.new_mail()
 
 
 CURRENT = ReplicaStatus(version="64.7", ready=True)
 
 
-def with_copies(monitored: Monitored, third: ReplicaStatus) -> None:
+def with_copies(monitored: MonitoredPool, third: ReplicaStatus) -> None:
     """All members replicate, and the third has this copy."""
     names = monitored.pool.names
     for name, member in zip(names, monitored.members.values(), strict=True):
@@ -183,19 +185,19 @@ def with_copies(monitored: Monitored, third: ReplicaStatus) -> None:
         member.change(view)
 
 
-def test_a_copy_of_the_state_that_is_behind(monitored: Monitored) -> None:
+def test_a_copy_of_the_state_that_is_behind(monitored: MonitoredPool) -> None:
     """By more than REPLICATION_MAX_LAG, until it has caught up."""
     names = monitored.pool.names
     with_copies(monitored, ReplicaStatus(version="64.7", lag_seconds=900, ready=True))
     assert monitored.run("--set", "REPLICATION_MAX_LAG=1000") == 0
     assert monitored.run() == 1
-    assert f"{names[2]}: its copy of the state is 15 min behind" in monitored.mail()
+    assert f"{names[2]}: its copy of the state is 15 min behind" in monitored.new_mail()
     with_copies(monitored, CURRENT)
     assert monitored.run() == 0
-    assert "over: " in monitored.mail()
+    assert "over: " in monitored.new_mail()
 
 
-def test_a_standby_without_a_copy(monitored: Monitored, hadelect: Terminal) -> None:
+def test_a_standby_without_a_copy(monitored: MonitoredPool, hadelect: Terminal) -> None:
     """`status`, `check pool` and `monitor` agree."""
     text = f"{monitored.pool.names[2]} has no copy of the state"
     with_copies(monitored, ReplicaStatus(needs_consent=True))
@@ -203,39 +205,39 @@ def test_a_standby_without_a_copy(monitored: Monitored, hadelect: Terminal) -> N
         done = hadelect(command)
         assert (done.code, done.out.count(text)) == (1, 1)
     assert monitored.run() == 1
-    assert text in monitored.mail()
+    assert text in monitored.new_mail()
     with_copies(monitored, CURRENT)
     assert monitored.run() == 0
 
 
-def test_a_disk_that_has_failed_while_nothing_was_written(monitored: Monitored) -> None:
+def test_a_disk_that_has_failed_while_nothing_was_written(monitored: MonitoredPool) -> None:
     names = monitored.pool.names
     for name, member in zip(names, monitored.members.values(), strict=True):
         view = healthy(names, name)
         view.members[2].unready_because = "HAD_STATE_DIR does not take writes"
         view.members[2].unready_name = "state_dir_fails"
         member.change(view)
-    assert (monitored.run(), "does not take writes" in monitored.mail()) == (1, True)
-    assert (monitored.run(), monitored.mail()) == (1, "")
+    assert (monitored.run(), "does not take writes" in monitored.new_mail()) == (1, True)
+    assert (monitored.run(), monitored.new_mail()) == (1, "")
 
 
-def test_an_alarm_is_announced_once_however_its_words_change(monitored: Monitored) -> None:
+def test_an_alarm_is_announced_once_however_its_words_change(monitored: MonitoredPool) -> None:
     """The member is upgraded to a release that names its faults, and then has other advice."""
     alarm = ReplicaStatus(version="64.7", warnings=["look at 64.2"])
     with_copies(monitored, alarm)
-    assert (monitored.run(), "look at 64.2" in monitored.mail()) == (1, True)
+    assert (monitored.run(), "look at 64.2" in monitored.new_mail()) == (1, True)
     alarm.warning_names.append("saved_copy_alarm 64.2")
     for words in ("64.2 may hold lost changes", "restore nothing"):
         alarm.warnings[0] = words
         with_copies(monitored, alarm)
-        assert (monitored.run(), monitored.mail()) == (1, "")
+        assert (monitored.run(), monitored.new_mail()) == (1, "")
     alarm.warnings.append("look at 64.5")
     alarm.warning_names.append("saved_copy_alarm 64.5")
     with_copies(monitored, alarm)
-    assert (monitored.run(), "look at 64.5" in monitored.mail()) == (1, True)
+    assert (monitored.run(), "look at 64.5" in monitored.new_mail()) == (1, True)
 
 
-def test_each_warning_about_a_copy_is_announced(monitored: Monitored) -> None:
+def test_each_warning_about_a_copy_is_announced(monitored: MonitoredPool) -> None:
     """A second one of the same member, too; and that they are over."""
     names = monitored.pool.names
     warned = ReplicaStatus(version="64.7")
@@ -243,20 +245,20 @@ def test_each_warning_about_a_copy_is_announced(monitored: Monitored) -> None:
         warned.warnings.append(text)
         with_copies(monitored, warned)
         assert monitored.run() == 1
-        assert f"{names[2]}: {text}" in monitored.mail()
+        assert f"{names[2]}: {text}" in monitored.new_mail()
     with_copies(monitored, CURRENT)
     assert monitored.run() == 0
-    assert "over: " in monitored.mail()
+    assert "over: " in monitored.new_mail()
 
 
-def test_clocks_that_differ(monitored: Monitored) -> None:
+def test_clocks_that_differ(monitored: MonitoredPool) -> None:
     """By an hour: that is a failure, but a handover does not become two schedulers."""
     monitored.members[1].clock_ahead = 3600
     votes = {"role": "LEADER", "was": "ELECTION", "cause": "silence", "term": 65}
-    monitored.wrote(1, 900, "NEGOTIATOR runs, pid 5", role="LEADER")
-    monitored.wrote(1, 600, "disk swap", was="LEADER", cause="handover")
-    monitored.wrote(0, 600, "votes of all", **votes)
-    monitored.wrote(0, 600, "NEGOTIATOR runs, pid 6", role="LEADER", term=65)
+    monitored.add_line(1, 900, "NEGOTIATOR runs, pid 5", role="LEADER")
+    monitored.add_line(1, 600, "disk swap", was="LEADER", cause="handover")
+    monitored.add_line(0, 600, "votes of all", **votes)
+    monitored.add_line(0, 600, "NEGOTIATOR runs, pid 6", role="LEADER", term=65)
     answer = monitored.hadelect("monitor", "--format", "json")
     assert [failure["what"] for failure in answer.json["failures"]] == ["clocks"]
     apart = re.search(r"are (\S+) s apart", answer.json["summary"])
@@ -264,10 +266,10 @@ def test_clocks_that_differ(monitored: Monitored) -> None:
     assert 3500 < float(apart[1]) < 3700  # A busy machine adds to it.
 
 
-def test_a_mail_that_cannot_be_sent(monitored: Monitored) -> None:
+def test_a_mail_that_cannot_be_sent(monitored: MonitoredPool) -> None:
     """The exit code says so, stderr names the cause, and the next run tries again."""
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
-    monitored.program("echo no route to relay >&2; exit 75")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.install_sendmail("echo no route to relay >&2; exit 75")
     for _ in range(2):
         answer = monitored.hadelect("monitor")
         assert answer.code == 3
@@ -277,52 +279,54 @@ def test_a_mail_that_cannot_be_sent(monitored: Monitored) -> None:
         assert f"{monitored.home}/sendmail exited with 75: no route to relay" in answer.err
     (monitored.home / "sendmail").unlink()
     assert "No such file or directory; install a mail server" in monitored.hadelect("monitor").err
-    monitored.program("cat >>mail")
+    monitored.install_sendmail("cat >>mail")
     assert monitored.run() == 1
-    assert "HAD_POST_START failed" in monitored.mail()
+    assert "HAD_POST_START failed" in monitored.new_mail()
     assert monitored.run() == 0
 
 
 @pytest.mark.full
-def test_a_run_that_is_killed_announces_again(monitored: Monitored) -> None:
+def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
     """Killed after the mail was taken and before that was written down: at least once."""
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
-    monitored.program("cat >>mail; kill -9 $PPID")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.install_sendmail("cat >>mail; kill -9 $PPID")
     while typed("monitor", "--config", monitored.pool.config).returncode != -9:
         pass  # The member was slow to answer: the next run reads its history.
-    assert "exit code 2" in monitored.mail()
-    monitored.program("cat >>mail")
+    assert "exit code 2" in monitored.new_mail()
+    monitored.install_sendmail("cat >>mail")
     assert monitored.run() == 1
-    assert "exit code 2" in monitored.mail()
+    assert "exit code 2" in monitored.new_mail()
     assert monitored.run() == 0
-    assert monitored.mail() == ""
+    assert monitored.new_mail() == ""
 
 
-def test_damaged_lines_are_counted(monitored: Monitored) -> None:
+def test_damaged_lines_are_counted(monitored: MonitoredPool) -> None:
     """They may be of a newer release. What else is there is read."""
     with (monitored.home / "history1").open("w") as file:
         file.write('{"format": 2}\n')
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert f"note: {monitored.pool.names[1]}: 1 damaged line skipped" in answer.out
 
 
-def test_a_history_without_an_end(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_history_without_an_end(
+    monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A run that takes too long leaves the rest to the next one."""
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     with monkeypatch.context() as patched:
         patched.setattr(monitor, "READ_SECONDS", 0)
         answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert answer.out.count("it is too long for one run") == 3
     assert monitored.run() == 1
-    assert "exit code 2" in monitored.mail()
+    assert "exit code 2" in monitored.new_mail()
 
 
-def test_since_only_reports(monitored: Monitored) -> None:
+def test_since_only_reports(monitored: MonitoredPool) -> None:
     """Nothing is announced or remembered, however often one asks."""
-    monitored.wrote(1, 3 * DAY, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 3 * DAY, "HAD_POST_START failed: exit code 2")
     for _ in range(2):
         answer = monitored.hadelect("monitor", "--since", "1w", "--format", "json")
         assert answer.code == 1
@@ -330,16 +334,16 @@ def test_since_only_reports(monitored: Monitored) -> None:
         assert (failure["what"], failure["new"]) == ("hook", True)
         assert failure["subject"] == f"{monitored.pool.names[1]} HAD_POST_START"
     assert monitored.run("--since", "1d") == 0
-    assert monitored.mail() == ""
+    assert monitored.new_mail() == ""
     assert not monitored.state.exists()
 
 
-def test_text_of_users_stays_text(monitored: Monitored) -> None:
+def test_text_of_users_stays_text(monitored: MonitoredPool) -> None:
     """No reason adds a header to the mail or a line to its text, and none reaches a shell."""
     evil = "$(touch owned); `touch owned`\r\nBcc: all@example.org\n\n.\nFrom: x"
-    monitored.wrote(1, 60, f"HAD_POST_START failed: {evil}")
+    monitored.add_line(1, 60, f"HAD_POST_START failed: {evil}")
     assert monitored.run() == 1
-    headers, _, body = monitored.mail().partition("\n\n")
+    headers, _, body = monitored.new_mail().partition("\n\n")
     assert not [line for line in headers.splitlines() if line.startswith(("Bcc", "From"))]
     assert "\nBcc" not in body
     assert "\n.\n" not in body
@@ -347,21 +351,23 @@ def test_text_of_users_stays_text(monitored: Monitored) -> None:
     assert not (monitored.home / "owned").exists()
 
 
-def test_a_command_instead_of_mail(monitored: Monitored) -> None:
+def test_a_command_instead_of_mail(monitored: MonitoredPool) -> None:
     """It reads the text from standard input, and the rest from its environment."""
-    program = monitored.program('printf "%s|" "$1" "$HADELECT_MONITOR_STATUS" >>mail; cat >>mail')
-    monitored.wrote(1, 60, "stop_failed: it does not die")
+    program = monitored.install_sendmail(
+        'printf "%s|" "$1" "$HADELECT_MONITOR_STATUS" >>mail; cat >>mail'
+    )
+    monitored.add_line(1, 60, "stop_failed: it does not die")
     command = f"HAD_MONITOR_COMMAND={program} 'two words'"
     assert monitored.run("--set", command, "--set", f"{BY_MAIL}=/none") == 2
-    said = monitored.mail()
+    said = monitored.new_mail()
     assert said.startswith("two words|critical|critical: since 20")
     assert "stop_failed: it does not die" in said
 
 
-def test_the_announcement_can_be_tried(monitored: Monitored) -> None:
+def test_the_announcement_can_be_tried(monitored: MonitoredPool) -> None:
     """Without any failure."""
     assert monitored.run("--test") == 0
-    assert "this is a test of `hadelect monitor`" in monitored.mail()
+    assert "this is a test of `hadelect monitor`" in monitored.new_mail()
     for somebody in ("root", "a@[127.0.0.1]", "a@example.org.", "A <a@example.org>, root,"):
         assert monitored.run("--test", "--set", f"HAD_MONITOR_MAIL_TO={somebody}") == 0
     for nobody in ("all:;", "a@[", "(", "a@[1", "a@", "@", "<"):
@@ -373,20 +379,20 @@ def test_the_announcement_can_be_tried(monitored: Monitored) -> None:
 # --- The file between two runs ---
 
 
-def test_a_damaged_file_is_named_and_set_aside(monitored: Monitored) -> None:
+def test_a_damaged_file_is_named_and_set_aside(monitored: MonitoredPool) -> None:
     """The run goes on as a first one."""
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     for damage in (b'{"since": 1, "events": [[', b"\xff\0", b"[]", b'{"since": "x"}', b""):
         monitored.state.write_bytes(damage)
         answer = monitored.hadelect("monitor")
         assert answer.code == 3
         assert f"{monitored.state} is damaged (" in answer.err
         assert monitored.state.with_name("monitor.json.damaged").read_bytes() == damage
-        assert "exit code 2" in monitored.mail()
+        assert "exit code 2" in monitored.new_mail()
     assert monitored.run() == 0
 
 
-def test_a_file_of_a_newer_release_is_left_alone(monitored: Monitored) -> None:
+def test_a_file_of_a_newer_release_is_left_alone(monitored: MonitoredPool) -> None:
     """With the remedy."""
     newer = '{"format": 2, "what": "another way to say it"}'
     monitored.state.write_text(newer)
@@ -396,22 +402,22 @@ def test_a_file_of_a_newer_release_is_left_alone(monitored: Monitored) -> None:
     assert monitored.state.read_text() == newer
 
 
-def test_a_file_that_cannot_be_written(monitored: Monitored) -> None:
+def test_a_file_that_cannot_be_written(monitored: MonitoredPool) -> None:
     """Somebody is told all the same, and again by the next run."""
     assert monitored.run() == 0
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     blocked = monitored.home / "monitor.json.new"
     blocked.mkdir()
     for _ in range(2):
         answer = monitored.hadelect("monitor")
         assert answer.code == 3
         assert "cannot be written: Is a directory; the next run reports" in answer.err
-        assert "exit code 2" in monitored.mail()
+        assert "exit code 2" in monitored.new_mail()
     blocked.rmdir()
     assert monitored.run("--set", f"HAD_MONITOR_STATE={monitored.pool.config}/x") == 3
 
 
-def test_two_runs_at_once(monitored: Monitored) -> None:
+def test_two_runs_at_once(monitored: MonitoredPool) -> None:
     """The second one leaves the work to the first."""
     with memory.locked(monitored.state):
         answer = monitored.hadelect("monitor")
@@ -419,13 +425,13 @@ def test_two_runs_at_once(monitored: Monitored) -> None:
     assert "another `hadelect monitor` is using" in answer.out
 
 
-def test_the_file_stays_small(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_file_stays_small(monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever the members write, and however long nobody can be told."""
     monkeypatch.setattr(memory, "MOST_EVENTS", 20)
     monkeypatch.setattr(memory, "MOST_FAILURES", 10)
-    monitored.program("exit 1")
+    monitored.install_sendmail("exit 1")
     for number in range(50):
-        monitored.wrote(1, 3600 - number, f"HAD_HOOK{number} failed: exit code 1")
+        monitored.add_line(1, 3600 - number, f"HAD_HOOK{number} failed: exit code 1")
     assert monitored.run() == 3
     remembered = memory.load(monitored.state)
     assert remembered is not None
@@ -451,9 +457,9 @@ def test_what_is_old_is_forgotten() -> None:
     assert memory.pruned(waits, ["cm1"], now).since == now - DAY
 
 
-def test_a_clock_that_was_ahead(monitored: Monitored) -> None:
+def test_a_clock_that_was_ahead(monitored: MonitoredPool) -> None:
     """This machine's clock was a year ahead at the last run: what fails from now on is found."""
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     assert monitored.run() == 1
     remembered = memory.load(monitored.state)
     assert remembered is not None
@@ -461,10 +467,10 @@ def test_a_clock_that_was_ahead(monitored: Monitored) -> None:
     ahead = {n: replace(r, read_until=r.read_until + year) for n, r in remembered.members.items()}
     later = {"since": remembered.since + year, "looked_at": remembered.looked_at + year}
     memory.save(monitored.state, replace(remembered, members=ahead, **later))
-    monitored.mail()
-    monitored.wrote(2, 0, "HAD_POST_START failed: exit code 3")
+    monitored.new_mail()
+    monitored.add_line(2, 0, "HAD_POST_START failed: exit code 3")
     assert monitored.run() == 1
-    said = monitored.mail()
+    said = monitored.new_mail()
     assert "exit code 3" in said
     assert "exit code 2" not in said
 
@@ -472,7 +478,7 @@ def test_a_clock_that_was_ahead(monitored: Monitored) -> None:
 SAMPLE = Path(__file__).parents[1] / "formats/monitor.json-1"
 
 
-def test_a_file_of_this_format_is_read(monitored: Monitored) -> None:
+def test_a_file_of_this_format_is_read(monitored: MonitoredPool) -> None:
     """What it holds is not announced again. Kinds that only a later release knows are left out."""
     remembered = memory.load(SAMPLE)
     assert remembered is not None
@@ -485,11 +491,13 @@ def test_a_file_of_this_format_is_read(monitored: Monitored) -> None:
 
 
 @pytest.mark.ci
-def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_mail_program_that_hangs(
+    monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It is ended; what it has started cannot hold the run up."""
     monkeypatch.setattr("hadelect.monitor.announcing.SEND_SECONDS", 0.5)
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
-    monitored.program("exec sleep 600")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.install_sendmail("exec sleep 600")
     assert "took longer than 0.5 s" in monitored.hadelect("monitor").err
 
 
@@ -499,7 +507,7 @@ PAGE = (ROOT / "docs/admin/monitor.md").read_text()
 
 
 @pytest.mark.full
-def test_the_line_for_cron_works_as_typed(monitored: Monitored) -> None:
+def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
     """It sends the mail and says nothing itself; the unit of systemd runs the same command."""
     line = next(line for line in PAGE.splitlines() if "root /usr/bin/hadelect" in line)
     *times, user, command = line.strip().split(maxsplit=6)
@@ -508,12 +516,12 @@ def test_the_line_for_cron_works_as_typed(monitored: Monitored) -> None:
     unit = unit.replace("/usr/local/bin/", "/usr/bin/")  # As in the package.
     assert f"\nExecStart={command.removesuffix(' >/dev/null')}\n" in unit
     command = command.replace("/usr/bin/hadelect", " ".join(command_line()))
-    monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
+    monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     said = ""
     while not said:  # A member that is slow to answer is read by the next run.
         done = completed(["sh", "-c", command], HADELECT_CONFIG=str(monitored.pool.config))
         assert (done.returncode, done.stdout, done.stderr) == (1, "", "")
-        said = monitored.mail()
+        said = monitored.new_mail()
     assert "HAD_POST_START failed" in said
 
 

@@ -14,7 +14,7 @@ from hadelect.faults.fault import Fault, FaultSeverity
 from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
-from tests.cli.simulated_histories import lived
+from tests.cli.simulated_histories import run_trace
 
 RELEASED = Path(__file__).parents[1] / "formats/history-1"
 LIMITS = Limits(bound=3.53, missing=1800)
@@ -60,12 +60,12 @@ FAILURES = {
 @pytest.mark.parametrize("story", [*HARMLESS, *FAILURES])
 def test_a_story_has_these_failures(story: str) -> None:
     """Exactly these. Schedulers and gaps are compared with what the simulated machines did."""
-    day = lived(story)
-    found = {failure.what for failure in day.failures(LIMITS)}
+    run = run_trace(story)
+    found = {failure.what for failure in run.failures(LIMITS)}
     assert found == FAILURES.get(story, set())
-    assert (What.TWO_SCHEDULERS in found) == (day.overlap > 0)
+    assert (What.TWO_SCHEDULERS in found) == (run.overlap > 0)
     if What.NO_SCHEDULER in found:
-        assert day.longest_gap > LIMITS.bound
+        assert run.longest_gap > LIMITS.bound
 
 
 @pytest.mark.parametrize("story", ["story_handover", "case03_leader_daemon_crashes"])
@@ -74,7 +74,7 @@ def test_a_clock_that_was_wrong_by_a_minute(story: str, ahead: float) -> None:
     """A scheduler that was proven dead before the next one began is no second one, whatever the
     clocks say.
     """
-    found = lived(story).failures(LIMITS, {"cm2": ahead})
+    found = run_trace(story).failures(LIMITS, {"cm2": ahead})
     assert What.TWO_SCHEDULERS not in {failure.what for failure in found}
 
 
@@ -140,7 +140,7 @@ def test_a_long_reason_stays_whole() -> None:
 # --- Any events ---
 
 NAMES = st.sampled_from(["cm1", "cm2", "cm3"])
-ANYTHING = st.lists(
+ANY_EVENTS = st.lists(
     st.builds(
         Milestone,
         at=st.integers(0, 5000).map(float),
@@ -156,7 +156,7 @@ ANYTHING = st.lists(
 
 
 @pytest.mark.full
-@given(ANYTHING, st.sets(NAMES), st.sets(NAMES))
+@given(ANY_EVENTS, st.sets(NAMES), st.sets(NAMES))
 def test_any_order_of_events_can_be_judged(
     events: list[Milestone], running: set[str], gone: set[str]
 ) -> None:
@@ -195,7 +195,7 @@ def at(when: float, member: str, kind: Mark, term: int = 64, **more: str) -> Mil
     return Milestone(when, member, kind, term, **more)
 
 
-def whats(failures: list[Failure]) -> list[tuple[What, float, float | None]]:
+def kinds_and_times(failures: list[Failure]) -> list[tuple[What, float, float | None]]:
     return [(one.what, one.begin, one.end) for one in failures]
 
 
@@ -206,7 +206,7 @@ def test_a_leader_that_is_lost_with_its_machine() -> None:
         at(200, "cm2", Mark.LOST, other="cm1", cause="silence"),
     ]
     found = find(events, present(300, missing={"cm1": 200}), LIMITS)
-    assert whats(found) == [(What.NO_SCHEDULER, 200, None)]
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, None)]
     assert "No answer from cm1" in found[0].text
 
 
@@ -216,8 +216,8 @@ def test_a_pool_that_has_no_scheduler_yet() -> None:
     missing = {"cm2": 0.0, "cm3": 0.0}
     assert not find(events, present(110, missing=missing), LIMITS)
     found = find(events, present(200, missing=missing), LIMITS)
-    assert whats(found) == [(What.NO_SCHEDULER, 100, None)]
-    assert whats(find([], present(200), LIMITS)) == [(What.NO_SCHEDULER, 200, None)]
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 100, None)]
+    assert kinds_and_times(find([], present(200), LIMITS)) == [(What.NO_SCHEDULER, 200, None)]
 
 
 def test_a_leader_that_only_the_others_reach() -> None:
@@ -233,7 +233,7 @@ def test_a_history_that_is_read_later_changes_the_picture() -> None:
         at(200, "cm1", Mark.LEFT, cause="handover"),
         at(260, "cm2", Mark.RUNS, 66),
     ]
-    assert whats(find(events, present(300, "cm2", missing={"cm3": 290}), LIMITS)) == [
+    assert kinds_and_times(find(events, present(300, "cm2", missing={"cm3": 290}), LIMITS)) == [
         (What.NO_SCHEDULER, 200, 260)
     ]
     late = [at(200, "cm3", Mark.RUNS, 65), at(260, "cm3", Mark.LEFT, 65, cause="handover")]
@@ -260,7 +260,7 @@ def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
         at(260, "cm1", Mark.RUNS, 128),
     ]
     found = find(events, present(300, "cm1", missing={"cm2": 260}), LIMITS)
-    assert whats(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
 
 
 def test_a_pool_that_is_stopped_and_started() -> None:
@@ -276,10 +276,12 @@ def test_a_pool_that_is_stopped_and_started() -> None:
     ]
     assert not find(events, present(600, "cm1"), LIMITS)
     assert not find(events[:5], present(510), LIMITS)  # It is starting.
-    assert whats(find(events[:5], present(560), LIMITS)) == [(What.NO_SCHEDULER, 200, None)]
+    assert kinds_and_times(find(events[:5], present(560), LIMITS)) == [
+        (What.NO_SCHEDULER, 200, None)
+    ]
     there = [event for event in events if (event.member, event.kind) != ("cm2", Mark.STARTED)]
     found = find(there, present(600, "cm1"), LIMITS)
-    assert whats(found) == [(What.NO_SCHEDULER, 200, 515)]
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
 
 
 def test_two_schedulers_by_clocks_that_were_corrected() -> None:
@@ -290,7 +292,7 @@ def test_two_schedulers_by_clocks_that_were_corrected() -> None:
         at(170, "cm1", Mark.LEFT, cause="unfit"),
     ]
     found = find(events, present(300, "cm2"), LIMITS)
-    assert (What.TWO_SCHEDULERS, 150, 170) in whats(found)
+    assert (What.TWO_SCHEDULERS, 150, 170) in kinds_and_times(found)
     doubted = [Milestone(e.at, e.member, e.kind, e.term, cause=e.cause, doubt=30) for e in events]
     assert What.TWO_SCHEDULERS not in {one.what for one in find(doubted, present(300), LIMITS)}
 
@@ -325,8 +327,10 @@ def test_a_replication_daemon_that_restarts() -> None:
     behind = at(100, "cm2", Mark.STATE_BEHIND, text="the replication daemon does not answer")
     assert not find([behind, at(110, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
     found = find([behind, at(200, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
-    assert whats(found) == [(What.REPLICATION, 100, 200)]
-    assert whats(find([behind], present(300, "cm1"), LIMITS)) == [(What.REPLICATION, 100, None)]
+    assert kinds_and_times(found) == [(What.REPLICATION, 100, 200)]
+    assert kinds_and_times(find([behind], present(300, "cm1"), LIMITS)) == [
+        (What.REPLICATION, 100, None)
+    ]
 
 
 def test_the_time_between_short_replication_faults_is_no_failure() -> None:
@@ -337,7 +341,7 @@ def test_the_time_between_short_replication_faults_is_no_failure() -> None:
 
     assert not found((100, 105), (200, 205), (300, 305))
     (failure,) = found((100, 140), (200, 240))
-    assert whats([failure]) == [(What.REPLICATION, 100, 240)]
+    assert kinds_and_times([failure]) == [(What.REPLICATION, 100, 240)]
     assert failure.text.endswith(" (2 times, for 80 s in all)")
 
 
@@ -345,7 +349,7 @@ def test_a_member_that_is_missing_for_long() -> None:
     """Not after a reboot."""
     assert not find([], present(2000, "cm1", missing={"cm3": 1000}), LIMITS)
     found = find([], present(3000, "cm1", missing={"cm3": 1000}), LIMITS)
-    assert whats(found) == [(What.MEMBER_MISSING, 1000, None)]
+    assert kinds_and_times(found) == [(What.MEMBER_MISSING, 1000, None)]
 
 
 def test_clocks_apart() -> None:
@@ -359,11 +363,11 @@ def test_clocks_apart() -> None:
 
 def test_a_forgotten_pause() -> None:
     """After an hour. Until then, a scheduler that somebody has stopped is no failure."""
-    day = lived("held_paused")
-    present = replace(day.present, running={}, paused_since=day.present.now - 3000, paused="why")
-    assert not [f for f in find(day._events({}), present, LIMITS) if f.what is What.PAUSED]
-    present = replace(present, paused_since=day.present.now - 3700)
-    found = {failure.what: failure for failure in find(day._events({}), present, LIMITS)}
+    run = run_trace("held_paused")
+    present = replace(run.present, running={}, paused_since=run.present.now - 3000, paused="why")
+    assert not [f for f in find(run.milestones({}), present, LIMITS) if f.what is What.PAUSED]
+    present = replace(present, paused_since=run.present.now - 3700)
+    found = {failure.what: failure for failure in find(run.milestones({}), present, LIMITS)}
     assert found[What.PAUSED].text == "nobody takes over: why"
     assert What.NO_SCHEDULER not in found or found[What.NO_SCHEDULER].end is not None
 
@@ -377,15 +381,19 @@ def test_a_start_that_dies_at_once_is_no_recovery() -> None:
     """One gap, also if the leader that tries in vain is lost."""
     events = [at(0, "cm1", Mark.RUNS), at(100, "cm1", Mark.ENDED)]
     events += failed_starts("cm1", 101, 109, 125)
-    assert whats(find(events, present(126), LIMITS)) == [(What.NO_SCHEDULER, 100, None)]
+    assert kinds_and_times(find(events, present(126), LIMITS)) == [(What.NO_SCHEDULER, 100, None)]
     events += [at(135, "cm2", Mark.LOST, other="cm1", cause="silence"), at(138, "cm2", Mark.RUNS)]
-    assert whats(find(events, present(200, "cm2"), LIMITS)) == [(What.NO_SCHEDULER, 100, 138)]
+    assert kinds_and_times(find(events, present(200, "cm2"), LIMITS)) == [
+        (What.NO_SCHEDULER, 100, 138)
+    ]
 
 
 def test_a_crash_loop_at_the_first_start() -> None:
     """The gap begins with the first failed start."""
     events = [*failed_starts("cm1", *range(100, 117, 2)), at(117, "cm1", Mark.RUNS)]
-    assert whats(find(events, present(200, "cm1"), LIMITS)) == [(What.NO_SCHEDULER, 100.005, 117)]
+    assert kinds_and_times(find(events, present(200, "cm1"), LIMITS)) == [
+        (What.NO_SCHEDULER, 100.005, 117)
+    ]
 
 
 def test_time_in_a_pause_does_not_count() -> None:
@@ -403,7 +411,7 @@ def test_time_in_a_pause_does_not_count() -> None:
 @pytest.mark.ci
 def test_the_lines_of_a_real_pause_are_understood() -> None:
     """As the election writes them."""
-    entries = [*lived("held_paused").entries, *lived("held_disabled").entries]
+    entries = [*run_trace("held_paused").entries, *run_trace("held_disabled").entries]
     kinds = {
         event.kind for entry in entries if (event := milestone_of(entry, MemberSource("cm1", 2e9)))
     }
@@ -421,4 +429,4 @@ def test_a_fault_lasts_unless_somebody_has_ordered_it() -> None:
     names = ("users_not_served", "drained", "member_starting")
     faults = tuple(Fault(name, FaultSeverity.DEGRADED, "words", "cm1") for name in names)
     seen = replace(present(300, "cm1"), faults=faults)
-    assert whats(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]
+    assert kinds_and_times(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]

@@ -6,7 +6,7 @@ from hadelect.cli.moves import move_line
 from hadelect.history.leaders import Answers, in_order
 from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.history.moves import moves_in
-from tests.cli.simulated_histories import lived
+from tests.cli.simulated_histories import run_trace
 
 
 def milestones(entries):
@@ -16,9 +16,9 @@ def milestones(entries):
 
 
 def moves(story, without=""):
-    day = lived(story)
-    entries = [entry for entry in day.entries if entry["member"] != without]
-    answers = Answers(day.present.now, day.present.answered - {without}, {})
+    run = run_trace(story)
+    entries = [entry for entry in run.entries if entry["member"] != without]
+    answers = Answers(run.present.now, run.present.answered - {without}, {})
     return list(moves_in(milestones(entries), answers))
 
 
@@ -59,7 +59,7 @@ def test_nobody_saw_the_end() -> None:
 
 @pytest.mark.parametrize("story", ["story_handover", "case19_partition_none", "held_paused"])
 def test_no_sentence_of_this_release_is_read(story: str) -> None:
-    entries = lived(story).entries
+    entries = run_trace(story).entries
     reworded = [{**entry, "because": "NEGOTIATOR ended: other words"} for entry in entries]
     before, after = ([(m.at, m.kind, m.other) for m in milestones(e)] for e in (entries, reworded))
     assert len(before) > 5
@@ -97,7 +97,7 @@ def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
 
 
 def test_a_leader_writes_how_long_ago_its_scheduler_ended() -> None:
-    assert max(one.ended_before for one in milestones(lived("state_flush_fails").entries)) > 1
+    assert max(one.ended_before for one in milestones(run_trace("state_flush_fails").entries)) > 1
 
 
 def test_failed_starts_on_another_member_belong_to_the_gap() -> None:
@@ -117,10 +117,10 @@ def test_failed_starts_on_another_member_belong_to_the_gap() -> None:
 
 
 def test_an_older_leader_has_not_written_when_its_scheduler_ended() -> None:
-    day = lived("story_handover")
+    run = run_trace("story_handover")
     older = [
         {**entry, "event": {key: one for key, one in entry["event"].items() if key != "ended_ms"}}
-        for entry in day.entries
+        for entry in run.entries
     ]
-    found = moves_in(milestones(older), Answers(day.present.now, day.present.answered, {}))
+    found = moves_in(milestones(older), Answers(run.present.now, run.present.answered, {}))
     assert {move["gap_seconds"] for move in found} == {None}

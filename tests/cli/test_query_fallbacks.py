@@ -14,7 +14,7 @@ import pytest
 from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
 from hadelect.status.status_json import status_dict
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 from tests.ports import free_ports
 from tests.processes import completed
 
@@ -51,14 +51,14 @@ def page(says: StatusReply) -> bytes:
     return json.dumps(status_dict(says)).encode()
 
 
-def without_certificate(pool: Pool, port: int) -> None:
+def without_certificate(pool: StandInPool, port: int) -> None:
     """As for a user who may read the configuration, but neither key nor socket."""
     with pool.config.open("a") as config:
         config.write(f"HAD_HTTP_ADDRESS = :{port}\n")
         config.writelines(f"HAD_TLS_{part} = /nowhere\n" for part in ("CERT", "KEY", "CA"))
 
 
-def test_without_a_certificate(pool: Pool, hadelect: Terminal, serve: Serve) -> None:
+def test_without_a_certificate(pool: StandInPool, hadelect: Terminal, serve: Serve) -> None:
     """The member on this machine answers everybody by HTTP, for the whole pool."""
     (port,) = free_ports(1)
     without_certificate(pool, port)
@@ -71,7 +71,9 @@ def test_without_a_certificate(pool: Pool, hadelect: Terminal, serve: Serve) -> 
 
 
 @pytest.mark.parametrize("junk", [b"<html>", b'{"members": 7}', b"[]", b""])
-def test_something_else_answers(pool: Pool, hadelect: Terminal, serve: Serve, junk: bytes) -> None:
+def test_something_else_answers(
+    pool: StandInPool, hadelect: Terminal, serve: Serve, junk: bytes
+) -> None:
     """Then the certificate is what is missing."""
     (port,) = free_ports(1)
     without_certificate(pool, port)
@@ -81,7 +83,9 @@ def test_something_else_answers(pool: Pool, hadelect: Terminal, serve: Serve, ju
     assert "cannot read /nowhere" in answer.err
 
 
-def test_a_member_of_another_pool_answers(pool: Pool, hadelect: Terminal, serve: Serve) -> None:
+def test_a_member_of_another_pool_answers(
+    pool: StandInPool, hadelect: Terminal, serve: Serve
+) -> None:
     """It is not taken for ours."""
     (port,) = free_ports(1)
     without_certificate(pool, port)
@@ -90,9 +94,9 @@ def test_a_member_of_another_pool_answers(pool: Pool, hadelect: Terminal, serve:
 
 
 @pytest.mark.parametrize("command", ["leader", "status"])
-def test_a_broken_configuration(pool: Pool, hadelect: Terminal, command: str) -> None:
+def test_a_broken_configuration(pool: StandInPool, hadelect: Terminal, command: str) -> None:
     """The member that runs well answers, and one line says what is broken."""
-    pool.member(healthy(pool.names, pool.names[0]))
+    pool.start_local(healthy(pool.names, pool.names[0]))
     pool.config.write_text(pool.config.read_text() + BROKEN)
     answer = hadelect(command)
     assert answer.code == 0
@@ -105,7 +109,7 @@ def test_a_broken_configuration(pool: Pool, hadelect: Terminal, command: str) ->
     )
 
 
-def test_a_broken_configuration_and_no_member(pool: Pool, hadelect: Terminal) -> None:
+def test_a_broken_configuration_and_no_member(pool: StandInPool, hadelect: Terminal) -> None:
     """All mistakes are shown, as before every start."""
     pool.config.write_text(pool.config.read_text() + BROKEN + "HAD_HTTP_ADDRESS = off\n")
     answer = hadelect("status")
@@ -131,7 +135,7 @@ finally:
 
 
 @pytest.mark.full
-def test_a_leader_that_is_known_is_told_quickly(pool: Pool, serve: Serve) -> None:
+def test_a_leader_that_is_known_is_told_quickly(pool: StandInPool, serve: Serve) -> None:
     """Scripts ask often: neither gRPC nor asyncio is loaded for it."""
     (port,) = free_ports(1)
     with pool.config.open("a") as config:
@@ -141,15 +145,17 @@ def test_a_leader_that_is_known_is_told_quickly(pool: Pool, serve: Serve) -> Non
     assert told.stdout.splitlines() == [pool.names[0], "[]"]
 
 
-def answers_everything(pool: Pool, says: StatusReply) -> None:
-    member = pool.member(says)
+def answers_everything(pool: StandInPool, says: StatusReply) -> None:
+    member = pool.start_local(says)
     member.explains[""] = ExplainReply(member=says.answered_by, answered_by=says.answered_by)
-    member.past = pool.config.with_name("past")
-    member.past.touch()
+    member.history_file = pool.config.with_name("past")
+    member.history_file.touch()
 
 
 @pytest.mark.parametrize("command", ["explain", "history"])
-def test_reasons_with_a_broken_configuration(pool: Pool, hadelect: Terminal, command: str) -> None:
+def test_reasons_with_a_broken_configuration(
+    pool: StandInPool, hadelect: Terminal, command: str
+) -> None:
     """`status` advises these commands, so they work whenever it does."""
     answers_everything(pool, healthy(pool.names, pool.names[0]))
     pool.config.write_text(pool.config.read_text() + BROKEN)
@@ -159,7 +165,7 @@ def test_reasons_with_a_broken_configuration(pool: Pool, hadelect: Terminal, com
 
 
 @pytest.mark.parametrize("command", ["explain", "history", "member list", "state list", "leader"])
-def test_a_pause_is_said_on_stderr(pool: Pool, hadelect: Terminal, command: str) -> None:
+def test_a_pause_is_said_on_stderr(pool: StandInPool, hadelect: Terminal, command: str) -> None:
     """But never by `leader`: scripts call it."""
     one = pool.names[0]
     says, line = healthy(pool.names, one), f"paused: {one} keeps the scheduler: upgrade (alice)"
@@ -170,10 +176,10 @@ def test_a_pause_is_said_on_stderr(pool: Pool, hadelect: Terminal, command: str)
     assert hadelect(command).err.count(f"hadelect: {line}\n") == (command != "leader")
 
 
-def test_undrain_of_an_unfit_member(pool: Pool, hadelect: Terminal) -> None:
+def test_undrain_of_an_unfit_member(pool: StandInPool, hadelect: Terminal) -> None:
     """It is done, and stderr says why the member still cannot lead."""
     says, two = healthy(pool.names, pool.names[0]), pool.names[1]
     says.members[1].fit, says.members[1].unfit_because = False, "ended 3 times"
-    pool.member(says)
+    pool.start_local(says)
     answer = hadelect("undrain", two)
     assert (answer.code, answer.err) == (0, f"hadelect: {two} is not fit: ended 3 times\n")

@@ -10,14 +10,14 @@ from hadelect.cli.client import LOCAL_SECONDS
 from hadelect.cli.output import Exit, Failure
 from hadelect.pb.control_pb2 import Hold, TaggedWarning
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import Pool, healthy, leading, row, view
+from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
 
 
-def test_all_well(pool: Pool, hadelect: Terminal) -> None:
+def test_all_well(pool: StandInPool, hadelect: Terminal) -> None:
     """One leader with a running scheduler exits 0; the first line has the essentials."""
     reply = healthy(pool.names, pool.names[1])
     reply.failures_left = 1
-    pool.member(reply)
+    pool.start_local(reply)
     answer = hadelect("status")
     assert answer.code == 0
     assert answer.out.splitlines()[:2] == [
@@ -33,7 +33,7 @@ def test_all_well(pool: Pool, hadelect: Terminal) -> None:
 def test_the_mode_is_named_and_changes_no_exit_code(pool, hadelect, mode):
     reply = healthy(pool.names, pool.names[1])
     reply.arbitration = mode
-    pool.member(reply)
+    pool.start_local(reply)
     answer = hadelect("status")
     assert answer.code == 0
     assert f"the pool is in mode {mode}" in answer.out
@@ -44,13 +44,13 @@ def test_a_single_head_node_is_not_warned_of_a_split_brain(pool, hadelect):
     reply = healthy(pool.names, pool.names[0])
     reply.arbitration = "none"
     del reply.members[1:]
-    pool.member(reply)
+    pool.start_local(reply)
     assert "the pool is in mode none\n" in hadelect("status").out
 
 
-def test_json_is_the_contract(pool: Pool, hadelect: Terminal) -> None:
+def test_json_is_the_contract(pool: StandInPool, hadelect: Terminal) -> None:
     """Every key that the interface promises is there, with its meaning."""
-    pool.member(healthy(pool.names, pool.names[1]))
+    pool.start_local(healthy(pool.names, pool.names[1]))
     told = hadelect("status", "--format", "json").json
     assert told["pool"] == "pool.example.org"
     assert told["leader"] == pool.names[0]
@@ -92,49 +92,51 @@ DEGRADED: dict[str, tuple[dict[str, object], str]] = {
 
 
 @pytest.mark.parametrize("case", DEGRADED)
-def test_degraded(pool: Pool, hadelect: Terminal, case: str) -> None:
+def test_degraded(pool: StandInPool, hadelect: Terminal, case: str) -> None:
     """A member that could not take over makes the pool degraded: exit 1, with the reason."""
     fault, words = DEGRADED[case]
     one, two, three = pool.names
-    pool.member(view(one, [leading(one, 2), row(two, 1), row(three, 0, **fault)]))
+    pool.start_local(view(one, [leading(one, 2), row(two, 1), row(three, 0, **fault)]))
     answer = hadelect("status")
     assert answer.code == 1
     assert f"degraded: {three} {words}" in answer.out
 
 
-def test_a_drained_witness_is_no_loss(pool: Pool, hadelect: Terminal) -> None:
+def test_a_drained_witness_is_no_loss(pool: StandInPool, hadelect: Terminal) -> None:
     """A drained witness does not degrade the pool: it votes and never leads."""
     one, two, three = pool.names
-    pool.member(
+    pool.start_local(
         view(one, [leading(one, 2), row(two, 1), row(three, None, witness=True, drained=True)])
     )
     assert hadelect("status").code == 0
 
 
 @pytest.mark.parametrize("state", ["starting", "stopping", "stopped", "stop_failed"])
-def test_a_leader_whose_controllee_does_not_run(pool: Pool, hadelect: Terminal, state: str) -> None:
+def test_a_leader_whose_controllee_does_not_run(
+    pool: StandInPool, hadelect: Terminal, state: str
+) -> None:
     """A leader without a running scheduler is degraded."""
     one, two, three = pool.names
-    pool.member(view(one, [leading(one, 2, state=state), row(two, 1), row(three, 0)]))
+    pool.start_local(view(one, [leading(one, 2, state=state), row(two, 1), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 1
     assert f"NEGOTIATOR {state}" in answer.out.splitlines()[1]
 
 
-def test_no_leader(pool: Pool, hadelect: Terminal) -> None:
+def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
     """No leader is exit 2, in JSON a null."""
-    pool.member(view(pool.names[0], [row(name, 2 - i) for i, name in enumerate(pool.names)]))
+    pool.start_local(view(pool.names[0], [row(name, 2 - i) for i, name in enumerate(pool.names)]))
     answer = hadelect("status")
     assert answer.code == 2
     assert answer.out.startswith("pool pool.example.org: NO LEADER: 3 of 3 members are reachable")
     assert hadelect("status", "--format", "json").json["leader"] is None
 
 
-def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
+def test_too_few_are_there(pool: StandInPool, hadelect: Terminal) -> None:
     """Without a majority, status says how many must be there, and both ways out."""
     one, two, three = pool.names
     gone: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.member(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
+    pool.start_local(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
     first, _, problems = hadelect("status").out.split("\n\n")
     then, *others, more = problems.splitlines()
     assert first.splitlines()[0].endswith(
@@ -149,12 +151,12 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     assert more.endswith("`hadelect help too_few_members`")
 
 
-def test_a_member_that_is_away_is_one_problem(pool: Pool, hadelect: Terminal) -> None:
+def test_a_member_that_is_away_is_one_problem(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     text, kind = f"{three} is not connected: no route", TaggedWarning.KIND_UNREACHABLE
     tag = TaggedWarning(kind=kind, text=text, member=three, because="no route")
     rows = [leading(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
-    pool.member(view(one, rows, warnings=[text], tagged=[tag]))
+    pool.start_local(view(one, rows, warnings=[text], tagged=[tag]))
     advice = "see `systemctl status hadelect-had` there"
     assert hadelect("status").out.split("\n\n")[2].splitlines()[:-1] == [
         f"degraded: {three} is unreachable (no route); {advice} [unreachable]"
@@ -162,25 +164,25 @@ def test_a_member_that_is_away_is_one_problem(pool: Pool, hadelect: Terminal) ->
     assert hadelect("status", "--format", "json").json["warnings"] == [text]
 
 
-def test_nobody_may_lead(pool: Pool, hadelect: Terminal) -> None:
+def test_nobody_may_lead(pool: StandInPool, hadelect: Terminal) -> None:
     """The first line says that the members are there, but unfit."""
     rows = [row(name, 2 - i, fit=False) for i, name in enumerate(pool.names)]
-    pool.member(view(pool.names[0], rows))
+    pool.start_local(view(pool.names[0], rows))
     first = (
         "pool pool.example.org: NO LEADER: 3 of 3 members are reachable, and none of them may lead"
     )
     assert hadelect("status").out.startswith(first)
 
 
-def test_a_scheduler_that_ended_in_a_pause(pool: Pool, hadelect: Terminal) -> None:
+def test_a_scheduler_that_ended_in_a_pause(pool: StandInPool, hadelect: Terminal) -> None:
     """It is not started again; status says what starts it."""
     one, two, three = pool.names
     rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
-    pool.member(view(one, rows, paused=Hold(holder=one, untouched=True)))
+    pool.start_local(view(one, rows, paused=Hold(holder=one, untouched=True)))
     assert "NEGOTIATOR stopped (`hadelect restart` starts it)" in hadelect("status").out
 
 
-def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
+def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
     """With all members down: exit 3, and each is unreachable with its reason."""
     answer = hadelect("status")
     assert answer.code == 3
@@ -194,31 +196,31 @@ def test_nobody_answers(pool: Pool, hadelect: Terminal) -> None:
     assert [m["priority"] for m in told["members"]] == [2, 1, 0]
 
 
-def test_the_local_member_is_asked_first(pool: Pool, hadelect: Terminal) -> None:
+def test_the_local_member_is_asked_first(pool: StandInPool, hadelect: Terminal) -> None:
     """While the local member answers, no other is asked."""
-    pool.member(healthy(pool.names, pool.names[0]))
-    pool.remote(1, healthy(pool.names, pool.names[1], leader=1))
+    pool.start_local(healthy(pool.names, pool.names[0]))
+    pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
     assert hadelect("status", "--format", "json").json["leader"] == pool.names[0]
 
 
-def test_a_local_member_that_hears_no_leader(pool: Pool, hadelect: Terminal) -> None:
+def test_a_local_member_that_hears_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
     """It has just started, or is no member yet: the others say who leads."""
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.member(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
-    pool.remote(1, healthy(pool.names, two, leader=1))
+    pool.start_local(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
+    pool.start_remote(1, healthy(pool.names, two, leader=1))
     assert hadelect("status").out.startswith(f"pool pool.example.org: {two} leads in term 7")
     assert hadelect("leader").out == f"{two}\n"
 
 
 @pytest.mark.ci
-def test_two_of_three_down(pool: Pool, punctual: Terminal) -> None:
+def test_two_of_three_down(pool: StandInPool, impatient_hadelect: Terminal) -> None:
     """One member refuses connections, one never answers: the third's answer comes within 2 s."""
-    pool.deaf(0)
+    pool.start_frozen(0)
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.remote(2, view(three, [row(one, 2, **down), row(two, 1, **down), leading(three, 0)]))
-    answer = punctual("status", "--format", "json")
+    pool.start_remote(2, view(three, [row(one, 2, **down), row(two, 1, **down), leading(three, 0)]))
+    answer = impatient_hadelect("status", "--format", "json")
     assert answer.seconds < ANSWER_SECONDS
     assert answer.code == 1
     assert answer.json["leader"] == three
@@ -228,13 +230,15 @@ def test_two_of_three_down(pool: Pool, punctual: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_a_frozen_local_member_is_passed_over(pool: Pool, punctual: Terminal) -> None:
+def test_a_frozen_local_member_is_passed_over(
+    pool: StandInPool, impatient_hadelect: Terminal
+) -> None:
     """If the local member hangs, the others are asked, and the command ends within 2 s."""
-    pool.deaf(0)
-    pool.remote(1, healthy(pool.names, pool.names[1], leader=1))
-    pool.remote(2, healthy(pool.names, pool.names[2], leader=1))
+    pool.start_frozen(0)
+    pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
+    pool.start_remote(2, healthy(pool.names, pool.names[2], leader=1))
     frozen = _frozen_socket(pool)
-    answer = punctual("status", "--format", "json")
+    answer = impatient_hadelect("status", "--format", "json")
     frozen.close()
     assert answer.seconds < ANSWER_SECONDS
     assert answer.json["leader"] == pool.names[1]
@@ -243,7 +247,7 @@ def test_a_frozen_local_member_is_passed_over(pool: Pool, punctual: Terminal) ->
 @pytest.mark.ci
 @pytest.mark.parametrize("readable", [True, False])
 def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
-    pool: Pool, hadelect: Terminal, readable: bool, monkeypatch: pytest.MonkeyPatch
+    pool: StandInPool, hadelect: Terminal, readable: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its late answer counts if the others refuse at once, or if this user may not read the key
     for asking them.
@@ -255,19 +259,19 @@ def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     if not readable:
         monkeypatch.setattr(client, "credentials_of", unreadable)
     monkeypatch.setattr(client, "LOCAL_SECONDS", LOCAL_SECONDS)
-    pool.member(healthy(pool.names, pool.names[0])).takes = 2 * LOCAL_SECONDS
+    pool.start_local(healthy(pool.names, pool.names[0])).status_delay = 2 * LOCAL_SECONDS
     assert hadelect("status", "--format", "json").json["answered_by"] == pool.names[0]
 
 
-def test_two_leaders_are_seen(pool: Pool, hadelect: Terminal) -> None:
+def test_two_leaders_are_seen(pool: StandInPool, hadelect: Terminal) -> None:
     """Two leaders that do not know of each other: exit 2, and both are named."""
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.remote(0, view(one, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
-    pool.remote(
+    pool.start_remote(0, view(one, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
+    pool.start_remote(
         1, view(two, [row(one, 2, **down), leading(two, 1, term=65), row(three, 0, **down)])
     )
-    pool.remote(2, view(three, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
+    pool.start_remote(2, view(three, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 2
     assert answer.out.startswith(
@@ -276,10 +280,10 @@ def test_two_leaders_are_seen(pool: Pool, hadelect: Terminal) -> None:
     assert hadelect("status", "--format", "json").json["leader"] == two
 
 
-def test_something_else_on_a_members_port(pool: Pool, hadelect: Terminal) -> None:
+def test_something_else_on_a_members_port(pool: StandInPool, hadelect: Terminal) -> None:
     """Another program on a member's port counts as a member that does not answer."""
-    pool.junk(0, b"HTTP/1.1 400 Bad Request\r\n\r\n")
-    pool.junk(1, b"")
+    pool.start_other_program(0, b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    pool.start_other_program(1, b"")
     answer = hadelect("status")
     assert answer.code == 3
     assert answer.seconds < ANSWER_SECONDS
@@ -287,17 +291,17 @@ def test_something_else_on_a_members_port(pool: Pool, hadelect: Terminal) -> Non
     assert "Traceback" not in answer.out + answer.err
 
 
-def test_narrow_terminals_and_pipes(pool: Pool, hadelect: Terminal) -> None:
+def test_narrow_terminals_and_pipes(pool: StandInPool, hadelect: Terminal) -> None:
     """In a pipe no line is folded, so that grep finds whole rows."""
     says = healthy(pool.names, pool.names[0])
     says.warnings.append("many words " * 50)
-    pool.member(says)
+    pool.start_local(says)
     lines = hadelect("status").out.splitlines()
     assert [line.split()[0] for line in lines if "PASSIVE" in line] == pool.names[1:]
     assert sum("many words" in line for line in lines) == 1
 
 
-def test_configuration_errors(pool: Pool, hadelect: Terminal) -> None:
+def test_configuration_errors(pool: StandInPool, hadelect: Terminal) -> None:
     """A faulty configuration: exit 78, with each error on its own line of stderr."""
     pool.config.write_text("HAD_LIST = cm1, cm2\n")
     answer = hadelect("status")
@@ -310,26 +314,26 @@ def test_configuration_errors(pool: Pool, hadelect: Terminal) -> None:
     assert "did you mean HAD_LIST?" in hadelect("status").err
 
 
-def test_differing_versions_get_a_column(pool: Pool, hadelect: Terminal) -> None:
+def test_differing_versions_get_a_column(pool: StandInPool, hadelect: Terminal) -> None:
     """Versions that differ are shown member by member."""
     one, two, three = pool.names
-    pool.member(view(one, [leading(one, 2), row(two, 1, version="0.0.9"), row(three, 0)]))
+    pool.start_local(view(one, [leading(one, 2), row(two, 1, version="0.0.9"), row(three, 0)]))
     out = hadelect("status").out
     assert "VERSION" in out
     assert "0.0.9" in out
 
 
-def _frozen_socket(pool: Pool) -> socket.socket:
+def _frozen_socket(pool: StandInPool) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(pool.socket))
     listener.listen()
     return listener
 
 
-def test_a_member_on_another_machine_is_not_self(pool: Pool, hadelect: Terminal) -> None:
+def test_a_member_on_another_machine_is_not_self(pool: StandInPool, hadelect: Terminal) -> None:
     """No member of the pool answers on this machine."""
     for place, name in enumerate(pool.names):
-        pool.remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy(pool.names, name))
     answer = hadelect("status")
     assert answer.code == 0
     assert "self" not in answer.out.split()

@@ -11,7 +11,7 @@ from hadelect.cli.client import reason_of
 from hadelect.config.model import TlsSpec
 from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 from tests.processes import configure
 
 
@@ -22,19 +22,19 @@ def certificates(tmp_path: Path) -> TlsSpec:
     return certify(tmp_path / "tls", "IP:127.0.0.1")
 
 
-def secure(pool: Pool, tls: TlsSpec) -> None:
+def secure(pool: StandInPool, tls: TlsSpec) -> None:
     """The pool's configuration names the certificates."""
     with pool.config.open("a") as config:
         config.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
 
 
-def serve(pool: Pool, tls: TlsSpec) -> None:
+def serve(pool: StandInPool, tls: TlsSpec) -> None:
     ca, key, cert = (path.read_bytes() for path in (tls.ca, tls.key, tls.cert))
     credentials = grpc.ssl_server_credentials([(key, cert)], ca, require_client_auth=True)
-    pool.remote(0, healthy(pool.names, pool.names[0]), credentials)
+    pool.start_remote(0, healthy(pool.names, pool.names[0]), credentials)
 
 
-def test_a_pool_with_tls(pool: Pool, hadelect: Terminal, certificates: TlsSpec) -> None:
+def test_a_pool_with_tls(pool: StandInPool, hadelect: Terminal, certificates: TlsSpec) -> None:
     """With the certificates of the configuration, members answer."""
     serve(pool, certificates)
     secure(pool, certificates)
@@ -42,7 +42,7 @@ def test_a_pool_with_tls(pool: Pool, hadelect: Terminal, certificates: TlsSpec) 
     assert (answer.code, answer.out) == (0, f"{pool.names[0]}\n")
 
 
-def test_without_certificates(pool: Pool, hadelect: Terminal, certificates: TlsSpec) -> None:
+def test_without_certificates(pool: StandInPool, hadelect: Terminal, certificates: TlsSpec) -> None:
     """Without TLS, a member with TLS does not answer: this is reported soon, with the reason."""
     serve(pool, certificates)
     answer = hadelect("status")
@@ -51,17 +51,19 @@ def test_without_certificates(pool: Pool, hadelect: Terminal, certificates: TlsS
 
 
 def test_with_certificates_at_a_pool_without(
-    pool: Pool, hadelect: Terminal, certificates: TlsSpec
+    pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
 ) -> None:
     """With TLS, a member without TLS does not answer: the message names the failed handshake."""
-    pool.remote(0, healthy(pool.names, pool.names[0]))
+    pool.start_remote(0, healthy(pool.names, pool.names[0]))
     secure(pool, certificates)
     answer = hadelect("status")
     assert answer.code == 3
     assert "TLS handshake failed" in answer.out
 
 
-def test_a_key_that_cannot_be_read(pool: Pool, hadelect: Terminal, certificates: TlsSpec) -> None:
+def test_a_key_that_cannot_be_read(
+    pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
+) -> None:
     """A missing file is a configuration error that names it."""
     secure(pool, certificates)
     certificates.key.unlink()

@@ -13,16 +13,16 @@ from hadelect.cli.client import Answers
 from hadelect.cli.status import watch_screen
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
-from tests.cli.stand_in_members import Pool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy
 from tests.processes import command_line, our_environment
 
 WAIT = 30.0
 
 
-class Watching:
+class WatchProcess:
     """`hadelect status --watch --format json` in a process of its own."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: StandInPool) -> None:
         self._process = subprocess.Popen(
             command_line("status", "--watch", "--format", "json", "--config", pool.config),
             env=our_environment(),
@@ -36,7 +36,7 @@ class Watching:
     def next(self) -> Any:
         return json.loads(self._lines.get(timeout=WAIT))
 
-    def until_leader(self, name: str | None) -> Any:
+    def wait_for_leader(self, name: str | None) -> Any:
         while True:
             told = self.next()
             if told["leader"] == name:
@@ -55,11 +55,11 @@ class Watching:
 
 
 @pytest.mark.full
-def test_a_line_per_change(pool: Pool) -> None:
+def test_a_line_per_change(pool: StandInPool) -> None:
     """Each change gives a JSON line; a greater age is no change."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
-    watching = Watching(pool)
-    watching.until_leader(pool.names[0])
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    watching = WatchProcess(pool)
+    watching.wait_for_leader(pool.names[0])
     older = healthy(pool.names, pool.names[0])
     older.members[1].last_heard_seconds = 0.9
     member.change(older)
@@ -72,28 +72,28 @@ def test_a_line_per_change(pool: Pool) -> None:
 
 
 @pytest.mark.full
-def test_the_member_goes_away(pool: Pool) -> None:
+def test_the_member_goes_away(pool: StandInPool) -> None:
     """When the local member dies, the others are asked; when none is left, this is shown."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
-    other = pool.remote(1, healthy(pool.names, pool.names[1], leader=2))
-    watching = Watching(pool)
-    watching.until_leader(pool.names[0])
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    other = pool.start_remote(1, healthy(pool.names, pool.names[1], leader=2))
+    watching = WatchProcess(pool)
+    watching.wait_for_leader(pool.names[0])
     pool.kill(member)
-    assert watching.until_leader(pool.names[2])["answered_by"] == pool.names[1]
+    assert watching.wait_for_leader(pool.names[2])["answered_by"] == pool.names[1]
     pool.kill(other)
-    assert watching.until_leader(None)["answered_by"] is None
+    assert watching.wait_for_leader(None)["answered_by"] is None
     watching.close()
 
 
 @pytest.mark.full
-def test_a_member_without_room_for_watchers(pool: Pool) -> None:
+def test_a_member_without_room_for_watchers(pool: StandInPool) -> None:
     """A member that accepts no more watchers is polled."""
-    member = pool.member(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.watchable = False
-    watching = Watching(pool)
-    watching.until_leader(pool.names[0])
+    watching = WatchProcess(pool)
+    watching.wait_for_leader(pool.names[0])
     member.change(healthy(pool.names, pool.names[0], leader=1))
-    watching.until_leader(pool.names[1])
+    watching.wait_for_leader(pool.names[1])
     watching.close()
 
 
@@ -105,11 +105,11 @@ def drawn(newest: Answers | None, silent_since: float | None, now: float) -> str
 
 
 @pytest.fixture
-def here(pool: Pool) -> PoolView:
+def here(pool: StandInPool) -> PoolView:
     return load_pool(pool.config)
 
 
-def test_the_picture_says_its_age(pool: Pool, here: PoolView) -> None:
+def test_the_picture_says_its_age(pool: StandInPool, here: PoolView) -> None:
     """The picture has its source and its age."""
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
     assert f"1.2 s old, reported by {pool.names[1]}; Ctrl-C quits" in drawn(answers, None, 101.2)
@@ -118,7 +118,7 @@ def test_the_picture_says_its_age(pool: Pool, here: PoolView) -> None:
 
 @pytest.mark.parametrize("silent_since, now", [(None, 103.5), (100.5, 101.0)])
 def test_the_picture_never_shows_old_as_fresh(
-    pool: Pool, here: PoolView, silent_since: float | None, now: float
+    pool: StandInPool, here: PoolView, silent_since: float | None, now: float
 ) -> None:
     """Older than three seconds, or without an answer since: the picture begins with STALE."""
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)

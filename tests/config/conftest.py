@@ -12,7 +12,7 @@ Load = Callable[..., Config]
 
 
 @pytest.fixture
-def good(tmp_path: Path) -> Path:
+def valid_conf(tmp_path: Path) -> Path:
     path = tmp_path / "hadelect.conf"
     path.write_text(
         "HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003\n"
@@ -25,10 +25,10 @@ def good(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def loaded(good: Path) -> Load:
+def loaded(valid_conf: Path) -> Load:
     """Loads the good configuration with NAME=VALUE texts on top."""
 
     def load_with(*sets: str) -> Config:
-        return load(good, sets, {})
+        return load(valid_conf, sets, {})
 
     return load_with

@@ -245,22 +245,24 @@ def test_the_shared_port_is_one_error(loaded: Load) -> None:
         ("MASTER_HA_LIST = NEGOTIATOR", "NEGOTIATOR"),
     ],
 )
-def test_two_starters_of_one_scheduler(good: Path, text: str, named: str) -> None:
+def test_two_starters_of_one_scheduler(valid_conf: Path, text: str, named: str) -> None:
     """condor_master reads the included file, too, and starts what its DAEMON_LIST names."""
-    (good.parent / "ha").write_text(text)
-    good.write_text(f"{good.read_text()}include : ha\n")
+    (valid_conf.parent / "ha").write_text(text)
+    valid_conf.write_text(f"{valid_conf.read_text()}include : ha\n")
     variable = "MASTER_HA_LIST" if "HA_LIST" in text else "DAEMON_LIST"
-    expected = [f"{good.parent}/ha:1: {variable}: condor_master starts {named} beside hadelect"]
-    warnings = load(good, [], {}).warnings
+    expected = [
+        f"{valid_conf.parent}/ha:1: {variable}: condor_master starts {named} beside hadelect"
+    ]
+    warnings = load(valid_conf, [], {}).warnings
     assert [warning.partition(";")[0] for warning in warnings] == (expected if named else [])
 
 
-def test_condor_master_may_be_the_one_that_starts_it(good: Path) -> None:
+def test_condor_master_may_be_the_one_that_starts_it(valid_conf: Path) -> None:
     """By NEGOTIATOR_START and its companions; then DAEMON_LIST has to name the scheduler."""
-    (good.parent / "ha").write_text("DAEMON_LIST = MASTER, NEGOTIATOR")
-    good.write_text(f"{good.read_text()}include : ha\nNEGOTIATOR =\n")
+    (valid_conf.parent / "ha").write_text("DAEMON_LIST = MASTER, NEGOTIATOR")
+    valid_conf.write_text(f"{valid_conf.read_text()}include : ha\nNEGOTIATOR =\n")
     sets = [f"NEGOTIATOR_{name}=/bin/true" for name in ("START", "STOP", "STATUS", "KILL")]
-    assert load(good, sets, {}).warnings == ()
+    assert load(valid_conf, sets, {}).warnings == ()
 
 
 @pytest.mark.parametrize("program", ["condor_negotiator", "slurmdbd", "pbs_server"])

@@ -52,14 +52,14 @@ def test_sample_names_the_negotiator(tmp_path: Path) -> None:
     )
 
 
-def test_lines_behind_an_include_win_against_htcondors_files(good: Path) -> None:
-    theirs = good.parent / "condor"
+def test_lines_behind_an_include_win_against_htcondors_files(valid_conf: Path) -> None:
+    theirs = valid_conf.parent / "condor"
     (theirs / "config.d").mkdir(parents=True)
     (theirs / "condor_config").write_text(f"LOCAL_CONFIG_DIR = {theirs}/config.d\n")
     (theirs / "config.d/10").write_text("HAD_RESTART_LIMIT = 5\nHAD_POOL = $(HAD_POOL)x\n")
     more = f"HAD_POOL = p\ninclude : {theirs}/condor_config\nHAD_RESTART_LIMIT = 7\n"
-    good.write_text(good.read_text() + more)
-    config = load(good, [], {})
+    valid_conf.write_text(valid_conf.read_text() + more)
+    config = load(valid_conf, [], {})
     assert (config.restart_limit, config.pool) == (7, "px")
 
 
@@ -87,18 +87,18 @@ def test_an_existing_pool(tmp_path: Path) -> None:
         load(path, ["NEGOTIATOR=/bin/sleep", "HAD_ALLOW_INSECURE="], {}, member=CM1.name)
 
 
-def test_spool_of_the_installed_package(good: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_spool_of_the_installed_package(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Debian's and the RPM package have other directories: a wrong one replicates nothing."""
-    spool = good.parent / "spool"
+    spool = valid_conf.parent / "spool"
     monkeypatch.setattr(schema, "SPOOLS", (str(spool), "/rpm"))
-    assert dict(load(good, [], {}).values)["STATE_FILE"] == "/rpm/Accountantnew.log"
+    assert dict(load(valid_conf, [], {}).values)["STATE_FILE"] == "/rpm/Accountantnew.log"
     spool.mkdir()
-    assert dict(load(good, [], {}).values)["STATE_FILE"] == f"{spool}/Accountantnew.log"
+    assert dict(load(valid_conf, [], {}).values)["STATE_FILE"] == f"{spool}/Accountantnew.log"
 
 
-def test_defaults(good: Path) -> None:
+def test_defaults(valid_conf: Path) -> None:
     """What nobody writes has the documented default."""
-    config = load(good, [], {})
+    config = load(valid_conf, [], {})
     assert (config.heartbeat, config.lease, config.margin) == (0.5, 3.0, 0.5)
     assert (config.arbitration, config.use_primary, config.pool) == ("none", False, "hadelect")
     assert config.connection_timeout == 5
@@ -134,9 +134,9 @@ def test_order_of_reading(tmp_path: Path) -> None:
     assert load(names["path"], ["HAD_POOL=set", "had_pool = again"], environ).pool == "again"
 
 
-def test_environment_names_the_file(good: Path) -> None:
+def test_environment_names_the_file(valid_conf: Path) -> None:
     """$HADELECT_CONFIG is read when there is no --config."""
-    assert load(None, [], {"HADELECT_CONFIG": str(good)}).pool == "hadelect"
+    assert load(None, [], {"HADELECT_CONFIG": str(valid_conf)}).pool == "hadelect"
 
 
 def test_everything_may_come_without_a_file(tmp_path: Path) -> None:
@@ -155,22 +155,22 @@ def test_unreadable_file(tmp_path: Path) -> None:
         assert str(path) in error.value.problems[0]
 
 
-def test_unreadable_directory(good: Path) -> None:
+def test_unreadable_directory(valid_conf: Path) -> None:
     """What stands in config.d is never passed over in silence."""
-    beside = good.parent / "config.d"
+    beside = valid_conf.parent / "config.d"
     beside.symlink_to(beside)
     with pytest.raises(ConfigError, match="config.d: cannot be read"):
-        load(good, [], {})
+        load(valid_conf, [], {})
 
 
-def test_names_that_do_not_resolve_hide_no_mistake(good: Path) -> None:
+def test_names_that_do_not_resolve_hide_no_mistake(valid_conf: Path) -> None:
     """A name server may come back; a program that is not there does not."""
-    good.write_text(good.read_text().replace("127.0.0.1", "cm.invalid"))
+    valid_conf.write_text(valid_conf.read_text().replace("127.0.0.1", "cm.invalid"))
     with pytest.raises(ConfigError) as passing:
-        load(good, ["HAD_ALLOW_INSECURE=true"], {})
+        load(valid_conf, ["HAD_ALLOW_INSECURE=true"], {})
     assert passing.value.passing
     with pytest.raises(ConfigError) as lasting:
-        load(good, ["HAD_ALLOW_INSECURE=true", "NEGOTIATOR=/none"], {})
+        load(valid_conf, ["HAD_ALLOW_INSECURE=true", "NEGOTIATOR=/none"], {})
     assert len(lasting.value.problems) == 2
     assert not lasting.value.passing
 
@@ -188,82 +188,84 @@ def test_one_mistake_is_one_error(loaded: Load) -> None:
     assert len(error.value.problems) == 1
 
 
-def test_bytes_that_are_no_utf8(good: Path) -> None:
+def test_bytes_that_are_no_utf8(valid_conf: Path) -> None:
     """A Latin-1 comment harms nothing; a Latin-1 value is shown, not thrown."""
-    good.write_bytes(good.read_bytes() + b"# caf\xe9\nHAD_POOL = caf\xe9\n")
-    assert load(good, [], {}).pool == "caf\\xe9"
+    valid_conf.write_bytes(valid_conf.read_bytes() + b"# caf\xe9\nHAD_POOL = caf\xe9\n")
+    assert load(valid_conf, [], {}).pool == "caf\\xe9"
 
 
-def test_a_value_that_is_no_utf8_is_doubted(good: Path) -> None:
+def test_a_value_that_is_no_utf8_is_doubted(valid_conf: Path) -> None:
     """Only where hadelect reads it."""
-    good.write_bytes(good.read_bytes() + b"CONDOR_ADMIN = caf\xe9\nHAD_POOL = caf\xe9\n")
-    (warning,) = load(good, [], {}).warnings
-    assert f"{good}:7: HAD_POOL = caf\\xe9: the file is not UTF-8" in warning
+    valid_conf.write_bytes(
+        valid_conf.read_bytes() + b"CONDOR_ADMIN = caf\xe9\nHAD_POOL = caf\xe9\n"
+    )
+    (warning,) = load(valid_conf, [], {}).warnings
+    assert f"{valid_conf}:7: HAD_POOL = caf\\xe9: the file is not UTF-8" in warning
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_files_as_windows_saves_them(good: Path, encoding: str) -> None:
+def test_files_as_windows_saves_them(valid_conf: Path, encoding: str) -> None:
     """A mark at the beginning says how to read it; lines may end in CR LF."""
-    text = good.read_text().replace("\n", "\r\n")
-    good.write_bytes(f"{text}HAD_POOL = café\r\n".encode(encoding))
-    assert load(good, [], {}).pool == "café"
+    text = valid_conf.read_text().replace("\n", "\r\n")
+    valid_conf.write_bytes(f"{text}HAD_POOL = café\r\n".encode(encoding))
+    assert load(valid_conf, [], {}).pool == "café"
 
 
-def test_what_is_no_configuration_is_refused_at_once(good: Path) -> None:
+def test_what_is_no_configuration_is_refused_at_once(valid_conf: Path) -> None:
     """A file without end, a log, or includes that grow for ever: one clear message."""
     with pytest.raises(
         ConfigError, match="longer than 16 MB, which is too long for a configuration file"
     ):
         load(Path("/dev/zero"), [], {})
-    good.write_text("Dec 20 cm1 kernel: up\nok\n" * 10_000)
+    valid_conf.write_text("Dec 20 cm1 kernel: up\nok\n" * 10_000)
     with pytest.raises(
         ConfigError, match="more than 50 lines are not understood; is this a"
     ) as log:
-        load(good, [], {})
+        load(valid_conf, [], {})
     assert len(log.value.problems) < 60
-    good.write_text(f"include : {good}\n" * 3)
+    valid_conf.write_text(f"include : {valid_conf}\n" * 3)
     with pytest.raises(ConfigError, match="more than 1000 files are read") as circle:
-        load(good, [], {})
+        load(valid_conf, [], {})
     assert len(circle.value.problems) == 1
 
 
-def test_htcondors_files_beside_it(good: Path) -> None:
+def test_htcondors_files_beside_it(valid_conf: Path) -> None:
     """HTCondor reads every name; hadelect reads *.conf, and says which it leaves out."""
-    (good.parent / "config.d").mkdir()
+    (valid_conf.parent / "config.d").mkdir()
     for name in ("30_ha.config", "00-security", "A.CONF", "old.conf.bak", "x.rpmsave", ".y", "z~"):
-        (good.parent / "config.d" / name).write_text("HAD_USE_PRIMARY = true\n")
-    (good.parent / "config.d" / "README").write_text("Files for HAD.\n")
-    config = load(good, [], {})
+        (valid_conf.parent / "config.d" / name).write_text("HAD_USE_PRIMARY = true\n")
+    (valid_conf.parent / "config.d" / "README").write_text("Files for HAD.\n")
+    config = load(valid_conf, [], {})
     assert not config.use_primary
     assert [warning.split(":")[0] for warning in config.warnings] == [
-        f"{good.parent}/config.d/{name}" for name in ("00-security", "30_ha.config", "A.CONF")
+        f"{valid_conf.parent}/config.d/{name}" for name in ("00-security", "30_ha.config", "A.CONF")
     ]
 
 
-def test_all_errors_at_once(good: Path) -> None:
+def test_all_errors_at_once(valid_conf: Path) -> None:
     """Every mistake of a file is said in one go, each with its line."""
-    good.write_text(
-        good.read_text().replace("/bin/sleep", "/bin/none")
+    valid_conf.write_text(
+        valid_conf.read_text().replace("/bin/sleep", "/bin/none")
         + "HAD_LEASE_DURATION = soon\nHAD_USE_PRIMARY = perhaps\nuse ROLES : X\n"
         + "HAD_ARBITRATION = paxos\nHAD_FENCE_TREE = axe\nHAD_HTTP_ADDRESS = 80\n"
     )
     with pytest.raises(ConfigError) as error:
-        load(good, [], {})
+        load(valid_conf, [], {})
     lines = [problem.split(":")[1] for problem in error.value.problems]
     assert sorted(lines) == ["10", "11", "3", "6", "7", "8", "9"]
-    assert all(problem.startswith(f"{good}:") for problem in error.value.problems)
+    assert all(problem.startswith(f"{valid_conf}:") for problem in error.value.problems)
     assert all("; " in problem for problem in error.value.problems)
 
 
-def test_member_is_named_outright(good: Path) -> None:
+def test_member_is_named_outright(valid_conf: Path) -> None:
     """--member decides before HAD_MEMBER, HAD_MEMBER before port and addresses."""
-    assert load(good, [], {}, port=5002).me.port == 5002
-    assert load(good, [], {}, member="127.0.0.1:5003").me.port == 5003
+    assert load(valid_conf, [], {}, port=5002).me.port == 5002
+    assert load(valid_conf, [], {}, member="127.0.0.1:5003").me.port == 5003
     sets = ["HAD_MEMBER=<127.0.0.1:5002>"]
-    assert load(good, sets, {}).me.port == 5002
-    assert load(good, sets, {}, member="127.0.0.1:5003").me.port == 5003
+    assert load(valid_conf, sets, {}).me.port == 5002
+    assert load(valid_conf, sets, {}, member="127.0.0.1:5003").me.port == 5003
     with pytest.raises(ConfigError, match="has another port than -p 5001"):
-        load(good, sets, {}, port=5001)
+        load(valid_conf, sets, {}, port=5001)
 
 
 def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -276,10 +278,10 @@ def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None
     assert load(None, ["NEGOTIATOR=/bin/sleep", f"HAD_STATE_DIR={tmp_path}"], {}).me.port == 7
 
 
-def test_witness(good: Path) -> None:
+def test_witness(valid_conf: Path) -> None:
     """A witness needs no scheduler."""
     sets = ["HAD_WITNESS_LIST=127.0.0.1:5004", "HAD_ARBITRATION=majority", "NEGOTIATOR=/none"]
-    config = load(good, sets, {}, port=5004)
+    config = load(valid_conf, sets, {}, port=5004)
     assert config.witness
     assert config.controllee.argv == ()
     assert len(config.voters) == 4

@@ -59,12 +59,12 @@ def test_only_its_own_address_needs_a_restart(
     assert (found.name, found.change) == ("REPLICATION_LIST", change)
 
 
-def test_the_daemon_finds_itself_by_its_own_port(good: Path) -> None:
+def test_the_daemon_finds_itself_by_its_own_port(valid_conf: Path) -> None:
     """-p and REPLICATION_ARGS name a port of REPLICATION_LIST; its place names the member."""
-    assert load_replication(good, USE, {}, port=6003).me.name == "127.0.0.1:5003"
+    assert load_replication(valid_conf, USE, {}, port=6003).me.name == "127.0.0.1:5003"
     with_args = (*USE, "REPLICATION_ARGS = -p 6002")
-    assert load_replication(good, with_args, {}).me.name == "127.0.0.1:5002"
-    named = load_replication(good, USE, {}, member="127.0.0.1:5002")
+    assert load_replication(valid_conf, with_args, {}).me.name == "127.0.0.1:5002"
+    named = load_replication(valid_conf, USE, {}, member="127.0.0.1:5002")
     assert named.replication is not None
     assert named.replication.me.name == "127.0.0.1:6002"
 
@@ -79,26 +79,26 @@ def test_the_daemon_finds_itself_by_its_own_port(good: Path) -> None:
     ],
 )
 def test_a_daemon_that_cannot_tell_who_it_is(
-    good: Path, port: int, sets: tuple[str, ...], words: str
+    valid_conf: Path, port: int, sets: tuple[str, ...], words: str
 ) -> None:
     """It does not start, and says which of the lists to correct."""
     if words == "REPLICATION_ARGS":
         with pytest.raises(ConfigError, match="-q"):
-            load_replication(good, sets, {})
+            load_replication(valid_conf, sets, {})
         return
     with pytest.raises(ConfigError, match=words):
-        load_replication(good, sets, {}, port=port)
+        load_replication(valid_conf, sets, {}, port=port)
 
 
-def test_a_name_server_that_boots_later(good: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_name_server_that_boots_later(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Worth another try: exit code 75. With a mistake beside it: 78, and both are said."""
     monkeypatch.setattr(own_entry, "resolve_within_limit", lambda _: {})
     sets = (*USE, "REPLICATION_LIST = r1:6001, r2:6001, r3:6001", "REPLICATION_ARGS = -p 6001")
     with pytest.raises(ConfigError, match="r1.* cannot be resolved") as error:
-        load_replication(good, sets, {})
+        load_replication(valid_conf, sets, {})
     assert error.value.passing
     with pytest.raises(ConfigError, match="REPLICATION_INTERVAL = x") as error:
-        load_replication(good, (*sets, "REPLICATION_INTERVAL = x"), {})
+        load_replication(valid_conf, (*sets, "REPLICATION_INTERVAL = x"), {})
     assert (len(error.value.problems), error.value.passing) == (2, False)
 
 
@@ -158,7 +158,7 @@ def test_a_key_is_secret_and_long_enough(loaded: Loaded, tmp_path: Path) -> None
     assert "at least 16 bytes" in refused(loaded, *USE, f"REPLICATION_KEY_FILE = {key}")
 
 
-def test_an_open_door_is_a_warning(good: Path) -> None:
+def test_an_open_door_is_a_warning(valid_conf: Path) -> None:
     """Without key and TLS on a network, whoever reaches the port can pass for a member."""
     outside = (
         "HAD_LIST = 10.1.1.1:5001, 10.1.1.2:5001",
@@ -166,7 +166,7 @@ def test_an_open_door_is_a_warning(good: Path) -> None:
         "REPLICATION_LIST = 10.1.1.1:6001, 10.1.1.2:6001",
         "HAD_ALLOW_INSECURE = true",
     )
-    warned = "\n".join(load(good, outside, {}, member="10.1.1.1:5001").warnings)
+    warned = "\n".join(load(valid_conf, outside, {}, member="10.1.1.1:5001").warnings)
     assert "REPLICATION_KEY_FILE" in warned
 
 

@@ -58,27 +58,27 @@ def test_a_reload_says_that_it_changed_not_what(loaded: Load, name: str, text: s
         f"HAD_PRE_STRAT = {'hunter2' * 10_000}",
     ],
 )
-def test_errors_show_passwords_to_the_operator_alone(good: Path, line: str) -> None:
+def test_errors_show_passwords_to_the_operator_alone(valid_conf: Path, line: str) -> None:
     """A start or a reload that is refused names file, line and remedy: that goes to log, history
     and status. The value is there for who checks the file on this machine.
     """
-    good.write_text(f"{good.read_text()}{line}\n")
+    valid_conf.write_text(f"{valid_conf.read_text()}{line}\n")
     with pytest.raises(ConfigError) as refused:
-        load(good, (), {})
+        load(valid_conf, (), {})
     error = refused.value
     assert SECRET not in "\n".join((*error.lines, str(error)))
-    assert any(f"{good}:6: " in problem for problem in error.problems)
+    assert any(f"{valid_conf}:6: " in problem for problem in error.problems)
     assert SECRET in "\n".join(map(in_full, error.problems))
 
 
 @pytest.mark.parametrize(
     "line", ["NEGOTIATOR_ENVIRONMENT = A=hunter2 # s", "HAD_PRE_STRAT = /bin/true hunter2"]
 )
-def test_so_do_warnings(good: Path, line: str) -> None:
+def test_so_do_warnings(valid_conf: Path, line: str) -> None:
     """They stand in every status."""
-    good.write_text(f"{good.read_text()}{line}\n")
-    (warning,) = load(good, (), {}).warnings
-    assert f"{good}:6: {line.split(maxsplit=1)[0]}: " in warning
+    valid_conf.write_text(f"{valid_conf.read_text()}{line}\n")
+    (warning,) = load(valid_conf, (), {}).warnings
+    assert f"{valid_conf}:6: {line.split(maxsplit=1)[0]}: " in warning
     assert SECRET not in warning
     assert f"{line}: " in in_full(warning)
 

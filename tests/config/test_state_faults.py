@@ -21,16 +21,16 @@ def state_place(spec):
     return program_of(spec).state_place()
 
 
-def test_check_config_fails_and_the_daemons_start(good: Path, tmp_path: Path) -> None:
+def test_check_config_fails_and_the_daemons_start(valid_conf: Path, tmp_path: Path) -> None:
     """The pool may have run with this file before."""
     sets = [
         "HAD_USE_REPLICATION = true",
         "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",
         f"STATE_FILE = {tmp_path}/*.db",
     ]
-    load_replication(good, sets, {})
+    load_replication(valid_conf, sets, {})
     options = [word for one in sets for word in ("--set", one)]
-    result = CliRunner().invoke(check, ["config", "--config", str(good), *options])
+    result = CliRunner().invoke(check, ["config", "--config", str(valid_conf), *options])
     assert result.exit_code == 2
     assert result.output.startswith("CRITICAL: 1 error; the daemons would start")
     assert f"error: STATE_FILE: {tmp_path}/*.db has a wildcard" in result.output
@@ -186,7 +186,7 @@ def test_an_option_that_discards_the_state(words: str, faults: int) -> None:
     assert len(list(scheduler_faults(scheduler, [Path("/state")]))) == faults
 
 
-def test_check_config_refuses_a_bind_mount_of_the_state(good: Path, tmp_path: Path) -> None:
+def test_check_config_refuses_a_bind_mount_of_the_state(valid_conf: Path, tmp_path: Path) -> None:
     for directory in ("spool/state", "a jail"):
         (tmp_path / directory).mkdir(parents=True)
     sets = [
@@ -196,6 +196,6 @@ def test_check_config_refuses_a_bind_mount_of_the_state(good: Path, tmp_path: Pa
     ]
     options = [word for one in sets for word in ("--set", one)]
     with bound(tmp_path / "spool/state", tmp_path / "a jail"):
-        result = CliRunner().invoke(check, ["config", "--config", str(good), *options])
+        result = CliRunner().invoke(check, ["config", "--config", str(valid_conf), *options])
     assert result.exit_code == 2
     assert f"{tmp_path}/a jail is a bind mount of" in result.output

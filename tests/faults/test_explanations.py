@@ -12,7 +12,7 @@ from hadelect.faults.explanations import explanations
 from tests.processes import ROOT
 
 
-def helped(*words):
+def run_help(*words):
     return CliRunner().invoke(cli, ["help", *words], prog_name="hadelect")
 
 
@@ -29,7 +29,7 @@ def test_each_name_is_given_somewhere():
 
 @pytest.mark.parametrize("typed", ["start_refused", "[start_refused]", "START-REFUSED"])
 def test_help_says_what_to_type(typed):
-    said = helped(typed)
+    said = run_help(typed)
     assert said.exit_code == 0
     assert "    hadelect state accept --accept-loss --reason 'cm1 is broken'\n" in said.output
     assert "`hadelect help state_missing`" in " ".join(said.output.split())
@@ -48,15 +48,15 @@ def test_the_commands_are_those_of_the_chosen_pool():
 
 
 def test_without_a_name_all_are_listed():
-    assert set(FaultName) <= set(helped().output.split())
+    assert set(FaultName) <= set(run_help().output.split())
 
 
 def test_a_command_shows_its_options():
-    assert "--watch" in helped("status").output
+    assert "--watch" in run_help("status").output
 
 
 def test_a_wrong_name_gets_a_suggestion():
-    said = helped("unreachible")
+    said = run_help("unreachible")
     assert said.exit_code
     assert "did you mean unreachable?" in said.output
 
@@ -70,4 +70,4 @@ def test_a_wrong_name_gets_a_suggestion():
     ],
 )
 def test_a_variable_is_explained(name, shown):
-    assert shown in helped(name).output
+    assert shown in run_help(name).output

@@ -12,7 +12,7 @@ from hadelect.history.leaders import Answers, Span, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.splits import Split
 from hadelect.system.clock import stamp_at
-from tests.history.two_leaders import BOTH, FIRST, SECOND, found, leads, loses, moves
+from tests.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader, moves, splits_in
 
 ANY_AGE = pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
 WAKES = Milestone(200, "cm1", Mark.LEFT, 64, cause="lost_authority")
@@ -36,7 +36,7 @@ def takeover(events) -> str:
 @pytest.mark.parametrize(("at", "seconds"), [(118, 18), (100.25, 0.25), (99.5, None)])
 def test_a_late_kill_is_a_split_however_short(first, written, at, seconds) -> None:
     events = [*first, *SECOND, *killed(Mark.KILLED_LATE, at, written)]
-    assert found(events) == [("cm2", seconds)]
+    assert splits_in(events) == [("cm2", seconds)]
     assert "cm1 -> cm2  split brain, two schedulers may have run" in takeover(events)
     assert leaderships(in_order(events), Answers(1000, BOTH, {}))[0].end == at
 
@@ -45,7 +45,7 @@ def test_a_late_kill_is_a_split_however_short(first, written, at, seconds) -> No
 @pytest.mark.parametrize("doubt", [[], [Milestone(200.5, "cm1", Mark.OUTLIVES_LEASE, 64)]])
 def test_a_kill_in_time_gives_the_true_gap(first, doubt) -> None:
     events = [*first, *SECOND, *doubt, *killed(Mark.KILLED_IN_TIME, 99.5)]
-    assert found(events) == []
+    assert splits_in(events) == []
     assert "500 ms without a scheduler" in takeover(events)
 
 
@@ -53,13 +53,13 @@ def test_a_kill_in_time_gives_the_true_gap(first, doubt) -> None:
     "after",
     [
         leads(202, "cm1", 128),
-        [loses(97), *leads(210, "cm2", 65)],
-        [loses(200.5, cause="resign"), *leads(200.5, "cm2", 65, "resign")],
+        [loses_leader(97), *leads(210, "cm2", 65)],
+        [loses_leader(200.5, cause="resign"), *leads(200.5, "cm2", 65, "resign")],
     ],
     ids=["same_member", "much_later", "with_proof"],
 )
 def test_a_late_kill_before_the_next_start_is_no_split(after) -> None:
-    assert found([*FIRST, *killed(Mark.KILLED_LATE, 200), *after]) == []
+    assert splits_in([*FIRST, *killed(Mark.KILLED_LATE, 200), *after]) == []
 
 
 @ANY_AGE
@@ -68,7 +68,7 @@ def test_a_late_kill_before_the_next_start_is_no_split(after) -> None:
 )
 def test_without_evidence_the_gap_is_unknown(first, old) -> None:
     events = [*first, *SECOND, *old]
-    assert found(events, BOTH if old else frozenset({"cm2"})) == []
+    assert splits_in(events, BOTH if old else frozenset({"cm2"})) == []
     assert not old or "gap unknown" in takeover(events)
 
 
@@ -76,19 +76,19 @@ def test_without_evidence_the_gap_is_unknown(first, old) -> None:
 @pytest.mark.parametrize(("times", "words"), [((99.9,), "may have run"), ((100, 116), "for")])
 def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
     events = [*first, *SECOND, *still_runs(*times), *BOOTS]
-    assert found(events) == [("cm2", None)]
+    assert splits_in(events) == [("cm2", None)]
     assert f"split brain, two schedulers {words}" in takeover(events)
 
 
 def test_a_successor_that_misses_the_dead_leader_makes_no_split() -> None:
     line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
-    assert found([*FIRST, *SECOND, line, *BOOTS]) == []
+    assert splits_in([*FIRST, *SECOND, line, *BOOTS]) == []
 
 
 def test_the_second_leader_has_just_booted_and_the_first_is_stopped() -> None:
     stopped = Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")
     second = leads(100, "cm2", 65, "cold_start")
-    assert found([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
+    assert splits_in([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
 
 
 @ANY_AGE
@@ -105,7 +105,7 @@ def test_a_pause_is_one_split_while_the_clock_is_corrected(behind) -> None:
     own = [*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100)]
     record = Milestone(150, "cm2", Mark.RIVAL_WAS_PAUSED, 65, other="cm1", ended_before=10.5)
     events = [*(replace(one, at=one.at + behind) for one in own), *SECOND, record]
-    assert found(events) == [("cm2", 39.5)]
+    assert splits_in(events) == [("cm2", 39.5)]
 
 
 @pytest.mark.parametrize(
@@ -132,9 +132,13 @@ def test_a_pause_does_not_turn_earlier_failovers_into_splits(ahead) -> None:
     written = [
         *(*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100), *SECOND),
         *(Milestone(200, "cm2", Mark.LEFT, 65), *leads(201, "cm1", 128, "handover")),
-        *(loses(297, 128), *leads(300, "cm2", 129), Milestone(299.5, "cm1", Mark.ENDED, 128)),
+        *(
+            loses_leader(297, 128),
+            *leads(300, "cm2", 129),
+            Milestone(299.5, "cm1", Mark.ENDED, 128),
+        ),
         Milestone(330, "cm2", Mark.RIVAL_WAS_PAUSED, 129, other="cm1", ended_before=12.5),
     ]
     read = [replace(one, at=one.at - ahead[one.member], ahead=ahead[one.member]) for one in written]
-    assert found(read) == [("cm2", 17.5)]
+    assert splits_in(read) == [("cm2", 17.5)]
     assert [one["gap_seconds"] for one in moves(read)[1:3]] == [0.5, 1]

@@ -42,7 +42,7 @@ def line_of(event=LOST) -> str:
     return json.dumps(entry, separators=(",", ":"))
 
 
-def open_files_that_name_her(directory: Path) -> list[str]:
+def public_files_that_name_alice(directory: Path) -> list[str]:
     files = (path for path in directory.iterdir() if path.is_file())
     open_ones = (path for path in files if path.stat().st_mode & stat.S_IROTH)
     return [path.name for path in open_ones if b"alice" in path.read_bytes()]
@@ -66,7 +66,7 @@ async def lose_a_job(pool: list[Running]) -> Running:
 
 
 @pytest.fixture(autouse=True)
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_answer_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command, "ANSWER_SECONDS", DEADLINE)
 
 
@@ -74,10 +74,10 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
     """Without TLS: the files, the page and the port tell only the id."""
 
-    def talkative(config: Config) -> Config:
+    def with_debug_log(config: Config) -> Config:
         return replace(config, log=replace(config.log, debug=True))
 
-    async with pool_of(tmp_path, 2, talkative) as pool:
+    async with pool_of(tmp_path, 2, with_debug_log) as pool:
         leader = await lose_a_job(pool)
         for member in pool:
             for route in ("/", "/status.json", "/explain.json", "/timeline.json", "/metrics"):
@@ -92,7 +92,7 @@ async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
             with pytest.raises(grpc.aio.AioRpcError, match="nobody:1"):
                 await ControlStub(channel).History(HistoryRequest(member="nobody:1"))
     assert "/alice/dir" in "".join(await LocalHistory(view_from(leader, tmp_path)).new_lines(""))
-    assert open_files_that_name_her(leader.config.state_dir) == []
+    assert public_files_that_name_alice(leader.config.state_dir) == []
     assert not (leader.config.state_dir / "flight").stat().st_mode & stat.S_IRWXO
 
 
@@ -119,7 +119,7 @@ def test_lines_of_the_last_release_become_private_in_their_places(tmp_path: Path
     before = excerpt(path)
     for _ in range(2):
         History(path, 0).close()
-    assert open_files_that_name_her(tmp_path) == []
+    assert public_files_that_name_alice(tmp_path) == []
     assert for_operator(path, "", "") == before
     assert for_operator(path, before.cursor, "").lines == lines
     assert json.loads(excerpt(path).lines[1])["event"].keys() == LOST.as_dict().keys()

@@ -11,8 +11,8 @@ from hadelect.had.admin.timeline import DAY, ReadHistory
 from hadelect.history.leaders import Answers, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.moves import moves_in
-from tests.cli.simulated_histories import BEGIN, lived
-from tests.history.two_leaders import BOTH, FIRST, SECOND, found, leads, loses, moves
+from tests.cli.simulated_histories import BEGIN, run_trace
+from tests.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader, moves, splits_in
 
 
 def mended(at: float) -> list[Milestone]:
@@ -38,7 +38,7 @@ RETURNS = [
 )
 def test_a_split_is_found_however_it_ends(first, end, seconds) -> None:
     events = [*first, *SECOND, *end]
-    assert found(events, active={"cm1": 10}) == [("cm1", seconds)]
+    assert splits_in(events, active={"cm1": 10}) == [("cm1", seconds)]
     assert [(one["to"], one["gap_seconds"]) for one in moves(events, {"cm1": 10})[-2:]] == [
         ("cm2", 0),
         ("cm1", 0),
@@ -47,7 +47,7 @@ def test_a_split_is_found_however_it_ends(first, end, seconds) -> None:
 
 def test_the_first_leader_is_the_one_that_is_stopped() -> None:
     events = [*FIRST, *SECOND, Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")]
-    assert found(events) == [("cm2", 20)]
+    assert splits_in(events) == [("cm2", 20)]
     assert moves(events)[-1]["to"] == "cm2"
 
 
@@ -57,14 +57,14 @@ def test_the_first_leaders_supervisor_is_killed() -> None:
         Milestone(120, "cm1", Mark.LEFT, 64, cause="unfit"),
     ]
     events = [*FIRST, *SECOND, *killed]
-    assert found(events) == [("cm2", 20)]
+    assert splits_in(events) == [("cm2", 20)]
     assert {one["gap_seconds"] for one in moves(events)[1:]} == {0}
 
 
 @pytest.mark.parametrize("member", sorted(BOTH))
 def test_one_history_is_enough_after_a_meeting(member: str) -> None:
     events = [one for one in (*FIRST, *SECOND, *mended(120)) if one.member == member]
-    assert [one[0] for one in found(events, frozenset({member}))] == ["cm1"]
+    assert [one[0] for one in splits_in(events, frozenset({member}))] == ["cm1"]
 
 
 def test_a_split_that_lasts_has_no_end() -> None:
@@ -74,7 +74,7 @@ def test_a_split_that_lasts_has_no_end() -> None:
 
 def test_two_leaders_with_one_scheduler() -> None:
     events = [*FIRST, *SECOND[:-1], *mended(120)]
-    assert found(events) == []
+    assert splits_in(events) == []
     assert moves(events)[-1]["to"] == "cm1"
 
 
@@ -82,7 +82,7 @@ def test_two_leaders_with_one_scheduler() -> None:
 @pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
 def test_the_next_failover_has_its_true_gap(first, end) -> None:
     """cm1 loses power long after the split."""
-    events = [*first, *SECOND, *end, loses(500, 128), *leads(503, "cm2", 129)]
+    events = [*first, *SECOND, *end, loses_leader(500, 128), *leads(503, "cm2", 129)]
     events.append(Milestone(600, "cm1", Mark.STARTED, 0))
     last = moves(events)[-1]
     assert (last["from"], last["to"], last["gap_seconds"]) == ("cm1", "cm2", 3)
@@ -99,42 +99,42 @@ def test_the_timeline_has_no_gap_under_a_leader_of_many_days() -> None:
 @pytest.mark.parametrize(
     ("left", "second"),
     [
-        ("handover", [loses(100, cause="handover"), *leads(100, "cm2", 65, "handover")]),
+        ("handover", [loses_leader(100, cause="handover"), *leads(100, "cm2", 65, "handover")]),
         ("lost_authority", SECOND),
         ("shutdown", leads(130, "cm2", 65, "cold_start")),
     ],
 )
 def test_a_clock_that_was_wrong_makes_no_split(left: str, second, ahead: float) -> None:
     events = [*FIRST, Milestone(100, "cm1", Mark.LEFT, 64, cause=left)]
-    assert found([*events, *(replace(one, at=one.at + ahead) for one in second)]) == []
+    assert splits_in([*events, *(replace(one, at=one.at + ahead) for one in second)]) == []
 
 
 def test_a_frozen_leader_with_the_higher_term_makes_no_split() -> None:
     wakes = Milestone(200, "cm1", Mark.LEFT, 192, cause="lost_authority")
-    assert found([*leads(10, "cm1", 192), *leads(100, "cm2", 129, "cold_start"), wakes]) == []
+    assert splits_in([*leads(10, "cm1", 192), *leads(100, "cm2", 129, "cold_start"), wakes]) == []
 
 
 def test_a_history_that_begins_late_makes_no_split() -> None:
     """cm1 was elected after cm2, in a line that is gone."""
-    assert found([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
+    assert splits_in([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
 
 
 def test_three_leaders_end_with_the_right_one() -> None:
-    day = lived("fault_everybody_alone_none")
-    answers = Answers(day.present.now, day.present.answered, {})
-    *_, last = moves_in(in_order(day._events({})), answers)
-    assert [last["to"]] == list(day.present.running)
+    run = run_trace("fault_everybody_alone_none")
+    answers = Answers(run.present.now, run.present.answered, {})
+    *_, last = moves_in(in_order(run.milestones({})), answers)
+    assert [last["to"]] == list(run.present.running)
 
 
 def test_a_real_split_in_the_moves_and_in_the_note() -> None:
-    day = lived("case19_partition_none")
-    now = day.present.now
-    *_, begin, end = moves_in(in_order(day._events({})), Answers(now, day.present.answered, {}))
+    run = run_trace("case19_partition_none")
+    now = run.present.now
+    *_, begin, end = moves_in(in_order(run.milestones({})), Answers(now, run.present.answered, {}))
     assert "cm1 -> cm2  split brain, two schedulers for 3.4 s, on cm1 and cm2" in move_line(begin)
     assert "cm2 -> cm1  end of the split brain, cm1 remains the leader" in move_line(end)
     known = {
-        name: ReadHistory(tuple(json.dumps(one) for one in day.entries if one["member"] == name))
-        for name in day.present.answered
+        name: ReadHistory(tuple(json.dumps(one) for one in run.entries if one["member"] == name))
+        for name in run.present.answered
     }
     split = last_split(known, CurrentLeader("cm1", BEGIN + 1), now)
     (note,) = notes(split, now)
@@ -147,4 +147,4 @@ def test_a_real_split_in_the_moves_and_in_the_note() -> None:
 
 def test_a_split_that_began_before_the_first_line_has_no_length():
     """The first leader has run since 10, which says nothing about the second one."""
-    assert found(mended(120), active={"cm1": 10}) == [("cm1", None)]
+    assert splits_in(mended(120), active={"cm1": 10}) == [("cm1", None)]

@@ -15,15 +15,15 @@ def leads(at: float, member: str, term: int, cause: str = "silence") -> list[Mil
     ]
 
 
-def loses(at: float, term: int = 64, cause: str = "silence") -> Milestone:
+def loses_leader(at: float, term: int = 64, cause: str = "silence") -> Milestone:
     return Milestone(at, "cm2", Mark.LOST, term, other="cm1", cause=cause)
 
 
 FIRST = leads(10, "cm1", 64, "cold_start")
-SECOND = [loses(97), *leads(100, "cm2", 65)]
+SECOND = [loses_leader(97), *leads(100, "cm2", 65)]
 
 
-def found(events, answered=BOTH, active=None):
+def splits_in(events, answered=BOTH, active=None):
     ordered = in_order(events)
     runs = scheduler_runs(ordered, Answers(1000, answered, active or {}))
     return [(one.remaining.member, one.seconds) for one in splits(runs, ordered, answered)]

@@ -23,7 +23,7 @@ MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
 NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.json"}
 
 
-def ran(root: Path, script: str, action: str) -> str:
+def run_script(root: Path, script: str, action: str) -> str:
     """Return what the script prints. It sees no systemd and no process."""
     text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / script).read_text()).replace("@VERSION@", "0.4.0")
     done = completed(["sh", "-c", text, script, action])
@@ -36,16 +36,16 @@ def write(root: Path, name: str, text: str = "") -> None:
     (root / name).write_text(text)
 
 
-def installed(root: Path, content: str) -> str:
+def install(root: Path, content: str) -> str:
     shutil.rmtree(root / "usr/lib/hadelect/packaged", ignore_errors=True)
     write(root, "usr/lib/hadelect/packaged/code", content)
-    return ran(root, "postinst", "configure")
+    return run_script(root, "postinst", "configure")
 
 
 def test_the_same_version_with_other_files_replaces_the_build(tmp_path: Path) -> None:
     """Only the build before it stays, however often the package is installed."""
     for content in ("first", "second", "third", "fourth"):
-        installed(tmp_path, content)
+        install(tmp_path, content)
         assert (tmp_path / "usr/lib/hadelect/current/code").read_text() == content
     kept = tmp_path.glob("usr/lib/hadelect/builds/*/code")
     assert {path.read_text() for path in kept} == {"third", "fourth"}
@@ -65,7 +65,7 @@ def test_only_a_unit_of_another_installation_is_to_be_deleted(
 ) -> None:
     """An edited copy of the package's own unit may stay."""
     write(tmp_path, "etc/systemd/system/hadelect-had@.service", f"ExecStart={command}\n")
-    assert ("    rm " in installed(tmp_path, "")) == is_from_git
+    assert ("    rm " in install(tmp_path, "")) == is_from_git
 
 
 @pytest.mark.parametrize("state", ["var/lib/hadelect", "var/lib/hadelect-pools/queue"])
@@ -77,7 +77,7 @@ def test_purging_keeps_and_names_whatever_may_be_a_copy(tmp_path: Path, state: s
     in_store = "replication/packs/1", "replication/drafts/7.42/jobs"
     for name in (*copies, "election.record", "flight/00000001.jsonl.gz", *in_store):
         write(tmp_path / state, name)
-    printed = ran(tmp_path, "postrm", "purge")
+    printed = run_script(tmp_path, "postrm", "purge")
     left = (path for path in (tmp_path / state).rglob("*") if path.is_file())
     assert {str(path.relative_to(tmp_path / state)) for path in left} == copies
     for name in ("replication/aside", "drill.tar", "my backup.tgz"):
@@ -91,7 +91,7 @@ def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> N
     assert "election.record" in names
     for name in names:
         write(tmp_path / "var/lib/hadelect", name)
-    ran(tmp_path, "postrm", "purge")
+    run_script(tmp_path, "postrm", "purge")
     assert list((tmp_path / "var/lib").rglob("*")) == []
 
 
@@ -104,13 +104,15 @@ def test_purging_prints_the_commands_that_remove_the_rest(tmp_path: Path) -> Non
     ours = ("etc/systemd/system/hadelect-had.service.d/a.conf", "etc/sysctl.d/hadelect.conf")
     for name in (*stay, *ours, "it's/.jobs.hadelect/1", "it's/.q.hadelect"):
         write(tmp_path, name)
-    commands = re.findall("^    (.*)", ran(tmp_path, "postrm", "purge"), re.MULTILINE)
+    commands = re.findall("^    (.*)", run_script(tmp_path, "postrm", "purge"), re.MULTILINE)
     subprocess.run(["sh", "-ec", "\n".join(commands)], check=True)
     left = (path for path in tmp_path.rglob("*") if path.is_file())
     assert {str(path.relative_to(tmp_path)) for path in left} == stay
 
 
-def checked(home: Path, release: str, any_release: str = "") -> subprocess.CompletedProcess[str]:
+def check_release(
+    home: Path, release: str, any_release: str = ""
+) -> subprocess.CompletedProcess[str]:
     name, _, number = release.partition(" ")
     version = f'VERSION_ID="{number}"' if number else ""
     write(home, "os-release", f'PRETTY_NAME="{release}"\nID={name}\n{version}\n')
@@ -120,15 +122,15 @@ def checked(home: Path, release: str, any_release: str = "") -> subprocess.Compl
 
 @pytest.mark.parametrize("release", ["debian 12", "debian 13", "ubuntu 24.04", "ubuntu 26.04"])
 def test_make_deb_says_for_which_release_it_builds(tmp_path: Path, release: str) -> None:
-    done = checked(tmp_path, release)
+    done = check_release(tmp_path, release)
     assert (done.returncode, release in done.stdout) == (0, True)
 
 
 @pytest.mark.parametrize("release", ["debian 11", "debian", "ubuntu 22.04", "rocky 9.6"])
 def test_make_deb_refuses_other_releases_unless_told_to_try(tmp_path: Path, release: str) -> None:
-    done = checked(tmp_path, release)
+    done = check_release(tmp_path, release)
     assert (done.returncode, release in done.stderr, "Debian 12" in done.stderr) == (1, True, True)
-    assert checked(tmp_path, release, any_release="1").returncode == 0
+    assert check_release(tmp_path, release, any_release="1").returncode == 0
 
 
 @pytest.mark.full

@@ -11,7 +11,7 @@ from tests.schedulers.condor_tools import CONFIG_VAL, install
 MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 
 
-class Head:
+class CondorHeadNode:
     def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
         self.home = home
         install(home, "condor_config_val", CONFIG_VAL)
@@ -37,7 +37,7 @@ class Head:
         with (self.home / "log").open("a") as file:
             file.write(f"{stamp} {line}\n" * times)
 
-    def knows(self, master="", slots=""):
+    def set_collector_ads(self, master="", slots=""):
         cases = f"*-master*) echo '{master}' ;; *SlotID*|*-limit*) echo '{slots}' ;; *) echo cm1 ;;"
         install(self.home, "condor_status", f'case "$*" in {cases} esac')
 

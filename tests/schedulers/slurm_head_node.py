@@ -13,7 +13,7 @@ CONF = "ClusterName=c\nSlurmctldHost=localhost\nStateSaveLocation=/\nInclude nod
 NODES = "NodeName=n1 CPUs=4\nPartitionName=all Nodes=n1\n"
 
 
-class Head:
+class SlurmHeadNode:
     def __init__(self, home: Path):
         home.mkdir()
         self.home = home
@@ -22,7 +22,7 @@ class Head:
             "munge": "",
             "squeue": "echo slurm-wlm 24.11.5",
         }.items():
-            self.tool(name, script)
+            self.install_tool(name, script)
         self.write("slurm.conf", CONF)
         self.write("nodes.conf", NODES)
         spec = ControlleeSpec(
@@ -39,7 +39,7 @@ class Head:
         (self.home / "new").write_text(text)
         (self.home / "new").rename(self.home / name)
 
-    def tool(self, name, script):
+    def install_tool(self, name, script):
         self.write(name, f"#!/bin/sh\n{script}\n")
         (self.home / name).chmod(0o755)
 

@@ -10,7 +10,7 @@ JOBS = b"the records of the jobs"
 SLURM_24_11 = 42 << 8
 
 
-class State:
+class SlurmState:
     def __init__(self, home: Path, **settings: str):
         self.path = home / "state"
         self.path.mkdir()

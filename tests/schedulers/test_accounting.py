@@ -6,12 +6,12 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.slurm import service
 from hadelect.schedulers.slurm.accounting import HANGS, Accounting
-from tests.schedulers.slurm_head_node import CONF, Head
+from tests.schedulers.slurm_head_node import CONF, SlurmHeadNode
 
 DOWN, LOCKED = 1, None
 
 
-class Slurm:
+class StandInSlurmdbd:
     """Stands in for `sdiag` and `sacctmgr`."""
 
     def __init__(self, slurmdbd):
@@ -47,18 +47,18 @@ class Slurm:
     ids=["short", "down", "locked", "over", "busy", "catching up"],
 )
 def test_records_that_wait(sizes, slurmdbd, names):
-    assert Slurm(slurmdbd).names_after(*sizes) == names
+    assert StandInSlurmdbd(slurmdbd).names_after(*sizes) == names
 
 
 def test_a_locked_database_gets_one_trial_in_five_minutes_and_a_healthy_one_none():
-    locked, healthy = Slurm(LOCKED), Slurm(0)
+    locked, healthy = StandInSlurmdbd(LOCKED), StandInSlurmdbd(0)
     locked.names_after(*[3] * 60)
     healthy.names_after(*[0, 3] * 30)
     assert (locked.trials, healthy.trials) == (1, 0)
 
 
 def test_a_hang_ends_when_slurmdbd_is_stopped():
-    slurm = Slurm(LOCKED)
+    slurm = StandInSlurmdbd(LOCKED)
     accounting = Accounting(slurm)
     assert [accounting.has_hung(0), accounting.has_hung(5)] == [True, True]
     slurm.slurmdbd = DOWN
@@ -67,21 +67,21 @@ def test_a_hang_ends_when_slurmdbd_is_stopped():
 
 @pytest.fixture
 def head(tmp_path):
-    head = Head(tmp_path / "head")
+    head = SlurmHeadNode(tmp_path / "head")
     head.write("slurm.conf", f"{CONF}AccountingStorageType=accounting_storage/slurmdbd\n")
-    head.tool("squeue", "echo 'Socket timed out' >&2; exit 1")
+    head.install_tool("squeue", "echo 'Socket timed out' >&2; exit 1")
     return head
 
 
 @pytest.mark.full
 def test_a_hang_forbids_a_move_and_explains_a_silent_start(head):
-    head.tool("sacctmgr", f"exec sleep {10 * service.TOOL_SECONDS}")
+    head.install_tool("sacctmgr", f"exec sleep {10 * service.TOOL_SECONDS}")
     assert head.service.harm_of_move() == HANGS
     answer = head.service.ask(leads=True)
     assert (answer.outcome, answer.because) == (Outcome.UNKNOWN, HANGS)
 
 
 def test_a_slurmdbd_that_is_down_forbids_and_explains_nothing(head):
-    head.tool("sacctmgr", "echo 'Connection refused' >&2; exit 1")
+    head.install_tool("sacctmgr", "echo 'Connection refused' >&2; exit 1")
     assert head.service.harm_of_move() == ""
     assert head.service.ask(leads=True).outcome is Outcome.FAILED

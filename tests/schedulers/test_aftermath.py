@@ -37,7 +37,7 @@ def brief(line):
     return condition + (action.replace("@", ids) if "@" in action else f"{action} {ids}")
 
 
-class Slurm:
+class StandInJobLists:
     """Stands in for `sacct` and `squeue`. A line has: id, name, state, submit, start, end."""
 
     def __init__(self, records, queue="", directory="/home"):
@@ -70,7 +70,7 @@ class Slurm:
 
 
 def surveyed(records, queue="", **more):
-    slurm = Slurm(records, queue, **more)
+    slurm = StandInJobLists(records, queue, **more)
     slurm.aftermath.read_early(lambda: False)
     return slurm, slurm.survey()
 
@@ -97,7 +97,7 @@ def test_a_void_job_is_lost_unless_it_has_ended_or_is_from_before_the_ids_began_
 
 
 def test_a_later_leader_does_not_take_a_mended_record_for_a_finished_job():
-    slurm = Slurm(MENDED)
+    slurm = StandInJobLists(MENDED)
     assert slurm.survey() == ["20 lost", "21 lost", "22 lost", "23_1 finished", "23_[2-4] lost"]
     assert "only after the start" in slurm.incomplete
 
@@ -108,7 +108,7 @@ def test_a_job_that_a_restore_has_brought_back_is_neither_lost_nor_a_runaway():
 
 
 def test_after_a_restore_the_records_of_an_earlier_loss_are_doubted_too():
-    slurm = Slurm(MENDED)
+    slurm = StandInJobLists(MENDED)
     slurm.aftermath.read_early(lambda: False, mended_until=AT - 3)
     assert [fate for fate in slurm.survey() if "finished" in fate] == ["23_1 finished"]
 
@@ -129,7 +129,7 @@ def test_only_the_last_run_of_a_requeued_job_counts():
 
 
 def test_a_read_that_the_start_has_overtaken_or_that_has_no_ids_is_incomplete():
-    slow, blind = Slurm(""), Slurm("")
+    slow, blind = StandInJobLists(""), StandInJobLists("")
     blind.aftermath = Aftermath(JobLists(blind), Loss(AT, 0, 0), IdRange(1, 1_000_000, 10_000))
     for slurm, has_answered in ((slow, True), (blind, False)):
         slurm.aftermath.read_early(lambda: has_answered)  # noqa: B023
@@ -152,7 +152,7 @@ def test_a_job_that_has_failed_need_not_run_again_for_its_dependents():
 
 
 def test_a_slurmdbd_that_is_down_is_asked_again():
-    slurm = Slurm(None)
+    slurm = StandInJobLists(None)
     with pytest.raises(OSError, match="refused"):
         slurm.aftermath.read_early(lambda: False)
     assert slurm.aftermath.survey(has_accounting=True).is_provisional
@@ -162,7 +162,7 @@ def test_a_slurmdbd_that_is_down_is_asked_again():
 
 @pytest.mark.parametrize("is_down_at_first", [False, True])
 def test_records_that_have_waited_for_a_locked_database_are_added(is_down_at_first):
-    slurm = Slurm("20 20 RUNNING -6 -4 None")
+    slurm = StandInJobLists("20 20 RUNNING -6 -4 None")
     slurm.aftermath.read_early(lambda: False)
     if is_down_at_first:
         slurm.records = None
@@ -174,7 +174,7 @@ def test_records_that_have_waited_for_a_locked_database_are_added(is_down_at_fir
 
 
 def test_records_that_were_mended_before_the_first_survey_change_no_fate():
-    slurm = Slurm(VOID)
+    slurm = StandInJobLists(VOID)
     slurm.aftermath.read_early(lambda: False)
     slurm.records = MENDED
     assert slurm.survey() == FATES
@@ -245,13 +245,13 @@ def test_the_dependents_of_a_heterogeneous_job_are_found():
     assert re.fullmatch("# Only if .*; scontrol requeue 11", command)
 
 
-GHOST_THAT_FAILED = "11 11 FAILED -60 -50 -3"
+FAILED_IN_ACCOUNTING = "11 11 FAILED -60 -50 -3"
 
 
 def test_a_job_that_may_still_start_is_not_called_stuck():
     either = "afterok:11(unfulfilled)?afterok:9(unfulfilled)"
     queue = f"11 11 RUNNING -60 -50 999\n12 12 PENDING -60 None None Dependency|{either}"
-    assert surveyed(GHOST_THAT_FAILED, queue)[0].commands == ["scancel 11"]
+    assert surveyed(FAILED_IN_ACCOUNTING, queue)[0].commands == ["scancel 11"]
 
 
 @pytest.mark.parametrize("kind", ["afternotok", "afterany"])
@@ -260,7 +260,7 @@ def test_a_cancellation_does_not_start_a_completed_job_again(kind):
         14 14 PENDING -60 None None Dependency|{kind}:11(unfulfilled)
         12 12 PENDING -60 None None Dependency|{kind}:11(unfulfilled)
         11 11 RUNNING -60 -50 999"""
-    records = f"{GHOST_THAT_FAILED}\n12 12 COMPLETED -60 -3 -2\n14 14 COMPLETED -60 -3 -2"
+    records = f"{FAILED_IN_ACCOUNTING}\n12 12 COMPLETED -60 -3 -2\n14 14 COMPLETED -60 -3 -2"
     assert surveyed(records, queue)[0].commands == ["scancel 12,14", "scancel 11"]
 
 
@@ -302,7 +302,7 @@ def test_only_the_holds_and_the_failed_dependencies_of_the_loss_are_named():
         7 7 NODE_FAIL -60 -50 30
         8 8 PENDING -60 None None DependencyNeverSatisfied|afterok:7(failed)
         10020 19_24 PENDING 5 None None launch failed requeued held|(null)"""
-    survey = Slurm(None, queue).aftermath.survey(has_accounting=False)
+    survey = StandInJobLists(None, queue).aftermath.survey(has_accounting=False)
     assert [job.name for job in survey.jobs] == ["8", "19_24"]
     assert survey.commands[0].startswith("# Only if")
     assert brief(survey.commands[1]).endswith("scontrol release 19")
@@ -357,7 +357,7 @@ def test_a_restore_may_bring_back_a_job_that_had_failed_or_was_lost(record):
 
 
 def test_a_cancellation_that_has_waited_for_the_database_is_found():
-    slurm = Slurm("", WAITS)
+    slurm = StandInJobLists("", WAITS)
     slurm.aftermath.read_early(lambda: False)
     slurm.records = CANCELLED
     assert slurm.survey() == ["7 undone"]

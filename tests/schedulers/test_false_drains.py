@@ -3,13 +3,13 @@
 import pytest
 
 from hadelect.schedulers.service import Loss
-from tests.schedulers.slurm_head_node import Head
+from tests.schedulers.slurm_head_node import SlurmHeadNode
 
 LOST_AT = 1_800_000_000
-FALSE = f"Duplicate jobid [slurm@{LOST_AT + 20}]"
+FALSE_DRAIN = f"Duplicate jobid [slurm@{LOST_AT + 20}]"
 
 
-def node(name, state="IDLE+DRAIN", reason=FALSE):
+def node(name, state="IDLE+DRAIN", reason=FALSE_DRAIN):
     return (
         f"NodeName={name} Arch=x86_64 CoresPerSocket=1  CPUAlloc=0 State={state} ThreadsPerCore=1"
         f" CurrentWatts=0 AveWatts=0 {reason and f'Reason={reason}'}\n"
@@ -18,20 +18,20 @@ def node(name, state="IDLE+DRAIN", reason=FALSE):
 
 @pytest.fixture
 def head(tmp_path):
-    head = Head(tmp_path / "head")
-    head.tool(
+    head = SlurmHeadNode(tmp_path / "head")
+    head.install_tool(
         "scontrol",
         f"""cd {head.home}; case $1 in
         --local) cat nodes; ! test -e later || mv later nodes;;
         update) echo "$2 $3" >> typed;;
         *) exit 1;; esac""",
     )
-    head.tool("squeue", 'test "$1" = --local')
+    head.install_tool("squeue", 'test "$1" = --local')
     head.write("typed", "")
     return head
 
 
-def cleaned(head, *nodes):
+def clean_up(head, *nodes):
     head.write("nodes", "".join(nodes))
     left = head.service.clean_up(LOST_AT)
     return (head.home / "typed").read_text(), left
@@ -48,15 +48,17 @@ def test_only_the_drains_of_the_loss_are_undone(head):
         node("noted", reason=f"Duplicate jobid, ask Ann [root@{LOST_AT}]"),
         node("old", reason="Duplicate jobid [slurm@1700000000]"),
     )
-    assert cleaned(head, *others) == ("", "")
-    assert cleaned(head, node("n1"), *others) == ("NodeName=n1 State=UNDRAIN\n", "")
+    assert clean_up(head, *others) == ("", "")
+    assert clean_up(head, node("n1"), *others) == ("NodeName=n1 State=UNDRAIN\n", "")
 
 
 def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
     jobs = "7 1 runs\n8 1 starts\n9 1 starts\n10 0 srun\n11 1 elsewhere"
-    head.tool("squeue", f"echo '{jobs}'")
-    head.tool("sstat", "echo $4 | grep -o '[78].batch'")
-    typed, left = cleaned(head, *(node(name, "MIXED+DRAIN") for name in ("runs", "starts", "srun")))
+    head.install_tool("squeue", f"echo '{jobs}'")
+    head.install_tool("sstat", "echo $4 | grep -o '[78].batch'")
+    typed, left = clean_up(
+        head, *(node(name, "MIXED+DRAIN") for name in ("runs", "starts", "srun"))
+    )
     assert typed == "NodeName=runs,srun State=UNDRAIN\n"
     (line,) = steps(head)
     assert not left
@@ -64,7 +66,7 @@ def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
 
 
 def test_a_drain_long_after_the_loss_is_only_reported(head):
-    typed, left = cleaned(head, node("n1", reason=f"Duplicate jobid [slurm@{LOST_AT + 2000}]"))
+    typed, left = clean_up(head, node("n1", reason=f"Duplicate jobid [slurm@{LOST_AT + 2000}]"))
     assert not typed
     (line,) = steps(head)
     assert not left
@@ -74,15 +76,15 @@ def test_a_drain_long_after_the_loss_is_only_reported(head):
 
 def test_a_reason_that_changes_meanwhile_is_respected(head):
     head.write("later", node("n1", reason=f"NHC: bad DIMM [root@{LOST_AT}]"))
-    assert cleaned(head, node("n1")) == ("", "")
+    assert clean_up(head, node("n1")) == ("", "")
 
 
 def test_nothing_is_undrained_if_the_jobs_cannot_be_listed(head):
-    head.tool("squeue", "echo 'timed out' >&2; exit 1")
-    typed, left = cleaned(head, node("n1"))
+    head.install_tool("squeue", "echo 'timed out' >&2; exit 1")
+    typed, left = clean_up(head, node("n1"))
     assert (typed, "timed out" in left) == ("", True)
 
 
 def test_one_node_among_ten_thousand_is_found(head):
     busy = (node(f"n{number}", "ALLOCATED", "") for number in range(10_000))
-    assert cleaned(head, *busy, node("last")) == ("NodeName=last State=UNDRAIN\n", "")
+    assert clean_up(head, *busy, node("last")) == ("NodeName=last State=UNDRAIN\n", "")

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
-from tests.schedulers.slurm_head_node import CONF, Head
+from tests.schedulers.slurm_head_node import CONF, SlurmHeadNode
 
 LONG_AGO, JUST_NOW = 1, 2**32
 IN_A_FEDERATION = 3 << 26
@@ -12,14 +12,14 @@ IN_A_FEDERATION = 3 << 26
 
 @pytest.fixture
 def head(tmp_path):
-    head = Head(tmp_path / "head")
+    head = SlurmHeadNode(tmp_path / "head")
     head.write("slurm.conf", CONF.replace("=/", f"={head.home}"))
     return head
 
 
-def look(head, saved, saved_at, told):
+def compare_counters(head, saved, saved_at, told):
     (head.home / "job_state").write_bytes(HEADER.pack(MAGIC, 99 << 8, saved_at, saved))
-    head.tool("scontrol", f"echo 'NEXT_JOB_ID             = {told}'")
+    head.install_tool("scontrol", f"echo 'NEXT_JOB_ID             = {told}'")
     return head.service.confirms_counter()
 
 
@@ -48,11 +48,11 @@ def warnings(head):
     ],
 )
 def test_the_time_between_two_saves_is_allowed_for(head, looks, verdicts):
-    assert [look(head, *one) for one in looks] == verdicts
+    assert [compare_counters(head, *one) for one in looks] == verdicts
 
 
 def test_a_contradicted_header_is_not_edited_and_causes_a_warning(head):
-    look(head, 5, LONG_AGO, 5)
+    compare_counters(head, 5, LONG_AGO, 5)
     assert not warnings(head)
     head.service.is_misread = True
     plan = head.service.plan_start(0, is_unplanned=True)
@@ -66,6 +66,6 @@ def test_an_unknown_format_causes_a_warning_before_any_crash(head):
 
 
 def test_a_cluster_without_a_first_job_has_a_known_format(head):
-    assert look(head, 0, LONG_AGO, 1) is None
+    assert compare_counters(head, 0, LONG_AGO, 1) is None
     assert not warnings(head)
     assert head.service.plan_start(0, is_unplanned=True).void == (1, 10_000)

@@ -17,21 +17,21 @@ CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/"'
 QUEUE = 'case $5 in RemoteHost) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'
 
 
-class Pool:
+class StandInCondor:
     def __init__(self, home):
         self.home, self.leftovers = home, Leftovers(START)
         install(home, "condor_config_val", "echo ha@")
         install(home, "condor_status", f"rows=$({STATUS}) || exit; {CLAIMED}")
         install(home, "condor_q", QUEUE)
-        self.has(queue="", leaving="", cm1="", cm2="", cm1_newer="", cm2_newer="")
+        self.write(queue="", leaving="", cm1="", cm2="", cm1_newer="", cm2_newer="")
 
-    def has(self, **files):
+    def write(self, **files):
         for name, text in files.items():
             (self.home / name.replace("_", "-")).write_text(text)
 
-    def look(self, age=1):
+    def find_stuck(self, age=1):
         tools = Tools([f"{self.home}/condor_schedd"], {"HOME": str(self.home), "PATH": "/bin"})
-        self.leftovers.look(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
+        self.leftovers.find_stuck(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
         texts = [one.text for one in self.leftovers.obstacles]
         assert all(f"<= {START}" in text for text in texts), "a command would hit newer jobs"
         return [re.search(r"(?<=-pool ).*?(?= -constraint)|(?<=: ).*?(?=\))", t)[0] for t in texts]
@@ -39,73 +39,73 @@ class Pool:
 
 @pytest.fixture
 def pool(tmp_path):
-    return Pool(tmp_path)
+    return StandInCondor(tmp_path)
 
 
 def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_look(pool):
-    pool.has(
+    pool.write(
         cm2="idle undefined\nlost 9.0\nagain 6.0\nknown 5.0\nnew 7.0\n",
         queue=f"5.0 {START - 9} undefined t\n6.0 {START + 5} undefined s\n7.0 {START + 5} 0 new",
     )
-    assert pool.look() == []
-    assert pool.look() == ["cm2 again idle lost"]
-    pool.has(cm2="")
-    assert pool.look() == []
+    assert pool.find_stuck() == []
+    assert pool.find_stuck() == ["cm2 again idle lost"]
+    pool.write(cm2="")
+    assert pool.find_stuck() == []
 
 
 def test_a_preempting_slot_is_named_unless_a_job_of_the_queue_may_be_saving_its_work(pool):
     slots = "lost 9.0 Preempting\nevicted 5.0 Preempting\nheld 6.0 Preempting\n"
-    pool.has(cm2=slots, queue=f"5.0 {START - 9} undefined t\n", leaving="6.0 undefined\n")
-    assert [pool.look(), pool.look()] == [[], ["cm2 lost"]]
+    pool.write(cm2=slots, queue=f"5.0 {START - 9} undefined t\n", leaving="6.0 undefined\n")
+    assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm2 lost"]]
 
 
 def test_the_slot_of_a_held_job_is_named_only_when_the_schedd_has_left_it(pool):
-    pool.has(cm2="saves 5.0\nleft 6.0\n", leaving="5.0 saves\n6.0 undefined\n")
-    assert [pool.look(), pool.look()] == [[], ["cm2 left"]]
+    pool.write(cm2="saves 5.0\nleft 6.0\n", leaving="5.0 saves\n6.0 undefined\n")
+    assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm2 left"]]
 
 
 def test_a_slot_is_not_named_if_another_collector_knows_better(pool):
-    pool.has(cm1="stale 9.0\n", cm2_newer="stale 77.0\n")
-    assert pool.look() == pool.look() == []
+    pool.write(cm1="stale 9.0\n", cm2_newer="stale 77.0\n")
+    assert pool.find_stuck() == pool.find_stuck() == []
 
 
 def test_a_dead_collector_hides_nothing_and_a_silent_schedd_proves_nothing(pool):
-    pool.has(cm2="lost 9.0\n")
+    pool.write(cm2="lost 9.0\n")
     (pool.home / "cm1").unlink()
-    assert [pool.look(), pool.look()][1] == ["cm2 lost"]
+    assert [pool.find_stuck(), pool.find_stuck()][1] == ["cm2 lost"]
     (pool.home / "queue").unlink()
-    assert pool.look() == []
+    assert pool.find_stuck() == []
 
 
 def test_a_look_without_any_collector_does_not_end_the_watch(pool):
-    pool.has(cm2="lost 9.0\n")
-    pool.look()
+    pool.write(cm2="lost 9.0\n")
+    pool.find_stuck()
     for name in ("cm1", "cm2"):
         (pool.home / name).unlink()
-    pool.look(WATCHED_SECONDS + 1)
-    pool.has(cm2="lost 9.0\n")
-    assert pool.look(WATCHED_SECONDS + 2) == ["cm2 lost"]
+    pool.find_stuck(WATCHED_SECONDS + 1)
+    pool.write(cm2="lost 9.0\n")
+    assert pool.find_stuck(WATCHED_SECONDS + 2) == ["cm2 lost"]
 
 
 def test_the_command_for_many_slots_is_not_cut_on_its_way_to_the_other_members(pool):
-    pool.has(cm2="".join(f"slot1_{n}@node003.cluster.example.org 9.0\n" for n in range(99)))
-    assert [pool.look(), pool.look()][1]
+    pool.write(cm2="".join(f"slot1_{n}@node003.cluster.example.org 9.0\n" for n in range(99)))
+    assert [pool.find_stuck(), pool.find_stuck()][1]
     text = f"on {'h' * 64}:51450: {pool.leftovers.obstacles[0].text}"
     assert fit_warnings([text]) == (text,)
     assert f"frees {text.count('@node003')} of them" in text
 
 
 def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):
-    pool.has(queue=f"5.0 {START - 9} 3 a\n6.0 {START - 9} 1 b\n7.0 {START + 9} 4 c\n")
-    pool.look()
-    pool.has(queue=f"5.0 {START - 9} 9 a\n6.0 {START - 9} 9 b\n")
+    pool.write(queue=f"5.0 {START - 9} 3 a\n6.0 {START - 9} 1 b\n7.0 {START + 9} 4 c\n")
+    pool.find_stuck()
+    pool.write(queue=f"5.0 {START - 9} 9 a\n6.0 {START - 9} 9 b\n")
     for _ in range(2):
-        assert pool.look(WATCHED_SECONDS + 1) == ["5.0"]
+        assert pool.find_stuck(WATCHED_SECONDS + 1) == ["5.0"]
 
 
 def test_stuck_jobs_are_held_because_they_may_have_ended_or_been_removed(pool):
-    pool.has(queue="".join(f"2000000000.{n} {START - 9} 3 a\n" for n in range(1000, 1099)))
-    assert [pool.look(), pool.look()][1]
+    pool.write(queue="".join(f"2000000000.{n} {START - 9} 3 a\n" for n in range(1000, 1099)))
+    assert [pool.find_stuck(), pool.find_stuck()][1]
     text = f"on {'h' * 64}:51450: {pool.leftovers.obstacles[0].text}"
     assert re.findall(r"condor_\w+", text) == ["condor_hold"]
     assert fit_warnings([text]) == (text,)
@@ -113,8 +113,8 @@ def test_stuck_jobs_are_held_because_they_may_have_ended_or_been_removed(pool):
 
 def test_after_a_loss_status_points_to_lost_which_holds_jobs_before_it_frees_slots(pool):
     pool.leftovers.loss = Loss(START, 9, 99)
-    pool.has(queue=f"5.0 {START - 9} 3 a\n", cm2="lost 9.0\n")
-    assert pool.look() == pool.look() == []
+    pool.write(queue=f"5.0 {START - 9} 3 a\n", cm2="lost 9.0\n")
+    assert pool.find_stuck() == pool.find_stuck() == []
     survey = pool.leftovers.survey(START + 1)
     assert [(job.name, job.user, job.fate) for job in survey.jobs] == [("5.0", "alice", Fate.STUCK)]
     assert re.findall(r"condor_(hold|vacate)", "".join(survey.commands)) == ["hold", "vacate"]
@@ -123,7 +123,7 @@ def test_after_a_loss_status_points_to_lost_which_holds_jobs_before_it_frees_slo
 
 
 def test_the_slot_of_a_stuck_job_is_named_even_if_the_job_is_held_late(pool):
-    pool.has(queue=f"5.0 {START - 9} 3 a\n", cm2="a 5.0\n")
-    pool.look()
-    pool.has(queue="")
-    assert [pool.look(WATCHED_SECONDS + age) for age in (1, 2)] == [[], ["cm2 a"]]
+    pool.write(queue=f"5.0 {START - 9} 3 a\n", cm2="a 5.0\n")
+    pool.find_stuck()
+    pool.write(queue="")
+    assert [pool.find_stuck(WATCHED_SECONDS + age) for age in (1, 2)] == [[], ["cm2 a"]]

@@ -18,7 +18,7 @@ from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import default_environment, program_of, wrong_module
 from tests import needs
-from tests.schedulers.condor_head_node import MEMBERS, Head
+from tests.schedulers.condor_head_node import MEMBERS, CondorHeadNode
 from tests.schedulers.condor_tools import install
 
 REFUSED = "DC_AUTHENTICATE: required authentication of 10.0.0.3 failed: AUTHENTICATE:1003"
@@ -27,7 +27,7 @@ DENIED = "PERMISSION DENIED to x@y from host 10.0.0.3 for command 0 (UPDATE_STAR
 
 @pytest.fixture
 def head(tmp_path):
-    return Head(tmp_path)
+    return CondorHeadNode(tmp_path)
 
 
 @pytest.mark.ci
@@ -105,25 +105,25 @@ def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, use
 @pytest.mark.ci
 @pytest.mark.parametrize("line", [REFUSED, DENIED])
 def test_refused_machines_count_until_they_are_heard(head, line):
-    head.knows()
+    head.set_collector_ads()
     head.log(line, age=3600)
     assert head.severities() == [], "a pool without execute nodes"
     head.log(line, times=1)
     assert head.severities() == [], "one mistake of a user"
     head.log(line, times=1)
-    head.knows(master="<10.0.0.3:9618?sock=m> 5", slots="<10.0.0.3:9618> 5")
+    head.set_collector_ads(master="<10.0.0.3:9618?sock=m> 5", slots="<10.0.0.3:9618> 5")
     assert head.severities() == [Severity.WARNING], "a user on that node can write these lines"
-    head.knows()
+    head.set_collector_ads()
     assert head.severities() == [Severity.NOT_READY]
-    head.knows(slots="<10.0.0.4:9618> 5")
+    head.set_collector_ads(slots="<10.0.0.4:9618> 5")
     assert head.severities() == [Severity.WARNING]
-    head.knows(master=f"<10.0.0.3:9618?sock=m> {2**32}")
+    head.set_collector_ads(master=f"<10.0.0.3:9618?sock=m> {2**32}")
     assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master is heard"
-    head.knows(slots=f"<10.0.0.3:9618> {2**32}")
+    head.set_collector_ads(slots=f"<10.0.0.3:9618> {2**32}")
     assert head.severities() == []
     head.log(line)
     assert head.severities() == [], "its slots are heard, and its master is not yet"
-    head.knows()
+    head.set_collector_ads()
     head.log(line)
     assert head.severities() == [Severity.NOT_READY]
     head.log("** condor_collector (CONDOR_COLLECTOR) STARTING UP", times=1)

@@ -24,14 +24,14 @@ from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.service import Fate, LostJob, Severity, StartPlan
 from tests import needs
 from tests.configs import replicating
-from tests.schedulers.condor_head_node import Head
+from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
 from tests.schedulers.condor_tools import install
 
 
 @pytest.fixture
 def head(tmp_path):
-    head = Head(tmp_path, "schedd", ("condor_schedd", "-p", "9615"))
+    head = CondorHeadNode(tmp_path, "schedd", ("condor_schedd", "-p", "9615"))
     head.queue = tmp_path / "job_queue.log"
     head.queue.write_text(START + submitted(1) + submitted(2))
     return head

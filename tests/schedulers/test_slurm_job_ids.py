@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 from hadelect.schedulers.service import LostJob
 from hadelect.schedulers.slurm.job_ids import id_range_of
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
-from tests.schedulers.slurm_state import JOBS, State
+from tests.schedulers.slurm_state import JOBS, SlurmState
 
 
 @pytest.fixture
 def state(tmp_path):
-    return State(tmp_path)
+    return SlurmState(tmp_path)
 
 
 def test_after_a_crash_ids_are_skipped_and_the_lost_jobs_are_named(state):
@@ -65,7 +65,7 @@ def test_the_margin_follows_from_slurms_limits(settings, margin):
 
 def test_ids_begin_again_after_the_highest(tmp_path):
     """An old job that still runs has one of the low ids, and is not lost."""
-    state = State(tmp_path, maxjobid="100000")
+    state = SlurmState(tmp_path, maxjobid="100000")
     os.utime(state.submit(5), (0, 0))
     state.save(99_990)
     state.submit(2)

@@ -22,17 +22,17 @@ from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, wrong_module
 from tests import needs
 from tests.replication.slurm_writer import SlurmWriter, directory_of
-from tests.schedulers.slurm_head_node import CONF, NODES, Head
+from tests.schedulers.slurm_head_node import CONF, NODES, SlurmHeadNode
 
 
 @pytest.fixture
 def head(tmp_path):
-    return Head(tmp_path / "head")
+    return SlurmHeadNode(tmp_path / "head")
 
 
 @pytest.fixture
 def leader(tmp_path):
-    return Head(tmp_path / "leader")
+    return SlurmHeadNode(tmp_path / "leader")
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def leader(tmp_path):
 )
 def test_only_silence_counts_against_slurmctld(head, complaint, outcome):
     assert head.service.ask(leads=True).outcome is Outcome.DONE
-    head.tool("squeue", f"echo '{complaint}' >&2; exit 1")
+    head.install_tool("squeue", f"echo '{complaint}' >&2; exit 1")
     answer = head.service.ask(leads=True)
     assert (answer.outcome, answer.because) == (outcome, f"`squeue`: {complaint}")
 
@@ -57,9 +57,9 @@ def test_only_silence_counts_against_slurmctld(head, complaint, outcome):
 @pytest.mark.parametrize("cause", ["munge", "port"])
 def test_silence_with_another_cause_is_unknown(head, cause):
     head.service.ask(leads=True)
-    head.tool("squeue", "echo 'connect failure' >&2; exit 1")
+    head.install_tool("squeue", "echo 'connect failure' >&2; exit 1")
     if cause == "munge":
-        head.tool("munge", "exit 6")
+        head.install_tool("munge", "exit 6")
     else:
         head.write("slurm.conf", f"{CONF}SlurmctldPort=7000\n")
     answer = head.service.ask(leads=True)
@@ -68,7 +68,7 @@ def test_silence_with_another_cause_is_unknown(head, cause):
 
 
 def test_the_tools_are_taken_from_the_path_of_slurmctld(head, leader):
-    leader.tool("squeue", "echo 'the other one' >&2; exit 1")
+    leader.install_tool("squeue", "echo 'the other one' >&2; exit 1")
     spec = replace(head.config.controllee, environment=(("PATH", str(leader.home)),))
     head.config = replace(head.config, controllee=spec)
     assert "the other one" in head.service.ask(leads=True).because
@@ -76,7 +76,7 @@ def test_the_tools_are_taken_from_the_path_of_slurmctld(head, leader):
 
 def test_only_our_own_cluster_is_asked(head, monkeypatch):
     monkeypatch.setenv("SLURM_CLUSTERS", "other")
-    head.tool("squeue", 'test "$1$SLURM_CLUSTERS" = --local')
+    head.install_tool("squeue", 'test "$1$SLURM_CLUSTERS" = --local')
     assert head.service.ask(leads=True).outcome is Outcome.DONE
 
 
@@ -85,12 +85,12 @@ def test_only_our_own_cluster_is_asked(head, monkeypatch):
 def test_the_tools_run_as_the_user_of_slurmctld(tool):
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         Path(name).chmod(0o755)
-        head = Head(Path(name, "head"))
+        head = SlurmHeadNode(Path(name, "head"))
         head.config = replace(
             head.config, controllee=replace(head.config.controllee, user="nobody")
         )
-        head.tool("squeue", "echo 'connect failure' >&2; exit 1")
-        head.tool(tool, 'echo "as $(id -un)" >&2; exit 1')
+        head.install_tool("squeue", "echo 'connect failure' >&2; exit 1")
+        head.install_tool(tool, 'echo "as $(id -un)" >&2; exit 1')
         assert "as nobody" in head.service.ask(leads=True).because
 
 
@@ -119,8 +119,8 @@ def test_a_leader_that_cannot_read_its_files_keeps_the_last_comparison(head, lea
 def test_the_release_that_runs_counts_until_the_next_process(head, leader):
     leader.service.pid = 7
     assert not head.differs_from(leader)
-    leader.tool("slurmctld", "")
-    leader.tool("squeue", "echo slurm 25.05.1")
+    leader.install_tool("slurmctld", "")
+    leader.install_tool("squeue", "echo slurm 25.05.1")
     assert not head.differs_from(leader)
     leader.service.pid = 8
     assert "24.11 cannot read the state that Slurm 25.05 writes" in head.differs_from(leader)
@@ -146,7 +146,7 @@ def test_which_release_reads_which(reader, oldest, too_old):
 
 
 def test_munge_is_tried_only_in_doubt(head):
-    head.tool("munge", "echo 'Failed to access the socket' >&2; exit 6")
+    head.install_tool("munge", "echo 'Failed to access the socket' >&2; exit 6")
     assert not [
         one for one in head.service.obstacles(leads=False, in_doubt=False) if "munge" in one.text
     ]
@@ -165,9 +165,9 @@ def test_a_slow_munge_is_a_fault_only_after_a_failed_query(head, monkeypatch):
         return "munge" in str(head.service.obstacles(leads=True, in_doubt=True))
 
     monkeypatch.setattr(slurm_service, "TOOL_SECONDS", 0.01)
-    head.tool("munge", "exec tail -f /dev/null")
+    head.install_tool("munge", "exec tail -f /dev/null")
     assert not is_blamed()
-    head.tool("squeue", "exit 1")
+    head.install_tool("squeue", "exit 1")
     head.service.ask(leads=True)
     assert is_blamed()
 
@@ -291,7 +291,7 @@ def test_a_slurmctld_that_has_served_is_not_moved_for_a_line_that_it_has_not_rea
 def test_each_program_must_be_there_and_executable(head):
     for name in ("a", "b"):
         (head.home / name).mkdir()
-        head.tool(f"{name}/run", "")
+        head.install_tool(f"{name}/run", "")
     lines = f"PrologSlurmctld={head.home}/a/run\nEpilogSlurmctld={head.home}/b/*\n"
     head.write("slurm.conf", CONF + lines)
     leaders = head.service.facts(leads=True)
@@ -307,7 +307,7 @@ def test_a_missing_mail_program_is_only_a_warning(head):
 
     head.write("slurm.conf", f"{CONF}MailProg={head.home}/mail\n")
     assert severities() == [Severity.WARNING]
-    head.tool("mail", "")
+    head.install_tool("mail", "")
     assert not severities()
 
 
@@ -385,9 +385,9 @@ def test_only_a_newer_release_converts_the_state(head, leader):
             one.service.facts(leads=False), other.service.facts(leads=True)
         )
 
-    head.tool("slurmctld", "")  # The packages are installed one after the other.
+    head.install_tool("slurmctld", "")  # The packages are installed one after the other.
     assert not converts(head, leader)
-    head.tool("squeue", "echo slurm 26.05.5")
+    head.install_tool("squeue", "echo slurm 26.05.5")
     assert converts(head, leader) == "Slurm 26.05 writes a state that Slurm 24.11 cannot read"
     assert not converts(leader, head)
 
@@ -414,7 +414,7 @@ def unreadable(head, *, leads=False):
 )
 def test_the_header_says_who_can_read_the_state(head, release, protocol, is_readable):
     head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
-    head.tool("squeue", f"echo slurm {release}.1")
+    head.install_tool("squeue", f"echo slurm {release}.1")
     (head.home / "job_state").write_bytes(HEADER.pack(MAGIC, protocol << 8, 0, 7))
     assert unreadable(head) == ([] if is_readable else [Severity.UNABLE])
 
@@ -441,7 +441,7 @@ def test_a_leader_names_its_release_until_slurmctld_has_served(head):
 )
 def test_a_slurm_conf_that_slurm_rejects(head, monkeypatch, script, is_missing, named):
     monkeypatch.setattr(slurm_service, "PARSE_SECONDS", 0.1 if "sleep" in script else 60)
-    head.tool("squeue", script)
+    head.install_tool("squeue", script)
     if is_missing:
         (head.home / "nodes.conf").unlink()
     mistake = head.service._mistake_in_conf()

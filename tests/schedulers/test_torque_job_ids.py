@@ -13,7 +13,7 @@ from hadelect.schedulers.torque.job_ids import IDS, MARGIN, TorqueIdPlanner, cou
 from tests.schedulers.torque_stand_in import JOB, SERVERDB
 
 
-class State:
+class TorqueState:
     def __init__(self, home):
         self.path, self.copies = home / "server_priv", home / "lost-jobs"
         self.jobs = self.path / "jobs"
@@ -25,7 +25,7 @@ class State:
     def save(self, next_id):
         (self.path / "serverdb").write_text(SERVERDB.format(next_id))
 
-    def job(self, number, ending="JB", text=None):
+    def write_job(self, number, ending="JB", text=None):
         (self.jobs / f"{number}.head1.SC").write_text(f"echo {number}\n")
         (self.jobs / f"{number}.head1.{ending}").write_text(
             JOB.format(number) if text is None else text
@@ -44,14 +44,14 @@ class State:
     def names(self):
         return sorted(path.name for path in self.jobs.glob("[0-9]*"))
 
-    def kept(self):
+    def set_aside(self):
         return [path.read_text() for path in self.jobs.glob("hadelect-*.BD")]
 
 
 @pytest.fixture
 def state(tmp_path):
-    state = State(tmp_path)
-    state.job(99)
+    state = TorqueState(tmp_path)
+    state.write_job(99)
     return state
 
 
@@ -93,7 +93,7 @@ def test_without_an_accounting_log_a_missing_job_may_have_ended(state):
 
 
 def test_a_job_that_is_newer_than_serverdb_is_not_lost(state):
-    state.job(100)
+    state.write_job(100)
     plan = state.start(100, is_unplanned=False)
     assert (plan.void, plan.lost) == ((101, 100 + MARGIN), ())
 
@@ -105,9 +105,9 @@ def test_two_losses_in_a_row_have_one_first_id(state):
 
 
 def test_damaged_jobs_are_named(state):
-    state.job(7, text="")
+    state.write_job(7, text="")
     os.utime(state.jobs / "7.head1.JB", (1, 1))
-    state.job(98, text=JOB.format(98)[:-10])
+    state.write_job(98, text=JOB.format(98)[:-10])
     assert [(job.id, job.user, job.directory) for job in state.start().lost] == [
         (7, "", ""),
         (98, "alice", "/home/alice/a & b"),
@@ -115,7 +115,7 @@ def test_damaged_jobs_are_named(state):
 
 
 def test_a_job_in_another_format_is_not_called_lost(state):
-    state.job(98, text="\0\3\2\0binary")
+    state.write_job(98, text="\0\3\2\0binary")
     assert not state.start().lost
 
 
@@ -134,7 +134,7 @@ def test_no_link_is_followed(state, tmp_path):
 
 def test_a_slow_disk_costs_only_the_names(state, monkeypatch):
     monkeypatch.setattr(job_ids, "NAMING_SECONDS", -9)
-    state.job(98, text="")
+    state.write_job(98, text="")
     plan = state.start()
     assert (plan.void, plan.lost) == ((100, 99 + MARGIN), ())
 
@@ -152,17 +152,17 @@ def test_a_slow_disk_costs_only_the_names(state, monkeypatch):
 )
 def test_an_interrupted_save_is_completed(state, files, after, is_unplanned):
     for ending, text in files.items():
-        state.job(5, ending, text)
+        state.write_job(5, ending, text)
     assert not state.start(100, is_unplanned=is_unplanned).lost
     assert state.names()[:-2] == sorted([f"5.head1.{after}", "5.head1.SC"])
     assert (state.jobs / f"5.head1.{after}").read_text().endswith("</job>\n")
-    assert state.kept() == [text for text in files.values() if not text.endswith("</job>\n")]
+    assert state.set_aside() == [text for text in files.values() if not text.endswith("</job>\n")]
 
 
 def test_a_task_of_an_array_in_a_subdirectory(state):
     state.jobs /= "5"
     state.jobs.mkdir()
-    state.job(5, "TA")
+    state.write_job(5, "TA")
     (state.jobs / "5-2.head1.JC").write_text(JOB.format("5[2]"))
     state.start()
     assert state.names() == ["5-2.head1.JB", "5.head1.SC", "5.head1.TA"]
@@ -172,7 +172,7 @@ def test_the_copy_of_a_purged_job_does_not_bring_it_back(state):
     (state.jobs / "5.head1.JC").write_text(JOB.format(5))
     state.start()
     assert state.names() == ["99.head1.JB", "99.head1.SC"]
-    assert state.kept() == [JOB.format(5)]
+    assert state.set_aside() == [JOB.format(5)]
 
 
 @pytest.mark.parametrize("content", [b"\0\0\0\5binary", SERVERDB.format(100)[:-5].encode(), b""])
@@ -199,9 +199,9 @@ def test_a_state_that_has_changed_since_the_plan_is_left_alone(state):
 
 
 def test_the_ids_begin_again(tmp_path):
-    state = State(tmp_path)
+    state = TorqueState(tmp_path)
     state.save(IDS - 3)
-    state.job(IDS - 4)
+    state.write_job(IDS - 4)
     assert state.start(IDS - 2).void == (IDS - 3, MARGIN - 3)
     assert state.start(MARGIN - 2, is_unplanned=False).void is None
 
@@ -214,7 +214,7 @@ def test_a_raised_id_is_later(start, steps):
 
 
 def test_a_saved_copy_names_the_deletions_that_the_pool_lacks(state, tmp_path):
-    old, void = State(tmp_path / "old"), (100, 10_099)
+    old, void = TorqueState(tmp_path / "old"), (100, 10_099)
     state.log("D", 97)
     for job, day in ((97, 29), ("98[2]", 29), (99, 30), (100, 30)):
         old.log("D", job, day)
@@ -224,5 +224,5 @@ def test_a_saved_copy_names_the_deletions_that_the_pool_lacks(state, tmp_path):
         LostJob(98, "", "", "", "98[2]", Fate.UNDONE, "Deleted"),
         LostJob(99, "alice", "/home/alice/a & b", "", "99", Fate.UNDONE, "Deleted"),
     ]
-    state.job(10_100)
+    state.write_job(10_100)
     assert job_ids.undone_deletions(old.path, state.path, state.start().void) == []

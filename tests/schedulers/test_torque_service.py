@@ -18,7 +18,7 @@ from hadelect.schedulers.table import advice_on, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
 from tests import needs
 from tests.ordinary_user import public_directory, set_uid_program, users_process
-from tests.schedulers.torque_head_node import Head, head_in
+from tests.schedulers.torque_head_node import TorqueHeadNode, head_in
 from tests.waiting import wait_until
 
 
@@ -267,7 +267,7 @@ def test_qterm_meets_only_this_members_server(head, servers, options, server):
 @needs.OTHER_USERS.mark
 def test_the_commands_have_only_the_rights_of_the_scheduler():
     with public_directory() as home:
-        head = Head(home)
+        head = TorqueHeadNode(home)
         shutil.chown(head.home, "nobody")
         (head.home / "bin/qterm").write_text(f"#!/bin/sh\nid -un > {head.home}/asked\n")
         spec = replace(head.config.controllee, user="nobody")
@@ -311,19 +311,19 @@ def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
 def test_only_the_administrator_begins_a_cycle(head):
     """Our command would undo a `scheduling = false` that is typed at the same moment."""
     waiting = {"scheduling": True, "state_count": "Transit:0 Queued:2", "scheduler_iteration": 600}
-    head.has_settings(**waiting)
+    head.probe_with_settings(**waiting)
     head.service.tend()
     assert not (head.home / "ordered").read_text()
     (obstacle,) = head.obstacles()
     assert (obstacle.severity, "scheduling = true" in obstacle.text) == (Severity.WARNING, True)
     for change in ({"scheduling": False}, {"state_count": "Queued:0"}, {"scheduler_iteration": 30}):
-        head.has_settings(**waiting | change)
+        head.probe_with_settings(**waiting | change)
         assert not head.obstacles()
 
 
 @pytest.mark.ci
 def test_a_request_may_wait_as_long_as_pbs_server_waits_for_others(head):
-    head.has_settings(tcp_timeout=300)
+    head.probe_with_settings(tcp_timeout=300)
     assert head.service.patience() == 600
-    head.has_settings(tcp_timeout=200, tcp_incoming_timeout=100)
+    head.probe_with_settings(tcp_timeout=200, tcp_incoming_timeout=100)
     assert head.service.patience() == 200

@@ -21,7 +21,7 @@ COMMANDS = ("qmgr", "qstat", "qsub", "qterm", "pbsnodes", "momctl")
 PROGRAMS = ("pbs_server", "pbs_sched", "trqauthd", *COMMANDS)
 
 
-class Head:
+class TorqueHeadNode:
     """The module sees only the processes that this head node has started."""
 
     def __init__(self, home: Path):
@@ -64,7 +64,7 @@ class Head:
     def obstacles(self, *, leads=True):
         return self.service.obstacles(leads=leads, in_doubt=False)
 
-    def has_settings(self, **settings):
+    def probe_with_settings(self, **settings):
         lines = (f"    {name} = {value}\n" for name, value in settings.items())
         (self.home / "settings").write_text("".join(lines))
         assert self.service.ask(leads=True).outcome is Outcome.DONE
@@ -77,7 +77,7 @@ class Head:
 
 @contextlib.contextmanager
 def head_in(home, monkeypatch):
-    head = Head(home)
+    head = TorqueHeadNode(home)
     monkeypatch.setattr(fitness, "PROCESSES", home / "proc")
     monkeypatch.setattr(machine, "UNITS", home / "units")
     monkeypatch.setattr(room, "AMPLE_BYTES", 0)

@@ -24,7 +24,7 @@ WITNESS = ("--witness", "10.77.0.3")
 PROGRAM = ("--scheduler", "/bin/sleep 9876")
 
 
-class Machine:
+class SetupMachine:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.etc = root / "etc/hadelect"
@@ -39,10 +39,10 @@ class Machine:
     def init(self, *words: object, code: int = 0, typed: str = "") -> Result:
         return self.run("init", "--root", self.root, *words, code=code, typed=typed)
 
-    def report(self, *words: object) -> dict:
+    def init_json(self, *words: object) -> dict:
         return json.loads(self.init(*words, "--format", "json").stdout)
 
-    def warned(self) -> str:
+    def config_warnings(self) -> str:
         """Return the output of a `check config` that warns. This machine need not have a fence."""
         unfenced = ("--set", "HAD_ALLOW_UNFENCED=true")
         return self.run("check", "config", "--config", self.conf, *unfenced, code=1).stdout
@@ -55,7 +55,7 @@ class Machine:
         return {path: (path.read_bytes(), path.stat().st_ino) for path in found}
 
 
-def authority_of(machine: Machine) -> Authority:
+def authority_of(machine: SetupMachine) -> Authority:
     return Authority.of(
         *((machine.etc / "tls" / name).read_bytes() for name in ("ca.pem", "ca-key.pem"))
     )
@@ -69,7 +69,7 @@ def days_from_now(days: float) -> Iterator[None]:
         yield
 
 
-def expired(machine: Machine) -> Identity:
+def expired_identity(machine: SetupMachine) -> Identity:
     with days_from_now(-10):
         return authority_of(machine).issue(["127.0.0.1"], 5)
 
@@ -89,15 +89,15 @@ def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
 
 
 @pytest.fixture
-def machine(tmp_path: Path, tmp_path_factory, monkeypatch: pytest.MonkeyPatch) -> Machine:
+def machine(tmp_path: Path, tmp_path_factory, monkeypatch: pytest.MonkeyPatch) -> SetupMachine:
     monkeypatch.setenv("_HADELECT_HAD_STATE_DIR", str(tmp_path_factory.mktemp("had")))
-    return Machine(tmp_path / "root")
+    return SetupMachine(tmp_path / "root")
 
 
-class Head:
+class MachineWithMember:
     """A machine for `init`, and a real member on it that has no peer to dial."""
 
-    def __init__(self, machine: Machine, home: Path) -> None:
+    def __init__(self, machine: SetupMachine, home: Path) -> None:
         self.machine = machine
         (self.me,) = addresses(1)
         tls = TlsSpec(*(machine.etc / f"tls/{name}.pem" for name in ("cert", "key", "ca")))
@@ -126,8 +126,10 @@ class Head:
 
 
 @pytest.fixture
-async def head(machine: Machine, tmp_path_factory, reachable) -> AsyncIterator[Head]:
-    head = Head(machine, tmp_path_factory.mktemp("m"))
+async def head(
+    machine: SetupMachine, tmp_path_factory, reachable
+) -> AsyncIterator[MachineWithMember]:
+    head = MachineWithMember(machine, tmp_path_factory.mktemp("m"))
     reachable.add((head.me.host, head.me.port))
     yield head
     if head.running:

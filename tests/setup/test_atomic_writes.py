@@ -19,13 +19,13 @@ from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import SECRET, SWITCH, File, content_of, finish_writing, write_all
 from tests import needs
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 from tests.setup.disk import Disk, Killed
 
 OLD, NEW = [b"old cert", b"old key", None], [b"new cert", b"new key", b"new file"]
 
 
-class Place:
+class FileSet:
     """One file is plain, one is the administrator's link, and one is new in a new directory."""
 
     def __init__(self, root: Path) -> None:
@@ -55,16 +55,16 @@ class Place:
         links = [path for path in self.root.rglob("*") if path.is_symlink()]
         return not has_hidden and links == [self.paths[1]]
 
-    def is_whole(self, *_: object) -> None:
+    def assert_all_old_or_all_new(self, *_: object) -> None:
         assert self.read() in (OLD, NEW)
 
 
 @pytest.fixture
-def places(tmp_path: Path) -> Iterator[Place]:
-    return (Place(tmp_path / str(number)) for number in itertools.count())
+def places(tmp_path: Path) -> Iterator[FileSet]:
+    return (FileSet(tmp_path / str(number)) for number in itertools.count())
 
 
-def steps_of(place: Place) -> range:
+def steps_of(place: FileSet) -> range:
     with Disk().in_use() as disk:
         place.write()
     assert disk.steps > 40
@@ -151,7 +151,7 @@ def test_the_next_command_tidies_up_after_an_end_at_any_step(places, fault, last
         assert (place.read(), place.is_tidy()) == (left, True), step
 
 
-def kill_at_the_turn(place: Place, *, is_turned: bool) -> None:
+def kill_at_the_switch(place: FileSet, *, is_turned: bool) -> None:
     def look(call: str, entry: Path | None) -> None:
         nonlocal is_dead
         is_turn = call == "replace" and entry.parent.name == SWITCH
@@ -169,10 +169,10 @@ def kill_at_the_turn(place: Place, *, is_turned: bool) -> None:
 def test_tidying_up_may_be_killed_too(places, is_turned: bool):
     for step in itertools.count():
         place = next(places)
-        kill_at_the_turn(place, is_turned=is_turned)
+        kill_at_the_switch(place, is_turned=is_turned)
         with (
             suppress(Killed),
-            Disk(step, Killed, lasts=True, watch=place.is_whole).in_use() as disk,
+            Disk(step, Killed, lasts=True, watch=place.assert_all_old_or_all_new).in_use() as disk,
         ):
             finish_writing(place.home)
         with Disk().in_use():
@@ -184,7 +184,7 @@ def test_tidying_up_may_be_killed_too(places, is_turned: bool):
 
 def test_a_file_that_somebody_has_put_there_since_the_kill_stays(places):
     place = next(places)
-    kill_at_the_turn(place, is_turned=True)
+    kill_at_the_switch(place, is_turned=True)
     place.paths[0].unlink()
     place.paths[0].write_bytes(b"by hand")
     finish_writing(place.home)
@@ -248,7 +248,7 @@ def test_two_names_of_one_file_are_refused(places):
 POOL = (*PROGRAM, *MEMBERS)
 
 
-def has_working_files(machine: Machine) -> bool:
+def has_working_files(machine: SetupMachine) -> bool:
     tls = load(machine.conf).tls
     files = Identity(*(path.read_bytes() for path in (tls.cert, tls.key, tls.ca)))
     return files.is_whole_for("127.0.0.1")
@@ -256,7 +256,9 @@ def has_working_files(machine: Machine) -> bool:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("command", ["renew", "install", "init --from", "init"])
-def test_a_member_could_start_at_every_moment_of_a_command(machine: Machine, tmp_path, command):
+def test_a_member_could_start_at_every_moment_of_a_command(
+    machine: SetupMachine, tmp_path, command
+):
     machine.init(*POOL)
     machine.certs("issue", "127.0.0.1")
     file = (machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "carried.json")
@@ -289,12 +291,12 @@ def renames_of(run) -> list[int]:
 
 
 @pytest.mark.full
-def test_a_first_init_that_was_killed_can_be_repeated(machine: Machine, tmp_path: Path):
+def test_a_first_init_that_was_killed_can_be_repeated(machine: SetupMachine, tmp_path: Path):
     """The authority's certificate never exists without its key."""
     (tmp_path / "sample").mkdir()
-    for step in renames_of(lambda: Machine(tmp_path / "sample").init(*POOL)):
+    for step in renames_of(lambda: SetupMachine(tmp_path / "sample").init(*POOL)):
         (tmp_path / str(step)).mkdir()
-        again = Machine(tmp_path / str(step))
+        again = SetupMachine(tmp_path / str(step))
         with pytest.raises(Killed), Disk(step, Killed, lasts=True).in_use():
             again.init(*POOL)
         with Disk().in_use():
@@ -306,7 +308,7 @@ def test_a_first_init_that_was_killed_can_be_repeated(machine: Machine, tmp_path
 
 
 @pytest.mark.full
-def test_a_member_starts_after_a_killed_renewal_which_can_be_repeated(machine: Machine):
+def test_a_member_starts_after_a_killed_renewal_which_can_be_repeated(machine: SetupMachine):
     machine.init(*POOL)
     for step in renames_of(lambda: machine.certs("renew")):
         with pytest.raises(Killed), Disk(step, Killed, lasts=True).in_use():
@@ -318,7 +320,7 @@ def test_a_member_starts_after_a_killed_renewal_which_can_be_repeated(machine: M
 
 
 @pytest.mark.parametrize("is_first", [True, False])
-def test_init_on_a_full_disk_leaves_nothing(machine: Machine, is_first: bool):
+def test_init_on_a_full_disk_leaves_nothing(machine: SetupMachine, is_first: bool):
     if not is_first:
         machine.init(*POOL)
     before = machine.files()

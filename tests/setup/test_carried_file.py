@@ -15,9 +15,9 @@ from hadelect.setup.carried_file import BEGIN, END, CarriedFile, Purpose, read_c
 from hadelect.setup.certificates import Authority
 
 CONF = f"# Grüße, \udcff, {END}\n" + "HAD_LIST = cm1:51450, cm2:51450 \\\r\n" * 40
-PARCEL = CarriedFile("cm2", Purpose.MEMBER, CONF, Authority.new("pool").issue(["cm2"]), "")
-TEXT = PARCEL.packed().decode()
-OLD = json.loads(replace(PARCEL, conf="A = 1\n").packed_for_old_release())
+CARRIED = CarriedFile("cm2", Purpose.MEMBER, CONF, Authority.new("pool").issue(["cm2"]), "")
+TEXT = CARRIED.packed().decode()
+OLD = json.loads(replace(CARRIED, conf="A = 1\n").packed_for_old_release())
 RELEASED = {name: value for name, value in OLD.items() if name != "sha256"}  # As 0.3.0 writes it.
 
 
@@ -62,7 +62,7 @@ def test_its_lines_are_short_and_ascii():
 )
 def test_it_survives_mail(file: Path, change):
     file.write_bytes(change(TEXT).encode())
-    assert read_carried_file(file) == PARCEL
+    assert read_carried_file(file) == CARRIED
 
 
 def test_a_cut_at_any_line_is_noticed(file: Path):
@@ -94,7 +94,7 @@ def test_a_huge_file_is_refused_without_being_read(file: Path):
 @pytest.mark.ci
 def test_none_is_written_that_is_too_large_to_be_read():
     with pytest.raises(SetupError, match="too large"):
-        replace(PARCEL, conf="#" * 13 * 2**20).packed()
+        replace(CARRIED, conf="#" * 13 * 2**20).packed()
 
 
 @pytest.mark.parametrize("name", ["missing", "."])
@@ -111,12 +111,12 @@ def test_release_0_3_0_finds_the_number_of_a_newer_format():
 @pytest.mark.parametrize("body", [OLD, RELEASED])
 def test_the_old_format_opens(file: Path, body: dict):
     file.write_text(json.dumps(body, indent=1).replace("\n", " \r\n"))
-    assert read_carried_file(file) == replace(PARCEL, conf="A = 1\n")
+    assert read_carried_file(file) == replace(CARRIED, conf="A = 1\n")
 
 
 @pytest.mark.parametrize("conf", [CONF, f"# {BEGIN}"])
 def test_a_mark_in_the_configuration_does_not_disturb_the_old_format(file: Path, conf: str):
-    file.write_bytes(replace(PARCEL, conf=conf).packed_for_old_release())
+    file.write_bytes(replace(CARRIED, conf=conf).packed_for_old_release())
     assert read_carried_file(file).conf == conf
 
 

@@ -20,26 +20,26 @@ from tests.setup.conftest import (
     MEMBERS,
     PROGRAM,
     WITNESS,
-    Machine,
+    SetupMachine,
     authority_of,
     days_from_now,
-    expired,
+    expired_identity,
 )
 
 
 @pytest.fixture
-def first(machine: Machine) -> Machine:
+def first(machine: SetupMachine) -> SetupMachine:
     machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--state", "/tmp/jobs")
     return machine
 
 
-def days_left(machine: Machine, code: int = 0) -> dict[str, int]:
+def days_left(machine: SetupMachine, code: int = 0) -> dict[str, int]:
     rows = json.loads(machine.certs("list", "--format", "json", code=code).stdout)
     return {row["names"][0]: row["days_left"] for row in rows if row["kind"] == "issued"}
 
 
 @pytest.mark.ci
-def test_renew_renews_members_witnesses_and_clients(first: Machine):
+def test_renew_renews_members_witnesses_and_clients(first: SetupMachine):
     first.certs("issue", "monitor.example.org", "--client")
     (first.etc / "tls/key.pem").chmod(0o640)
     first.certs("renew", "--days", 10)
@@ -51,7 +51,7 @@ def test_renew_renews_members_witnesses_and_clients(first: Machine):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("options", "sizes"), [((), (3, 1)), (("--witness",), (2, 2))])
-def test_a_newcomers_file_names_it(first: Machine, options, sizes):
+def test_a_newcomers_file_names_it(first: SetupMachine, options, sizes):
     first.certs("issue", "fd77::4", *options)
     settings = settings_in(read_carried_file(first.etc / "carry/fd77__4.json").conf, first.conf)
     pool = Pool.of(settings)
@@ -75,13 +75,13 @@ def test_a_list_is_replaced_where_the_new_line_wins(tmp_path: Path, text: str, e
 
 
 @pytest.mark.ci
-def test_a_client_gets_no_members_name(first: Machine):
+def test_a_client_gets_no_members_name(first: SetupMachine):
     assert "is a member" in first.certs("issue", "10.77.0.2", "--client", code=1).stderr
 
 
 @pytest.mark.ci
-def test_install_refuses_what_would_cut_this_member_off(first: Machine, tmp_path: Path):
-    other = Machine(tmp_path / "other")
+def test_install_refuses_what_would_cut_this_member_off(first: SetupMachine, tmp_path: Path):
+    other = SetupMachine(tmp_path / "other")
     other.init(*PROGRAM, *MEMBERS)
     other.certs("issue", "127.0.0.1")
     before = first.files()
@@ -92,7 +92,7 @@ def test_install_refuses_what_would_cut_this_member_off(first: Machine, tmp_path
 
 
 @pytest.mark.full
-def test_an_authority_that_was_made_by_hand(first: Machine, tmp_path: Path):
+def test_an_authority_that_was_made_by_hand(first: SetupMachine, tmp_path: Path):
     """Nothing outlives it."""
     key, ca = tmp_path / "ca.key", first.etc / "tls/ca.pem"
     made = (
@@ -105,7 +105,7 @@ def test_an_authority_that_was_made_by_hand(first: Machine, tmp_path: Path):
     assert not read_and_try(load(first.conf).tls, "127.0.0.1").warnings
 
 
-def join(machine: Machine, *names: str) -> Path:
+def join(machine: SetupMachine, *names: str) -> Path:
     """Put these files of tls/ into one, and let the configuration name that file instead."""
     both = machine.etc / "tls/both.pem"
     both.touch(0o600)
@@ -116,7 +116,7 @@ def join(machine: Machine, *names: str) -> Path:
 
 
 @pytest.mark.ci
-def test_certificate_and_key_may_be_in_one_file(first: Machine):
+def test_certificate_and_key_may_be_in_one_file(first: SetupMachine):
     both = join(first, "cert.pem", "key.pem")
     before = both.read_bytes()
     first.certs("renew")
@@ -126,7 +126,7 @@ def test_certificate_and_key_may_be_in_one_file(first: Machine):
 
 
 @pytest.mark.ci
-def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: Machine):
+def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: SetupMachine):
     join(first, "cert.pem", "key.pem", "ca.pem")
     before = first.files()
     assert "a file of its own" in first.certs("renew", code=1).stderr
@@ -134,7 +134,7 @@ def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: Machine)
 
 
 @pytest.mark.ci
-def test_the_authoritys_key_beside_its_certificate_stays_here(first: Machine):
+def test_the_authoritys_key_beside_its_certificate_stays_here(first: SetupMachine):
     """It is neither lost nor carried to other machines."""
     both = join(first, "ca.pem", "ca-key.pem")
     before = both.read_bytes()
@@ -143,7 +143,7 @@ def test_the_authoritys_key_beside_its_certificate_stays_here(first: Machine):
     assert b"PRIVATE" not in read_carried_file(first.etc / "carry/10.77.0.2.json").identity.ca
 
 
-def test_renew_never_replaces_the_authoritys_key(first: Machine):
+def test_renew_never_replaces_the_authoritys_key(first: SetupMachine):
     key = first.etc / "tls/key.pem"
     key.write_bytes((first.etc / "tls/ca-key.pem").read_bytes())
     before = first.files()
@@ -153,18 +153,18 @@ def test_renew_never_replaces_the_authoritys_key(first: Machine):
 
 @pytest.mark.full
 @pytest.mark.parametrize("whom", [("127.0.0.1",), ("10.77.0.9", "--client")])
-def test_a_trial_leaves_the_files_that_its_configuration_names(first: Machine, tmp_path, whom):
+def test_a_trial_leaves_the_files_that_its_configuration_names(first: SetupMachine, tmp_path, whom):
     first.conf.write_text(first.conf.read_text().replace("$(CONFIG_ROOT)", str(first.etc)))
     first.certs("issue", *whom)
-    before, trial = first.files(), Machine(tmp_path / "trial")
+    before, trial = first.files(), SetupMachine(tmp_path / "trial")
     trial.init("--from", first.etc / f"carry/{whom[0]}.json", "--force")
     assert first.files() == before
     assert (trial.root / first.etc.relative_to("/") / "tls/key.pem").exists()
 
 
 @pytest.mark.ci
-def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path):
-    before, trial = first.files(), Machine(tmp_path / "trial")
+def test_a_trial_follows_no_link_out_of_its_root(first: SetupMachine, tmp_path: Path):
+    before, trial = first.files(), SetupMachine(tmp_path / "trial")
     trial.etc.parent.mkdir(parents=True)
     trial.etc.symlink_to(first.etc)
     assert "outside --root" in trial.init(*PROGRAM, *MEMBERS, "--force", code=1).stderr
@@ -176,19 +176,19 @@ def test_a_trial_follows_no_link_out_of_its_root(first: Machine, tmp_path: Path)
 
 @pytest.mark.ci
 @pytest.mark.parametrize("host", ["10.77.0.4", "fd77:0::4"])
-def test_renew_knows_whom_issue_has_prepared(first: Machine, host: str):
+def test_renew_knows_whom_issue_has_prepared(first: SetupMachine, host: str):
     """The administrator is told, because such a machine may as well have left the pool."""
     first.certs("issue", host, "--days", 10)
     shutil.rmtree(first.etc / "carry")
     assert "is not listed as a member" in first.certs("renew").stdout
     assert min(days_left(first).values()) > 1000
-    parcels = [read_carried_file(path) for path in first.etc.glob("carry/*")]
-    assert len(parcels) == 3
-    assert not any(is_of_client(certificates_in(one.identity.cert)[0]) for one in parcels)
+    carried_files = [read_carried_file(path) for path in first.etc.glob("carry/*")]
+    assert len(carried_files) == 3
+    assert not any(is_of_client(certificates_in(one.identity.cert)[0]) for one in carried_files)
 
 
 @pytest.mark.ci
-def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
+def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: SetupMachine):
     first.certs("issue", "10.77.0.4", "--witness")
     before = read_carried_file(first.etc / "carry/10.77.0.4.json")
     first.certs("renew")
@@ -198,7 +198,7 @@ def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: Machine):
 
 
 @pytest.mark.ci
-def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machine):
+def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: SetupMachine):
     text = first.conf.read_text()
     first.conf.write_text(text.replace("10.77.0.2:41450", "10.88.0.2:41450"))
     first.certs("issue", "10.77.0.2")
@@ -211,7 +211,7 @@ def test_a_member_that_is_taken_out_of_the_file_keeps_all_its_names(first: Machi
 @pytest.mark.ci
 @pytest.mark.parametrize("name", ["issued/10.77.0.2.pem", "ca.pem", "ca-key.pem"])
 @pytest.mark.parametrize("size", [100, 2**32])
-def test_a_damaged_or_huge_file_is_named(first: Machine, name: str, size: int):
+def test_a_damaged_or_huge_file_is_named(first: SetupMachine, name: str, size: int):
     key = (first.etc / "tls/key.pem").read_bytes()
     os.truncate(first.etc / "tls" / name, size)
     assert str(first.etc / "tls" / name) in first.certs("renew", code=1).stderr
@@ -219,7 +219,7 @@ def test_a_damaged_or_huge_file_is_named(first: Machine, name: str, size: int):
 
 
 @pytest.mark.parametrize("command", [("renew",), ("issue", "10.77.0.2")])
-def test_the_old_format_can_be_asked_for(first: Machine, command):
+def test_the_old_format_can_be_asked_for(first: SetupMachine, command):
     first.certs(*command, "--old-format")
     assert json.loads((first.etc / "carry/10.77.0.2.json").read_text())["format"] == 1
 
@@ -227,7 +227,7 @@ def test_the_old_format_can_be_asked_for(first: Machine, command):
 # -- install keeps what works --------------------------------------------------------------------
 
 
-def install(machine: Machine, identity: Identity, code: int = 0) -> str:
+def install(machine: SetupMachine, identity: Identity, code: int = 0) -> str:
     """A refusal changes nothing, and names the file."""
     file = machine.root.with_name("carried.json")
     host = names_of(certificates_in(identity.cert)[0])[0]
@@ -241,39 +241,39 @@ def install(machine: Machine, identity: Identity, code: int = 0) -> str:
     return result.output
 
 
-def test_a_certificate_that_is_not_valid_now_is_not_installed(first: Machine):
+def test_a_certificate_that_is_not_valid_now_is_not_installed(first: SetupMachine):
     with days_from_now(10):
         early = authority_of(first).issue(["127.0.0.1"])
     assert "clock says" in install(first, early, code=1)
-    assert "clock says" in install(first, expired(first), code=1)
+    assert "clock says" in install(first, expired_identity(first), code=1)
 
 
-def test_a_member_gets_no_clients_certificate(first: Machine):
+def test_a_member_gets_no_clients_certificate(first: SetupMachine):
     of_client = authority_of(first).issue(["127.0.0.1"], is_client=True)
     assert "for a client" in install(first, of_client, code=1)
 
 
 @pytest.mark.ci
-def test_a_certificate_must_name_the_replication_daemon(first: Machine):
+def test_a_certificate_must_name_the_replication_daemon(first: SetupMachine):
     first.conf.write_text(first.conf.read_text().replace("127.0.0.1:41450", "127.0.0.2:41450"))
     assert "127.0.0.2" in install(first, authority_of(first).issue(["127.0.0.1"]), code=1)
     install(first, authority_of(first).issue(["127.0.0.1", "127.0.0.2"]))
 
 
-def test_one_certificate_for_all_members_does_not_hide_a_wrong_file(first: Machine):
+def test_one_certificate_for_all_members_does_not_hide_a_wrong_file(first: SetupMachine):
     install(first, authority_of(first).issue(["10.77.0.2", "127.0.0.1"]))
     assert "is for 10.77.0.2" in install(first, authority_of(first).issue(["10.77.0.2"]), code=1)
 
 
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("")])
-def test_install_mends_a_lost_certificate(first: Machine, damage):
+def test_install_mends_a_lost_certificate(first: SetupMachine, damage):
     damage(first.etc / "tls/cert.pem")
     install(first, authority_of(first).issue(["10.77.0.2"]), code=1)
     install(first, authority_of(first).issue(["127.0.0.1"]))
 
 
 @pytest.mark.ci
-def test_a_change_of_the_authority_goes_only_forwards(first: Machine):
+def test_a_change_of_the_authority_goes_only_forwards(first: SetupMachine):
     stale, old = authority_of(first).issue(["127.0.0.1"]), authority_of(first).trusted
     with days_from_now(0.5):
         new = Authority.new("next")
@@ -283,7 +283,7 @@ def test_a_change_of_the_authority_goes_only_forwards(first: Machine):
 
 
 @pytest.mark.ci
-def test_install_needs_no_right_to_write_beside_the_configuration(first: Machine, monkeypatch):
+def test_install_needs_no_right_to_write_beside_the_configuration(first: SetupMachine, monkeypatch):
     access, changed = os.access, first.etc.stat().st_mtime_ns
     monkeypatch.setattr(os, "access", lambda path, mode: path != first.etc and access(path, mode))
     install(first, authority_of(first).issue(["127.0.0.1"]))

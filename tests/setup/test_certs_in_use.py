@@ -15,33 +15,33 @@ from hadelect.setup import in_use
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import certificates_in, names_of
 from tests.certificates import certify
-from tests.setup.conftest import MEMBERS, PROGRAM, Head, Machine
+from tests.setup.conftest import MEMBERS, PROGRAM, MachineWithMember, SetupMachine
 
 
 @pytest.fixture
-async def member(head: Head) -> Head:
+async def member(head: MachineWithMember) -> MachineWithMember:
     await head.init()
     await head.start()
     return head
 
 
-async def certs(head: Head, *words: object, code: int = 0) -> str:
+async def certs(head: MachineWithMember, *words: object, code: int = 0) -> str:
     return (await asyncio.to_thread(head.machine.certs, *words, code=code)).output
 
 
-async def rows(member: Head, code: int = 0) -> dict[str, dict]:
+async def rows(member: MachineWithMember, code: int = 0) -> dict[str, dict]:
     listed = json.loads(await certs(member, "list", "--format", "json", code=code))
     assert all(row.keys() >= {"kind", "names", "ends", "days_left", "file"} for row in listed)
     return {row["daemon"]: row for row in listed if row["kind"] == "in use"}
 
 
 @pytest.fixture(autouse=True)
-def state_directory_of_the_file(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+def state_directory_of_the_file(machine: SetupMachine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("_HADELECT_HAD_STATE_DIR")
 
 
 @pytest.mark.ci
-async def test_a_member_that_does_not_answer_is_unknown(member: Head):
+async def test_a_member_that_does_not_answer_is_unknown(member: MachineWithMember):
     found = await rows(member)
     assert found[member.me.name]["state"] == "current"
     silent = found["10.77.0.2:51450"]
@@ -50,7 +50,7 @@ async def test_a_member_that_does_not_answer_is_unknown(member: Head):
 
 
 @pytest.mark.ci
-async def test_the_member_is_asked_and_not_its_files(member: Head):
+async def test_the_member_is_asked_and_not_its_files(member: MachineWithMember):
     """Its certificate ends soon, although the files have a good one."""
     await certs(member, "renew", "--days", 5)
     await certs(member, "issue", member.me.host)
@@ -65,14 +65,14 @@ async def test_the_member_is_asked_and_not_its_files(member: Head):
     assert (await rows(member))[member.me.name]["state"] == "current"
 
 
-async def test_a_certificate_of_another_authority(head: Head, tmp_path: Path):
+async def test_a_certificate_of_another_authority(head: MachineWithMember, tmp_path: Path):
     await head.init()
     await head.start(tls=certify(tmp_path, "IP:127.0.0.1", days=100))
     assert (await rows(head))[head.me.name]["state"] == "foreign"
 
 
 @pytest.mark.ci
-async def test_a_refused_reload_leaves_both_certificates_working(member: Head):
+async def test_a_refused_reload_leaves_both_certificates_working(member: MachineWithMember):
     """The files for the other machines are named all the same."""
 
     def mistake():
@@ -88,7 +88,7 @@ async def test_a_refused_reload_leaves_both_certificates_working(member: Head):
     assert (await rows(member))[member.me.name]["state"] == "current"
 
 
-def test_a_port_that_is_open_and_silent(machine: Machine, reachable, monkeypatch, tmp_path):
+def test_a_port_that_is_open_and_silent(machine: SetupMachine, reachable, monkeypatch, tmp_path):
     monkeypatch.setattr(in_use, "SECONDS", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
@@ -103,7 +103,7 @@ def test_a_port_that_is_open_and_silent(machine: Machine, reachable, monkeypatch
 
 
 @pytest.fixture
-def reply(machine: Machine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> StatusReply:
+def reply(machine: SetupMachine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> StatusReply:
     """This is the status that the member on this machine gives."""
     machine.init(*PROGRAM, *MEMBERS, "--set", f"HAD_STATE_DIR={tmp_path}")
     shutil.rmtree(machine.etc / "carry")
@@ -116,7 +116,7 @@ def reply(machine: Machine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> 
     return status
 
 
-def test_renew_knows_the_agreed_list(machine: Machine, reply: StatusReply):
+def test_renew_knows_the_agreed_list(machine: SetupMachine, reply: StatusReply):
     reply.agreed.now.members.extend(["127.0.0.1:51450", "10.77.0.4:51450"])
     reply.agreed.now.witnesses.append("[fd77::5]:51450")
     assert "is not listed as a member" not in machine.certs("renew").stdout

@@ -116,7 +116,7 @@ def test_what_deactivate_refuses(found, why):
 
 
 @dataclass(frozen=True)
-class Head:
+class HeadNodeModel:
     stored: Stage | None = None
     home: str = ""
     is_up: bool = False  # Its hadelect runs.
@@ -153,7 +153,7 @@ def after_activate(heads, name, *, as_standby):
         yield heads | {name: replace(waiting, stored=Stage.CUTTING_OVER)}
         yield heads | {name: replace(waiting, is_up=False, own=True)}
         yield heads | {name: replace(waiting, stored=Stage.ACTIVE)}
-        yield {one: Head(Stage.ACTIVE, is_up=True, age=me.age) for one in heads}
+        yield {one: HeadNodeModel(Stage.ACTIVE, is_up=True, age=me.age) for one in heads}
     else:
         newest = max(head.age for head in heads.values())
         yield heads | {name: replace(waiting, stored=Stage.ACTIVE, age=newest)}
@@ -185,7 +185,9 @@ def successors(heads):
 @pytest.mark.parametrize("ages", [(2, 0, 0), (0, 2, 0), (2, 1, 0), (1, 1, 2)])
 def test_no_order_of_the_commands_gives_two_schedulers(ages):
     """Each command may also be killed between its steps."""
-    first = {name: Head(own=age == 2, age=age) for name, age in zip("abc", ages, strict=True)}
+    first = {
+        name: HeadNodeModel(own=age == 2, age=age) for name, age in zip("abc", ages, strict=True)
+    }
     paths, waiting = {tuple(first.values()): [first]}, [first]
     for heads in waiting:
         path = paths[tuple(heads.values())]

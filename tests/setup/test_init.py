@@ -17,7 +17,7 @@ from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.files import Change
 from hadelect.setup.layout import drop_ins
 from hadelect.supervisor import netlink
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, commands, expired
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine, commands, expired_identity
 
 
 @pytest.mark.full
@@ -32,7 +32,7 @@ from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, commands, e
         ((), "none", False),
     ],
 )
-def test_the_safest_mode(machine: Machine, options, mode, replicates):
+def test_the_safest_mode(machine: SetupMachine, options, mode, replicates):
     printed = machine.init(*PROGRAM, *MEMBERS, *options).stdout
     config = load(machine.conf)
     assert (config.arbitration, config.replication is not None) == (mode, replicates)
@@ -41,52 +41,52 @@ def test_the_safest_mode(machine: Machine, options, mode, replicates):
 
 
 @pytest.mark.parametrize(("kind", "said"), [("nfs4", "is shared"), ("xfs", "is replicated")])
-def test_the_file_system_says_whether_it_is_shared(machine: Machine, monkeypatch, kind, said):
+def test_the_file_system_says_whether_it_is_shared(machine: SetupMachine, monkeypatch, kind, said):
     monkeypatch.setattr(conf, "file_system_of", lambda _: kind)
     assert said in machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", "--dry-run").stdout
 
 
-def test_of_an_unknown_file_system_nothing_is_presumed(machine: Machine, monkeypatch):
+def test_of_an_unknown_file_system_nothing_is_presumed(machine: SetupMachine, monkeypatch):
     monkeypatch.setattr(conf, "file_system_of", lambda _: "virtiofs")
     assert "--state-is" in machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", code=1).stderr
 
 
-def test_what_this_machine_mounts_is_not_replicated(machine: Machine, monkeypatch):
+def test_what_this_machine_mounts_is_not_replicated(machine: SetupMachine, monkeypatch):
     monkeypatch.setattr(installation, "file_system_of", lambda _: "nfs4")
     refusal = machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", code=1).stderr
     assert "must not be replicated" in refusal
 
 
-def test_keys_are_secret_and_the_authoritys_stays_here(machine: Machine):
+def test_keys_are_secret_and_the_authoritys_stays_here(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS, *WITNESS)
-    parcels = sorted(machine.etc.glob("carry/*"))
-    assert [path.name for path in parcels] == ["10.77.0.2.json", "10.77.0.3.json"]
+    carried_files = sorted(machine.etc.glob("carry/*"))
+    assert [path.name for path in carried_files] == ["10.77.0.2.json", "10.77.0.3.json"]
     keys = [path for path, (content, _) in machine.files().items() if b"PRIVATE KEY" in content]
     assert sorted(keys) == [machine.etc / "tls/ca-key.pem", machine.etc / "tls/key.pem"]
-    assert {stat.S_IMODE(path.stat().st_mode) for path in (*keys, *parcels)} == {0o600}
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (*keys, *carried_files)} == {0o600}
     authority = (machine.etc / "tls/ca-key.pem").read_text().splitlines()[2]
-    assert not any(authority in repr(read_carried_file(path)) for path in parcels)
+    assert not any(authority in repr(read_carried_file(path)) for path in carried_files)
 
 
-def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: Machine):
-    dry = machine.report(*PROGRAM, *MEMBERS, "--dry-run")
+def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: SetupMachine):
+    dry = machine.init_json(*PROGRAM, *MEMBERS, "--dry-run")
     assert not machine.root.exists()
-    assert dry["files"] == machine.report(*PROGRAM, *MEMBERS)["files"]
+    assert dry["files"] == machine.init_json(*PROGRAM, *MEMBERS)["files"]
     assert set(dry["files"]) == set(map(str, machine.files()))
 
 
 @pytest.mark.ci
-def test_a_second_run_changes_nothing(machine: Machine):
+def test_a_second_run_changes_nothing(machine: SetupMachine):
     """Also when a file has been carried away."""
-    assert machine.report(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
+    assert machine.init_json(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
     (machine.etc / "carry/10.77.0.2.json").unlink()
     before = machine.files()
-    assert not machine.report(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
+    assert not machine.init_json(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
     assert machine.files() == before
 
 
 @pytest.mark.ci
-def test_only_force_replaces(machine: Machine):
+def test_only_force_replaces(machine: SetupMachine):
     """The authority stays, and the others get the new configuration."""
     machine.init(*PROGRAM, *MEMBERS)
     before, authority = machine.files(), machine.etc / "tls/ca.pem"
@@ -97,13 +97,13 @@ def test_only_force_replaces(machine: Machine):
     assert read_carried_file(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
 
 
-def test_the_harmless_way_is_named_before_force(machine: Machine):
+def test_the_harmless_way_is_named_before_force(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     said = machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
     assert said.index("--pool-name NAME") < said.index("--force")
 
 
-def test_a_witness_is_a_member(machine: Machine, tmp_path: Path):
+def test_a_witness_is_a_member(machine: SetupMachine, tmp_path: Path):
     state = ("--state", tmp_path / "state", "--state-is", "local")
     printed = machine.init(*PROGRAM, *MEMBERS, *WITNESS, *state).stdout
     assert "members: 127.0.0.1, 10.77.0.2, 10.77.0.3 (witness);" in printed
@@ -111,22 +111,22 @@ def test_a_witness_is_a_member(machine: Machine, tmp_path: Path):
     assert "is on each head node's own disk" in printed
 
 
-def test_the_authority_is_never_replaced(machine: Machine):
+def test_the_authority_is_never_replaced(machine: SetupMachine):
     """Its key was put into a safe, or this is not the first machine."""
     machine.init(*PROGRAM, *MEMBERS)
     (machine.etc / "tls/ca-key.pem").unlink()
     before = machine.files()
-    assert not machine.report(*PROGRAM, *MEMBERS)["changed"]
+    assert not machine.init_json(*PROGRAM, *MEMBERS)["changed"]
     assert "bring that key" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
     assert machine.files() == before
 
 
-def test_on_a_terminal_it_asks(machine: Machine):
+def test_on_a_terminal_it_asks(machine: SetupMachine):
     machine.init(typed="lsf\n/bin/sleep 9876\n127.0.0.1, 10.77.0.2\n10.77.0.3\n\n")
     assert load(machine.conf).arbitration == "majority"
 
 
-def test_without_a_terminal_it_names_the_option(machine: Machine):
+def test_without_a_terminal_it_names_the_option(machine: SetupMachine):
     assert "--members is needed" in machine.init(*PROGRAM, code=2).stderr  # 64 through main().
 
 
@@ -149,7 +149,7 @@ def test_without_a_terminal_it_names_the_option(machine: Machine):
         (("--set", "A=1\nHAD_ARBITRATION=none"), "cannot be printed"),
     ],
 )
-def test_a_mistake_writes_nothing(machine: Machine, options, said):
+def test_a_mistake_writes_nothing(machine: SetupMachine, options, said):
     assert said in machine.init(*PROGRAM, *MEMBERS, *options, code=1).stderr
     assert not machine.root.exists()
 
@@ -163,7 +163,7 @@ def test_the_last_activate_has_the_consent_that_it_needs(
 ):
     (tmp_path / "state").write_text(content)
     state = ("--state", tmp_path / "state", "--state-is", state_is)
-    printed = commands(machine.report(*PROGRAM, *MEMBERS, *state, "--dry-run"))
+    printed = commands(machine.init_json(*PROGRAM, *MEMBERS, *state, "--dry-run"))
     assert printed[-3:-1] == ["hadelect activate", f"hadelect activate{last}"]
 
 
@@ -177,7 +177,7 @@ def test_a_head_node_without_the_running_program_still_mentions_its_unit(
     """Every head node sees a shared state, so that state does not show where the program ran."""
     (tmp_path / "state").write_text(content)
     options = ("--members", "10.77.0.2,127.0.0.1", "--state", tmp_path / "state")
-    report = machine.report(*PROGRAM, *options, "--state-is", state_is, "--dry-run")
+    report = machine.init_json(*PROGRAM, *options, "--state-is", state_is, "--dry-run")
     (text,) = (step["text"] for step in report["steps"] if step["text"].startswith("Then on"))
     assert text.startswith(f"Then on {last}.")
     assert "add `--unit NAME`" in text
@@ -191,7 +191,7 @@ def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
     assert UnitFiles(tmp_path).services_that_start("/bin/queued") == ["queue.service"]
 
 
-def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, tmp_path: Path):
+def test_after_an_error_of_the_check_no_step_starts_anything(machine: SetupMachine, tmp_path: Path):
     """The steps come when the same command is run after the correction."""
     hook = tmp_path / "hook"
     options = (*PROGRAM, *MEMBERS, "--set", f"HAD_POST_STOP={hook}")
@@ -201,16 +201,16 @@ def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, t
     assert not commands(report)
     assert "ca-key.pem" in machine.init(*options, code=2).stdout
     hook.symlink_to("/bin/true")
-    assert any("10.77.0.2.json" in command for command in commands(machine.report(*options)))
+    assert any("10.77.0.2.json" in command for command in commands(machine.init_json(*options)))
 
 
 @pytest.mark.ci
-def test_only_the_machine_with_the_authoritys_key_is_told_to_back_it_up(machine, parcel, tmp_path):
+def test_only_the_machine_with_the_authoritys_key_is_told_to_back_it_up(machine, carried, tmp_path):
     assert f"Back up {machine.etc}/tls/ca-key.pem" in machine.init(*PROGRAM, *MEMBERS).stdout
-    assert "Back up" not in Machine(tmp_path / "other").init("--from", parcel).stdout
+    assert "Back up" not in SetupMachine(tmp_path / "other").init("--from", carried).stdout
 
 
-def test_every_user_may_read_the_configuration(machine: Machine):
+def test_every_user_may_read_the_configuration(machine: SetupMachine):
     before = os.umask(0o077)
     try:
         machine.init(*PROGRAM, *MEMBERS)
@@ -221,12 +221,12 @@ def test_every_user_may_read_the_configuration(machine: Machine):
 
 
 @pytest.mark.parametrize(("mode", "top"), [("1", "/home/ann"), ("0", "/home/ann"), ("1", "/opt")])
-def test_selinux_and_a_home_directory(machine: Machine, monkeypatch, tmp_path, mode, top):
+def test_selinux_and_a_home_directory(machine: SetupMachine, monkeypatch, tmp_path, mode, top):
     warns = mode == "1" and top != "/opt"
     (tmp_path / "enforce").write_text(mode)
     monkeypatch.setattr(layout, "SELINUX_MODE", tmp_path / "enforce")
     monkeypatch.setattr("sys.executable", f"{top}/venv/bin/python")
-    assert len(machine.report(*PROGRAM, *MEMBERS, "--dry-run")["warnings"]) == warns
+    assert len(machine.init_json(*PROGRAM, *MEMBERS, "--dry-run")["warnings"]) == warns
 
 
 # -- the service address -------------------------------------------------------------------------
@@ -245,17 +245,17 @@ def names(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("owner", ["cm2", "login"])
-def test_the_address_behind_a_members_name_is_refused(machine: Machine, names, owner: str):
+def test_the_address_behind_a_members_name_is_refused(machine: SetupMachine, names, owner: str):
     options = ("--members", "127.0.0.1,cm2", "--witness", "login", "--force")
     refusal = machine.init(*PROGRAM, *options, "--address", f"{names[owner]}/24", code=1).stderr
     assert f"is the address of {owner}" in refusal
     assert not machine.root.exists()
 
 
-def test_a_later_machine_looks_the_names_up_itself(machine: Machine, names, tmp_path: Path):
+def test_a_later_machine_looks_the_names_up_itself(machine: SetupMachine, names, tmp_path: Path):
     machine.init(*PROGRAM, "--members", "127.0.0.1,cm2", "--address", "10.77.0.100/24")
     machine.certs("issue", "127.0.0.1")
-    names["cm2"], other = "10.77.0.100", Machine(tmp_path / "other")
+    names["cm2"], other = "10.77.0.100", SetupMachine(tmp_path / "other")
     refusal = other.init("--from", machine.etc / "carry/127.0.0.1.json", code=1).stderr
     assert "is the address of cm2" in refusal
 
@@ -279,7 +279,7 @@ def test_this_machines_own_address_behind_a_name_for_loopback(machine, monkeypat
 
 
 @pytest.fixture
-def parcel(machine: Machine, tmp_path: Path) -> Path:
+def carried(machine: SetupMachine, tmp_path: Path) -> Path:
     """For this machine."""
     machine.init(*PROGRAM, *MEMBERS)
     machine.certs("issue", "127.0.0.1")
@@ -288,24 +288,26 @@ def parcel(machine: Machine, tmp_path: Path) -> Path:
 
 @pytest.mark.full
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_it_may_have_passed_through_windows(machine: Machine, parcel: Path, tmp_path, encoding):
-    parcel.write_bytes(parcel.read_text().replace("\n", "\r\n").encode(encoding))
-    other = Machine(tmp_path / "other")
-    assert other.report("--from", parcel)["changed"]
+def test_it_may_have_passed_through_windows(
+    machine: SetupMachine, carried: Path, tmp_path, encoding
+):
+    carried.write_bytes(carried.read_text().replace("\n", "\r\n").encode(encoding))
+    other = SetupMachine(tmp_path / "other")
+    assert other.init_json("--from", carried)["changed"]
     assert other.conf.read_bytes() == machine.conf.read_bytes()
-    assert not other.report("--from", parcel)["changed"]
+    assert not other.init_json("--from", carried)["changed"]
 
 
-def test_a_damaged_one_changes_nothing(machine: Machine, parcel: Path):
+def test_a_damaged_one_changes_nothing(machine: SetupMachine, carried: Path):
     """test_carried_file.py has the kinds of damage."""
-    parcel.write_text(parcel.read_text()[:-200])
+    carried.write_text(carried.read_text()[:-200])
     before = machine.files()
-    assert f"{parcel} is damaged" in machine.init("--from", parcel, "--force", code=1).stderr
-    assert f"{parcel} is damaged" in machine.certs("install", parcel, code=1).stderr
+    assert f"{carried} is damaged" in machine.init("--from", carried, "--force", code=1).stderr
+    assert f"{carried} is damaged" in machine.certs("install", carried, code=1).stderr
     assert machine.files() == before
 
 
-def test_that_of_another_machine_is_refused(machine: Machine):
+def test_that_of_another_machine_is_refused(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     wrong = machine.etc / "carry/10.77.0.2.json"
     assert (
@@ -313,7 +315,7 @@ def test_that_of_another_machine_is_refused(machine: Machine):
     )
 
 
-def test_that_of_a_client_does_not_replace_a_members_key(machine: Machine):
+def test_that_of_a_client_does_not_replace_a_members_key(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     machine.certs("issue", "10.77.0.9", "--client")
     before, wrong = machine.files(), machine.etc / "carry/10.77.0.9.json"
@@ -321,10 +323,12 @@ def test_that_of_a_client_does_not_replace_a_members_key(machine: Machine):
     assert machine.files() == before
 
 
-def test_an_expired_one_does_not_replace_a_members_key(machine: Machine, parcel: Path):
-    parcel.write_bytes(replace(read_carried_file(parcel), identity=expired(machine)).packed())
+def test_an_expired_one_does_not_replace_a_members_key(machine: SetupMachine, carried: Path):
+    carried.write_bytes(
+        replace(read_carried_file(carried), identity=expired_identity(machine)).packed()
+    )
     before = machine.files()
-    assert "clock says" in machine.init("--from", parcel, "--force", code=1).stderr
+    assert "clock says" in machine.init("--from", carried, "--force", code=1).stderr
     assert machine.files() == before
 
 

@@ -9,13 +9,13 @@ import pytest
 from hadelect.config.model import ControlleeSpec
 from tests.certificates import certify
 from tests.configs import replicating
-from tests.setup.conftest import WITNESS, Head
+from tests.setup.conftest import WITNESS, MachineWithMember
 
 ROLLING = "one machine at a time"
 FULL_STOP = "Stop the whole pool"
 
 
-def needs_full_stop(printed: str, because: str) -> None:
+def assert_advises_full_stop(printed: str, because: str) -> None:
     first = next(line for line in printed.splitlines() if line.startswith("1. "))
     assert because in first
     assert FULL_STOP in first
@@ -23,7 +23,7 @@ def needs_full_stop(printed: str, because: str) -> None:
 
 
 @pytest.mark.full
-async def test_a_small_change_needs_only_a_rolling_restart(head: Head) -> None:
+async def test_a_small_change_needs_only_a_rolling_restart(head: MachineWithMember) -> None:
     await head.init()
     await head.start()
     assert "systemctl" not in await head.init()
@@ -36,15 +36,19 @@ async def test_a_small_change_needs_only_a_rolling_restart(head: Head) -> None:
 
 
 @pytest.mark.full
-async def test_tls_needs_a_full_stop_until_it_is_in_force(head: Head, tmp_path: Path) -> None:
+async def test_tls_needs_a_full_stop_until_it_is_in_force(
+    head: MachineWithMember, tmp_path: Path
+) -> None:
     """From the second run on, the files have TLS already, but the daemon has not."""
     await head.start(tls=None)
-    needs_full_stop(await head.init(), "runs without TLS")
-    needs_full_stop(await head.init(), "runs without TLS")
-    needs_full_stop(await head.init("--force", "--set", "HAD_RESTART_LIMIT=5"), "without TLS")
+    assert_advises_full_stop(await head.init(), "runs without TLS")
+    assert_advises_full_stop(await head.init(), "runs without TLS")
+    assert_advises_full_stop(
+        await head.init("--force", "--set", "HAD_RESTART_LIMIT=5"), "without TLS"
+    )
     await asyncio.to_thread(head.machine.certs, "issue", head.me.name)
-    parcel = (head.machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
-    needs_full_stop(await head.init("--force", "--from", parcel), "runs without TLS")
+    carried = (head.machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
+    assert_advises_full_stop(await head.init("--force", "--from", carried), "runs without TLS")
 
 
 @pytest.mark.full
@@ -55,21 +59,23 @@ async def test_tls_needs_a_full_stop_until_it_is_in_force(head: Head, tmp_path: 
         (("--set", "HAD_POOL=other"), "HAD_POOL = hadelect, not other"),
     ],
 )
-async def test_what_members_must_share_needs_a_full_stop(head: Head, options, because) -> None:
+async def test_what_members_must_share_needs_a_full_stop(
+    head: MachineWithMember, options, because
+) -> None:
     await head.init()
     await head.start()
-    needs_full_stop(await head.init("--force", *options), because)
+    assert_advises_full_stop(await head.init("--force", *options), because)
 
 
 @pytest.mark.ci
-async def test_another_scheduler_needs_a_full_stop(head: Head) -> None:
+async def test_another_scheduler_needs_a_full_stop(head: MachineWithMember) -> None:
     await head.init()
     await head.start(controllee=ControlleeSpec("TOY", ("/bin/true",)))
-    needs_full_stop(await head.init(), "HAD_CONTROLLEE = TOY, not SCHEDULER")
+    assert_advises_full_stop(await head.init(), "HAD_CONTROLLEE = TOY, not SCHEDULER")
 
 
 @pytest.mark.full
-async def test_config_d_counts_as_it_does_for_the_daemon(head: Head) -> None:
+async def test_config_d_counts_as_it_does_for_the_daemon(head: MachineWithMember) -> None:
     await head.init()
     (head.machine.etc / "config.d").mkdir()
     (head.machine.etc / "config.d/site.conf").write_text("HAD_POOL = site\n")
@@ -78,19 +84,21 @@ async def test_config_d_counts_as_it_does_for_the_daemon(head: Head) -> None:
 
 
 @pytest.mark.full
-async def test_another_lock_needs_a_full_stop(head: Head, tmp_path: Path) -> None:
+async def test_another_lock_needs_a_full_stop(head: MachineWithMember, tmp_path: Path) -> None:
     await head.init("--lock-file", tmp_path / "old")
     await head.start(arbitration="lock", lock_file=tmp_path / "old")
     (tmp_path / "old.d").mkdir(exist_ok=True)
     assert "systemctl" not in await head.init("--lock-file", tmp_path / "old")
     for _ in range(2):
         printed = await head.init("--force", "--lock-file", tmp_path / "new")
-        needs_full_stop(printed, f"does not use the lock {tmp_path}/new")
+        assert_advises_full_stop(printed, f"does not use the lock {tmp_path}/new")
 
 
 @pytest.mark.parametrize("is_on", [True, False])
 @pytest.mark.full
-async def test_replication_is_not_switched_by_a_restart(head: Head, tmp_path: Path, is_on) -> None:
+async def test_replication_is_not_switched_by_a_restart(
+    head: MachineWithMember, tmp_path: Path, is_on
+) -> None:
     await head.init()
     await head.start(head.config if is_on else replicating(head.config))
     state = ("--state", tmp_path / "jobs", "--state-is", "local") if is_on else ()
@@ -103,15 +111,15 @@ async def test_replication_is_not_switched_by_a_restart(head: Head, tmp_path: Pa
 
 
 @pytest.mark.full
-async def test_a_member_that_moves_to_another_port_is_still_asked(head: Head) -> None:
+async def test_a_member_that_moves_to_another_port_is_still_asked(head: MachineWithMember) -> None:
     await head.init()
     await head.start()
     moved = ("--force", "--members", "127.0.0.1:51451,10.77.0.2")
     assert ROLLING in await head.init(*moved)
-    needs_full_stop(await head.init(*moved, *WITNESS), "HAD_ARBITRATION")
+    assert_advises_full_stop(await head.init(*moved, *WITNESS), "HAD_ARBITRATION")
 
 
-async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: Head) -> None:
+async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: MachineWithMember) -> None:
     with socket.socket(socket.AF_UNIX) as member:
         member.bind(str(head.config.control_socket))
         member.listen()
@@ -125,12 +133,14 @@ async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: Head) -
         printed = await head.init()
         hanging_up.cancel()
         await asyncio.wait([hanging_up])
-    needs_full_stop(printed, "does not say")
+    assert_advises_full_stop(printed, "does not say")
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("more", [(), ("--force",), ("--dry-run",)])
-async def test_no_pool_is_founded_beside_another_authority(head: Head, tmp_path: Path, more):
+async def test_no_pool_is_founded_beside_another_authority(
+    head: MachineWithMember, tmp_path: Path, more
+):
     await head.start(tls=certify(tmp_path, "IP:127.0.0.1"))
     refusal = await head.init(*more, code=1)
     assert f"{head.me.name} and runs with a certificate of another authority" in refusal

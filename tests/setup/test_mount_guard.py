@@ -10,7 +10,7 @@ from hadelect.config import shared_place
 from hadelect.config.load import load
 from hadelect.had.shared_state import missing_mount
 from tests.mounting import bound
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 
 SHARED = (*PROGRAM, *MEMBERS, "--state-is", "shared")
 WARNING = "may start without its state"
@@ -24,14 +24,14 @@ def share(tmp_path: Path) -> Iterator[Path]:
         yield tmp_path / "share"
 
 
-def may_start(machine: Machine) -> bool:
+def may_start(machine: SetupMachine) -> bool:
     config = load(machine.conf, ["HAD_PRE_START=/bin/true"])
     return missing_mount(config.shared_state, config.state_mounts) is None
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("has_lock", [True, False])
-def test_every_share_of_the_state_is_guarded(machine: Machine, share: Path, has_lock: bool):
+def test_every_share_of_the_state_is_guarded(machine: SetupMachine, share: Path, has_lock: bool):
     """The lock on one file system says nothing about another."""
     second = share.with_name("second")
     mode = ("--lock-file", share / "lock") if has_lock else WITNESS
@@ -40,11 +40,11 @@ def test_every_share_of_the_state_is_guarded(machine: Machine, share: Path, has_
         assert may_start(machine)
     assert not may_start(machine)
     machine.conf.write_text(f"{machine.conf.read_text()}HAD_PRE_START = /bin/true\n")
-    assert f"nothing is mounted at {second}" in machine.warned()
+    assert f"nothing is mounted at {second}" in machine.config_warnings()
     assert WARNING not in printed
 
 
-def test_the_share_of_the_lock_needs_no_guard(machine: Machine, share: Path):
+def test_the_share_of_the_lock_needs_no_guard(machine: SetupMachine, share: Path):
     assert WARNING not in machine.init(*SHARED, "--state", share).stdout
     assert "HAD_STATE_MOUNTS" not in machine.conf.read_text()
 
@@ -61,7 +61,7 @@ def test_the_share_of_the_lock_needs_no_guard(machine: Machine, share: Path):
     ],
 )
 def test_a_file_without_the_mounts_needs_a_hook(
-    machine: Machine, share: Path, hook: str, is_warned: bool
+    machine: SetupMachine, share: Path, hook: str, is_warned: bool
 ):
     (share / "hook").write_text('#!/bin/sh\nmount "$STATE"\n')
     (share / "hook").chmod(0o755)
@@ -71,12 +71,14 @@ def test_a_file_without_the_mounts_needs_a_hook(
     assert (WARNING in printed) == is_warned
 
 
-def test_check_config_warns_while_the_share_is_away(machine: Machine, tmp_path: Path, monkeypatch):
+def test_check_config_warns_while_the_share_is_away(
+    machine: SetupMachine, tmp_path: Path, monkeypatch
+):
     """The file has no guard, and only /etc/fstab shows that the state is on a share."""
     machine.init(*SHARED, *WITNESS, "--state", tmp_path / "share/jobs")
     (tmp_path / "fstab").write_text(f"files:/state {tmp_path}/share nfs defaults 0 0\n")
     monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
-    printed = machine.warned()
+    printed = machine.config_warnings()
     assert f"write HAD_STATE_MOUNTS = {tmp_path}/share" in printed
 
 
@@ -92,7 +94,9 @@ def test_a_line_in_fstab_prevents_only_a_start_without_files(tmp_path: Path, mon
     assert missing_mount([state], [state.parent]) == state.parent
 
 
-def test_init_changes_nothing_in_a_file_whose_hook_checks_the_mount(machine: Machine, share: Path):
+def test_init_changes_nothing_in_a_file_whose_hook_checks_the_mount(
+    machine: SetupMachine, share: Path
+):
     """Release 0.5.0 wrote such a file."""
     machine.init(*SHARED, *WITNESS, "--state", share)
     hook = f"HAD_PRE_START = /usr/bin/mountpoint -q {share}\nHAD_POST_STOP = /bin/true\n"

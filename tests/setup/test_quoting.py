@@ -11,7 +11,7 @@ from hadelect.config.load import load
 from hadelect.setup.layout import Layout
 from hadelect.setup.steps import carry
 from tests import needs
-from tests.setup.conftest import MEMBERS, PROGRAM, Machine
+from tests.setup.conftest import MEMBERS, PROGRAM, SetupMachine
 
 
 @pytest.mark.parametrize(
@@ -22,13 +22,13 @@ from tests.setup.conftest import MEMBERS, PROGRAM, Machine
         ("$(DOLLAR)(id) $(HAD_POOL) $(UNSET:7)", ("$(id)", "hadelect", "7")),
     ],
 )
-def test_the_arguments_of_a_program(machine: Machine, typed: str, meant: tuple[str, ...]):
+def test_the_arguments_of_a_program(machine: SetupMachine, typed: str, meant: tuple[str, ...]):
     machine.init("--scheduler", f"/bin/sleep {typed}", *MEMBERS)
     assert load(machine.conf).controllee.argv == ("/bin/sleep", *meant)
 
 
 @pytest.mark.parametrize("name", ["R&D;x", "100%h", "it's", 'a"b', "(ü)"])
-def test_the_path_of_the_state(machine: Machine, tmp_path: Path, name: str):
+def test_the_path_of_the_state(machine: SetupMachine, tmp_path: Path, name: str):
     machine.init(*PROGRAM, *MEMBERS, "--state", tmp_path / name, "--state-is", "local")
     assert load(machine.conf).replication.roots == (tmp_path / name,)
 
@@ -52,12 +52,12 @@ def test_the_path_of_the_state(machine: Machine, tmp_path: Path, name: str):
         (("--lock-file", "/tmp/my lock"), "blanks"),
     ],
 )
-def test_what_would_change_its_meaning_is_refused(machine: Machine, options, said: str):
+def test_what_would_change_its_meaning_is_refused(machine: SetupMachine, options, said: str):
     assert said in machine.init(*PROGRAM, *MEMBERS, *options, code=1).stderr
     assert not machine.root.exists()
 
 
-def test_a_variable_of_config_d_may_be_used(machine: Machine):
+def test_a_variable_of_config_d_may_be_used(machine: SetupMachine):
     (machine.etc / "config.d").mkdir(parents=True)
     (machine.etc / "config.d/site.conf").write_text("SECONDS = 5\n")
     machine.init("--scheduler", "/bin/sleep $(SECONDS)", *MEMBERS)
@@ -71,7 +71,7 @@ def test_a_variable_of_config_d_may_be_used(machine: Machine):
         ("/x/my env%h;", '"/x/my env%%h;/hadelect"'),
     ],
 )
-def test_the_command_in_a_unit(machine: Machine, monkeypatch, directory: str, word: str):
+def test_the_command_in_a_unit(machine: SetupMachine, monkeypatch, directory: str, word: str):
     monkeypatch.setattr("sys.executable", f"{directory}/python")
     machine.init(*PROGRAM, *MEMBERS)
     unit = (machine.root / "etc/systemd/system/hadelect-had.service").read_text()
@@ -80,7 +80,7 @@ def test_the_command_in_a_unit(machine: Machine, monkeypatch, directory: str, wo
 
 
 @pytest.mark.full
-def test_systemd_finds_that_command(machine: Machine, monkeypatch, tmp_path: Path):
+def test_systemd_finds_that_command(machine: SetupMachine, monkeypatch, tmp_path: Path):
     if not shutil.which("systemd-analyze"):
         needs.excuse("a machine with systemd")
     directory = tmp_path / "my env%h; (ü)&#"
@@ -95,7 +95,7 @@ def test_systemd_finds_that_command(machine: Machine, monkeypatch, tmp_path: Pat
 
 
 @pytest.mark.parametrize("char", ["'", '"', "\\", "$", "\n"])
-def test_a_command_that_no_unit_can_name(machine: Machine, monkeypatch, char: str):
+def test_a_command_that_no_unit_can_name(machine: SetupMachine, monkeypatch, char: str):
     monkeypatch.setattr("sys.executable", f"/x/a{char}b/python")
     assert "unit cannot name" in machine.init(*PROGRAM, *MEMBERS, code=1).stderr
     assert not machine.root.exists()

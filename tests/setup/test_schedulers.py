@@ -20,7 +20,7 @@ from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.setup.pool import settings_in
 from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
-from tests.setup.conftest import MEMBERS, WITNESS, Machine, commands
+from tests.setup.conftest import MEMBERS, WITNESS, SetupMachine, commands
 
 HOST = socket.gethostname().partition(".")[0]
 ADDRESS = ("--address", "10.0.0.100/24")
@@ -49,7 +49,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return home
 
 
-def recipe_of(machine: Machine):
+def recipe_of(machine: SetupMachine):
     """Return the recipe and the pool as `activate` has them."""
     pool = Pool.of(settings_in(machine.conf.read_text(), machine.conf))
     return recipe_for(pool.controllee), pool
@@ -64,7 +64,7 @@ def recipe_of(machine: Machine):
         ("torque", "pbs/hadelect-replicated.conf"),
     ],
 )
-def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler, example):
+def test_it_writes_what_the_example_has(machine: SetupMachine, home: Path, scheduler, example):
     """But for names and places. The scheduler's own files stay as they are."""
     theirs = {path: path.read_bytes() for path in home.iterdir() if path.is_file()}
     machine.init("--scheduler", scheduler, *WITNESS, *ADDRESS * (scheduler == "slurm"))
@@ -88,17 +88,17 @@ def test_it_writes_what_the_example_has(machine: Machine, home: Path, scheduler,
     ("scheduler", "lease"),
     [("slurm", LONG_LEASE), ("schedd", LONG_LEASE), ("torque", LONG_LEASE), ("htcondor", 3)],
 )
-def test_a_scheduler_with_a_queue_gets_the_long_lease(machine: Machine, scheduler, lease):
+def test_a_scheduler_with_a_queue_gets_the_long_lease(machine: SetupMachine, scheduler, lease):
     machine.init("--scheduler", scheduler, *MEMBERS, *WITNESS, *ADDRESS)
     assert load(machine.conf).lease == lease
 
 
 @pytest.mark.ci
-def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path):
+def test_slurms_own_backup_suggests_a_shared_state(machine: SetupMachine, home: Path):
     with (home / "more.conf").open("w") as file:
         file.write(f"SlurmctldHost=127.0.0.1\nSlurmctldHost=10.77.0.2\nStateSaveLocation={home}\n")
     assert "backup controller" in machine.init("--scheduler", "slurm", *ADDRESS, code=1).stderr
-    report = machine.report("--scheduler", "slurm", *ADDRESS, "--state-is", "shared")
+    report = machine.init_json("--scheduler", "slurm", *ADDRESS, "--state-is", "shared")
     assert "Mount it, unless" in report["steps"][1]["text"]
     config = load(machine.conf)
     assert (config.replication, config.lock_file) == (None, home / "hadelect.lock")
@@ -108,7 +108,7 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: Machine, home: Path)
 
 
 @pytest.mark.ci
-def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
+def test_slurms_hooks_are_free_for_the_administrator(machine: SetupMachine):
     machine.init("--scheduler", "slurm", *ADDRESS)
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("slurm", ())
@@ -121,7 +121,7 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
-def test_slurm_conf_must_name_the_address(machine: Machine, home: Path, address, is_advised):
+def test_slurm_conf_must_name_the_address(machine: SetupMachine, home: Path, address, is_advised):
     machine.init("--scheduler", "slurm", "--address", f"{address}/24")
     more = home / "more.conf"
     more.write_text(more.read_text().replace("127.0.0.1", HOST))
@@ -130,9 +130,11 @@ def test_slurm_conf_must_name_the_address(machine: Machine, home: Path, address,
     assert bool(recipe.required_changes_without_pool(pool)) != is_advised
 
 
-def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machine, home: Path):
+def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: SetupMachine, home: Path):
     (home / "server_name").write_text("127.0.0.1:15011\n")
-    printed = commands(machine.report("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2"))
+    printed = commands(
+        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2")
+    )
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("torque", ())
     assert config.controllee.argv[0] == str(home / "pbs_server")
@@ -148,20 +150,22 @@ def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machin
 
 
 @pytest.mark.parametrize("name", ["pbs.example.org", ""])
-def test_torque_knows_a_service_address_by_its_name(machine: Machine, home, monkeypatch, name):
+def test_torque_knows_a_service_address_by_its_name(machine: SetupMachine, home, monkeypatch, name):
     monkeypatch.setattr(torque.recipe, "name_of", lambda _: name)
-    report = machine.report("--scheduler", "torque", *ADDRESS)
+    report = machine.init_json("--scheduler", "torque", *ADDRESS)
     assert f"qmgr -c 'set server managers += root@{name or 'NAME'}'" in commands(report)
     assert f"echo {name or 'NAME'} > {home}/server_name" in commands(report)
     assert any("It is NAME" in step["text"] for step in report["steps"]) == (not name)
 
 
 @pytest.mark.ci
-def test_torques_home_is_one_word_in_commands(machine: Machine, home: Path, monkeypatch):
+def test_torques_home_is_one_word_in_commands(machine: SetupMachine, home: Path, monkeypatch):
     odd = home / "R&D;it's"
     odd.symlink_to(home)
     monkeypatch.setenv("PBS_HOME", str(odd))
-    printed = commands(machine.report("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2"))
+    printed = commands(
+        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2")
+    )
     assert load(machine.conf).controllee.argv[-1] == str(odd)
     (home / "mom_priv").mkdir()
     (home / "mom_priv/config").touch()
@@ -200,12 +204,12 @@ def test_the_negotiators_commands_run_as_its_user_and_its_unit_stays(home: Path)
     assert (recipe.unit, recipe.former_unit) == ("", "condor")
 
 
-def test_slurm_needs_an_address(machine: Machine):
+def test_slurm_needs_an_address(machine: SetupMachine):
     assert "--address is needed" in machine.init("--scheduler", "slurm", code=2).stderr
 
 
 @pytest.mark.ci
-def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home: Path):
+def test_htcondors_shared_port_primary_and_other_daemons(machine: SetupMachine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(
             "HAD_LIST = <127.0.0.1:9618?sock=had>, 10.77.0.2:9618\nHAD_USE_PRIMARY = TRUE\n"
@@ -222,10 +226,10 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
 
 
 @pytest.mark.ci
-def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path):
+def test_htcondors_port_and_configuration_are_kept(machine: SetupMachine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(f"COLLECTOR_HOST = 127.0.0.1:9619\nLOCAL_CONFIG_DIR = /a, {home}/my.d\n")
-    printed = commands(machine.report("--scheduler", "htcondor"))
+    printed = commands(machine.init_json("--scheduler", "htcondor"))
     assert "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619" in printed
     recipe, pool = recipe_of(machine)
     assert recipe.takeover(pool)[0].endswith(f" {home}/my.d/99-hadelect.config")
@@ -237,7 +241,7 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
 
 
 @pytest.mark.ci
-def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, home: Path):
+def test_a_new_central_manager_needs_the_pools_configuration(machine: SetupMachine, home: Path):
     with (home / "condor_config").open("a") as file:
         file.write(f"SPOOL = {home}/never/made\n")
     assert "copy /etc/condor from" in machine.init("--scheduler", "htcondor").stdout
@@ -246,7 +250,7 @@ def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, h
 
 
 @pytest.mark.ci
-def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
+def test_the_schedd_gets_a_spool_of_its_own(machine: SetupMachine, home: Path):
     options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *ADDRESS, "--state")
     assert "SPOOL of HTCondor's other" in machine.init(*options, home, code=1).stderr
     machine.init(*options, home / "server_priv")
@@ -256,7 +260,9 @@ def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):
 
 
 @pytest.mark.ci
-def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machine, home: Path):
+def test_a_second_schedd_needs_another_port_and_gets_another_name(
+    machine: SetupMachine, home: Path
+):
     options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", "--state")
     machine.init(*options, home / "server_priv", *ADDRESS)
     second = (*options, home / "q", "--address", "10.77.0.101/24", "--dry-run")
@@ -264,7 +270,7 @@ def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machi
     second += ("--pool-name", "q", "--set", f"HAD_STATE_DIR={home}/q.state")
     assert "SCHEDD_ARGS: port 9615 is not free" in machine.init(*second, code=1).stderr
     port = "SCHEDD_ARGS=-f -p 9616"
-    printed = "\n".join(commands(machine.report(*second, "--set", port)))
+    printed = "\n".join(commands(machine.init_json(*second, "--set", port)))
     assert all(word in printed for word in ('"ha-q@"', ":9616>", "/ha-q.ad"))
 
 
@@ -272,7 +278,7 @@ def test_a_second_schedd_needs_another_port_and_gets_another_name(machine: Machi
     ("scheduler", "file"),
     [("htcondor", "condor_config"), ("slurm", "more.conf"), ("torque", "server_name")],
 )
-def test_a_configuration_that_cannot_be_read(machine: Machine, home: Path, scheduler, file):
+def test_a_configuration_that_cannot_be_read(machine: SetupMachine, home: Path, scheduler, file):
     (home / file).unlink()
     assert "cannot be read" in machine.init("--scheduler", scheduler, code=1).stderr
 
@@ -290,7 +296,7 @@ def test_a_configuration_that_cannot_be_read(machine: Machine, home: Path, sched
         "StateSaveLocation={home}/server_priv SlurmdSpoolDir={home}/link/d",
     ],
 )
-def test_a_directory_of_other_programs_is_not_replicated(machine: Machine, home: Path, lines):
+def test_a_directory_of_other_programs_is_not_replicated(machine: SetupMachine, home: Path, lines):
     (home / "link").symlink_to("server_priv")
     (home / "more.conf").write_text(f"SlurmctldHost=127.0.0.1,10.77.0.2\n{lines.format(home=home)}")
     refusal = machine.init("--scheduler", "slurm", *ADDRESS, "--state-is", "local", code=1).stderr
@@ -300,12 +306,12 @@ def test_a_directory_of_other_programs_is_not_replicated(machine: Machine, home:
 
 
 @pytest.mark.ci
-def test_a_pool_that_replicates_slurmds_files_is_warned(machine: Machine, home: Path):
+def test_a_pool_that_replicates_slurmds_files_is_warned(machine: SetupMachine, home: Path):
     """Its daemons still start."""
     machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)
     with (home / "more.conf").open("a") as file:
         file.write(f"SlurmdSpoolDir={home}/server_priv/d\n")
-    printed = machine.warned()
+    printed = machine.config_warnings()
     assert f"warning: STATE_FILE: {home}/server_priv also holds SlurmdSpoolDir" in printed
     config = load(machine.conf)
     (warning,) = crowded_state(config.controllee, config.replication.roots)

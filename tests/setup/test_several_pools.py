@@ -12,7 +12,7 @@ from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from hadelect.schedulers.recipe import deploy
 from hadelect.setup.layout import drop_ins
-from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine
+from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 
 POOL = (*PROGRAM, *MEMBERS, *WITNESS)
 B = ("--pool-name", "b")
@@ -24,11 +24,11 @@ def state_dirs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("_HADELECT_HAD_STATE_DIR", str(tmp_path / "had"))
 
 
-def conf(machine: Machine, name: str) -> Path:
+def conf(machine: SetupMachine, name: str) -> Path:
     return machine.etc / "pools" / name / "hadelect.conf"
 
 
-def pool(machine: Machine, name: str) -> PoolView:
+def pool(machine: SetupMachine, name: str) -> PoolView:
     return load_pool(conf(machine, name))
 
 
@@ -38,7 +38,7 @@ def ports(view: PoolView) -> set[int]:
 
 
 @pytest.mark.ci
-def test_a_second_pool_leaves_the_first_as_it_is(machine: Machine, tmp_path: Path):
+def test_a_second_pool_leaves_the_first_as_it_is(machine: SetupMachine, tmp_path: Path):
     machine.init(*POOL, "--state", tmp_path / "a")
     before = machine.files()
     assert not [path for path in before if "@" in path.name]
@@ -53,8 +53,8 @@ def test_a_second_pool_leaves_the_first_as_it_is(machine: Machine, tmp_path: Pat
     assert second.tls.ca.read_bytes() != (machine.etc / "tls/ca.pem").read_bytes()
 
 
-def test_every_step_names_the_pool(machine: Machine, tmp_path: Path):
-    steps = machine.report(*B, *POOL, "--state", tmp_path / "b")["steps"]
+def test_every_step_names_the_pool(machine: SetupMachine, tmp_path: Path):
+    steps = machine.init_json(*B, *POOL, "--state", tmp_path / "b")["steps"]
     commands = "\n".join(one for step in steps for one in step["commands"])
     assert "hadelect --pool-name b activate" in commands
     assert not re.findall(
@@ -62,25 +62,25 @@ def test_every_step_names_the_pool(machine: Machine, tmp_path: Path):
     )
 
 
-def test_a_second_run_keeps_the_ports_that_the_pool_uses(machine: Machine):
+def test_a_second_run_keeps_the_ports_that_the_pool_uses(machine: SetupMachine):
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001", *WITNESS)
     assert pool(machine, "b").witnesses[0].port == 20001
     with socket.socket(type=socket.SOCK_DGRAM) as daemon:
         daemon.bind(("127.0.0.1", pool(machine, "b").http_address[1]))
-        assert not machine.report(*B, *POOL)["changed"]
+        assert not machine.init_json(*B, *POOL)["changed"]
 
 
 @pytest.mark.ci
-def test_it_avoids_the_ports_of_pools_and_of_programs(machine: Machine, tmp_path: Path):
+def test_it_avoids_the_ports_of_pools_and_of_programs(machine: SetupMachine, tmp_path: Path):
     """On an empty machine, a name always gets the same ports."""
-    empty = Machine(tmp_path / "empty")
+    empty = SetupMachine(tmp_path / "empty")
     empty.init(*B, *POOL)
     usual = pool(empty, "b")
     members = ",".join(entry.name for entry in usual.members)
     machine.init("--pool-name", "a", *PROGRAM, "--members", members)
     machine.init(*B, *POOL)
     assert ports(pool(machine, "b")).isdisjoint(ports(pool(machine, "a")))
-    busy = Machine(tmp_path / "busy")
+    busy = SetupMachine(tmp_path / "busy")
     with socket.socket(type=socket.SOCK_DGRAM) as program:
         program.bind(("127.0.0.1", usual.members[0].port))
         busy.init(*B, *POOL)
@@ -103,7 +103,7 @@ def test_it_avoids_the_ports_of_pools_and_of_programs(machine: Machine, tmp_path
         (("--address", "10.77.0.100/16"), "choose another with --address"),
     ],
 )
-def test_what_another_pool_has_is_refused(machine: Machine, tmp_path: Path, options, said):
+def test_what_another_pool_has_is_refused(machine: SetupMachine, tmp_path: Path, options, said):
     """That pool does not run, and has some of its lines in config.d."""
     (tmp_path / "link").symlink_to(tmp_path / "a")
     machine.init(*POOL, "--state", tmp_path / "a/jobs", "--lock-file", tmp_path / "lock")
@@ -116,13 +116,13 @@ def test_what_another_pool_has_is_refused(machine: Machine, tmp_path: Path, opti
     assert machine.files() == before
 
 
-def test_the_pool_without_a_name_is_refused_too(machine: Machine):
+def test_the_pool_without_a_name_is_refused_too(machine: SetupMachine):
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:51450,10.77.0.2:51450")
     assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
 
 
 @pytest.mark.ci
-def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine, monkeypatch):
+def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: SetupMachine, monkeypatch):
     # A machine whose network card has no address yet might still turn out to be a member.
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1", "10.77.0.1"}))
     machine.etc.mkdir(parents=True)
@@ -130,14 +130,14 @@ def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: Machine, monk
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001")
 
 
-def test_of_a_pool_that_cannot_be_read_nothing_is_presumed(machine: Machine):
+def test_of_a_pool_that_cannot_be_read_nothing_is_presumed(machine: SetupMachine):
     machine.etc.mkdir(parents=True)
     machine.conf.symlink_to("gone")
     assert "it is not known what the pool without" in machine.init(*B, *POOL, code=1).stderr
 
 
 @pytest.mark.ci
-def test_two_pools_in_one_shared_directory_have_two_locks(machine: Machine, tmp_path: Path):
+def test_two_pools_in_one_shared_directory_have_two_locks(machine: SetupMachine, tmp_path: Path):
     shared = (*PROGRAM, *MEMBERS, "--state-is", "shared", "--state")
     machine.init(*shared, tmp_path / "a.log")
     machine.init(*B, *shared, tmp_path / "b.log")
@@ -148,7 +148,7 @@ def test_two_pools_in_one_shared_directory_have_two_locks(machine: Machine, tmp_
 
 
 @pytest.fixture
-def parcel(machine: Machine) -> Path:
+def carried(machine: SetupMachine) -> Path:
     """Of the pool b, for this machine."""
     machine.init(*B, *POOL)
     printed = machine.run("certs", "issue", "127.0.0.1", "--config", conf(machine, "b")).stdout
@@ -157,34 +157,34 @@ def parcel(machine: Machine) -> Path:
 
 
 @pytest.mark.ci
-def test_the_carried_file_knows_the_name(machine: Machine, parcel: Path, tmp_path: Path):
-    other = Machine(tmp_path / "other")
-    assert "--pool-name b activate" in other.init("--from", parcel).stdout
+def test_the_carried_file_knows_the_name(machine: SetupMachine, carried: Path, tmp_path: Path):
+    other = SetupMachine(tmp_path / "other")
+    assert "--pool-name b activate" in other.init("--from", carried).stdout
     assert conf(other, "b").read_text() == conf(machine, "b").read_text()
     assert not other.conf.exists()
-    other.run("certs", "install", parcel, "--config", conf(other, "b"))
+    other.run("certs", "install", carried, "--config", conf(other, "b"))
 
 
 @pytest.mark.parametrize("name", ["a", ""])
-def test_it_is_not_installed_under_another_name(parcel: Path, tmp_path: Path, name: str):
-    other = Machine(tmp_path / "other")
-    refusal = other.init("--pool-name", name, "--from", parcel, code=1).stderr
+def test_it_is_not_installed_under_another_name(carried: Path, tmp_path: Path, name: str):
+    other = SetupMachine(tmp_path / "other")
+    refusal = other.init("--pool-name", name, "--from", carried, code=1).stderr
     assert "is for the pool b" in refusal
     assert not other.root.exists()
 
 
 @pytest.mark.ci
-def test_a_later_machine_refuses_what_its_own_pools_have(machine: Machine, parcel, tmp_path):
-    other, members = Machine(tmp_path / "other"), pool(machine, "b").members
+def test_a_later_machine_refuses_what_its_own_pools_have(machine: SetupMachine, carried, tmp_path):
+    other, members = SetupMachine(tmp_path / "other"), pool(machine, "b").members
     other.init(*PROGRAM, "--members", ",".join(entry.name for entry in members))
-    refusal = other.init("--from", parcel, code=1).stderr
+    refusal = other.init("--from", carried, code=1).stderr
     assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
 
 
 @pytest.mark.ci
-def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: Machine, parcel: Path):
+def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: SetupMachine, carried: Path):
     """It would install the file as its only pool."""
-    assert json.loads(parcel.read_text())["format"] > 1
+    assert json.loads(carried.read_text())["format"] > 1
     machine.run(
         "--pool-name", "b", "certs", "renew", "--old-format", "--config", conf(machine, "b"), code=1
     )

@@ -21,7 +21,7 @@ OWN = "[Service]\nUser=root\nEnvironment=ARGS=\nExecStart=/bin/queued $ARGS\nNic
 CONF = "HAD_CONTROLLEE = Q\nQ = /bin/queued\nQ_ENVIRONMENT = OLD=1\n"
 
 
-class Host:
+class SystemdHost:
     def __init__(self, root: Path) -> None:
         self.root, self.conf = root, root / "etc/hadelect/hadelect.conf"
         self.recipe = Recipe("/bin/queued")
@@ -48,7 +48,7 @@ class Host:
         assert all(map(str.isprintable, commands))
         subprocess.run(["sh", "-ec", "\n".join(commands).replace(RELOAD, ":")], check=True)
 
-    def obey(self) -> Advice:
+    def follow_advice(self) -> Advice:
         (advice,) = self.advice()
         self.type(advice.step.commands)
         assert not self.advice()
@@ -59,8 +59,8 @@ class Host:
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Host:
-    return Host(tmp_path.resolve())
+def host(tmp_path: Path) -> SystemdHost:
+    return SystemdHost(tmp_path.resolve())
 
 
 @pytest.mark.parametrize(
@@ -84,61 +84,61 @@ def host(tmp_path: Path) -> Host:
         ("run/systemd/generator/p.service", "Requires=queued.service", []),
     ],
 )
-def test_the_commands_remove_only_the_dependency(host: Host, file, lines, left):
+def test_the_commands_remove_only_the_dependency(host: SystemdHost, file, lines, left):
     (host.root / LOCAL / "alias.service").symlink_to(host.root / PACKAGED / "queued.service")
     path = host.write(file, f"[Unit]\n{lines}\nAfter=queued.service\n")
     before = path.read_bytes()
-    assert "p.service" in host.obey().step.text
+    assert "p.service" in host.follow_advice().step.text
     assert host.settings("p.service") == [*left, "After=queued.service"]
     assert (path.read_bytes() == before) == (not file.startswith("etc"))
 
 
-def test_units_that_the_mask_does_not_harm_are_not_named(host: Host):
+def test_units_that_the_mask_does_not_harm_are_not_named(host: SystemdHost):
     host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n#Requires=queued.service\n")
     host.write(f"{PACKAGED}/b.service", "[Unit]\nRequires=queued.service\n")
     (host.root / LOCAL / "b.service").symlink_to("/dev/null")
     assert not host.advice()
 
 
-def test_a_unit_that_wants_a_local_unit_would_start_a_second_scheduler(host: Host):
+def test_a_unit_that_wants_a_local_unit_would_start_a_second_scheduler(host: SystemdHost):
     host.write(f"{LOCAL}/queued.service", OWN)
     host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n")
-    assert host.obey().is_required
+    assert host.follow_advice().is_required
 
 
-def test_variables_and_the_user_reach_only_the_scheduler(host: Host):
+def test_variables_and_the_user_reach_only_the_scheduler(host: SystemdHost):
     own = host.write("etc/hadelect/config.d/zz.conf", "Q_ENVIRONMENT = MINE=1")
     host.drop_in(
         "[Service]\nEnvironment=GONE=1\nEnvironment=\n"
         'Environment=LD_PRELOAD=/a.so "B=it\'s $(X) \\\\n #1"\nUser=nobody\n'
     )
-    assert host.obey().is_required
+    assert host.follow_advice().is_required
     wanted = {"MINE": "1", "LD_PRELOAD": "/a.so", "B": "it's $(X) \\n #1"}
     assert (dict(host.spec.environment), host.spec.user) == (wanted, "nobody")
     assert list(own.parent.iterdir()) == [own]
     assert not host.settings()
 
 
-def test_what_could_harm_hadelect_is_only_named(host: Host):
+def test_what_could_harm_hadelect_is_only_named(host: SystemdHost):
     host.write("etc/proxy", "https_proxy=http://user:word@proxy\n")
     host.drop_in(
         "[Unit]\nRequiresMountsFor=/a\n[Service]\nExecStart=\nExecStart=/bin/queued -v\n"
         "PrivateTmp=yes\nMemoryMax=1G\nEnvironmentFile=/etc/proxy\nEnvironment=H=%H\nRestart=always"
     )
-    advice = host.obey()
+    advice = host.follow_advice()
     for name in ("RequiresMountsFor", "Q_ARGS", "PrivateTmp", "MemoryMax", "/etc/proxy", "=H"):
         assert name in advice.step.text
     assert not advice.is_required
     assert not host.settings()
 
 
-def test_a_needed_unit_is_wanted_by_the_unit_of_this_pool(host: Host):
+def test_a_needed_unit_is_wanted_by_the_unit_of_this_pool(host: SystemdHost):
     host.write("etc/secrets", "TOKEN=word\n")
     host.drop_in("[Unit]\nBindsTo=db.service\n[Service]\nEnvironmentFile=/etc/secrets\n")
     (host.root / LOCAL / "queued.service").symlink_to("/dev/null")
     pool_name.choose("b")
     try:
-        advice = host.obey()
+        advice = host.follow_advice()
     finally:
         pool_name.choose("")
     assert advice.is_required
@@ -147,45 +147,45 @@ def test_a_needed_unit_is_wanted_by_the_unit_of_this_pool(host: Host):
     assert (host.settings("hadelect-had@b.service"), host.settings()) == (wanted, [])
 
 
-def test_a_local_unit_without_a_packaged_one_is_no_cause_to_refuse(host: Host):
+def test_a_local_unit_without_a_packaged_one_is_no_cause_to_refuse(host: SystemdHost):
     (host.root / PACKAGED / "queued.service").unlink()
     host.write(f"{LOCAL}/queued.service", f"[Unit]\nRequires=network.target\n{OWN}")
-    assert not host.obey().is_required
+    assert not host.follow_advice().is_required
 
 
-def test_of_a_unit_that_stays_only_the_settings_are_lost(host: Host):
+def test_of_a_unit_that_stays_only_the_settings_are_lost(host: SystemdHost):
     host.recipe.unit, host.recipe.staying_unit = "", "queued"
     host.write(f"{LOCAL}/a.service", "[Unit]\nRequires=queued.service\n")
     host.drop_in("[Unit]\nRequires=db.service\n[Service]\nLimitNOFILE=99999\n")
-    host.obey()
+    host.follow_advice()
     assert host.settings() == ["LimitNOFILE=99999"]
 
 
-def test_a_known_scheduler_keeps_the_variables_of_its_packaged_unit(host: Host):
+def test_a_known_scheduler_keeps_the_variables_of_its_packaged_unit(host: SystemdHost):
     host.write(f"{PACKAGED}/queued.service", f"{OWN}EnvironmentFile=-/etc/sysconfig/queued\n")
     assert not host.advice()
     host.write("etc/sysconfig/queued", "TZ=UTC\n")
-    assert host.obey().is_required
+    assert host.follow_advice().is_required
     assert host.settings() == ["EnvironmentFile=-/etc/sysconfig/queued"]
 
 
-def unknown_program(host: Host, lines: str) -> None:
+def unknown_program(host: SystemdHost, lines: str) -> None:
     host.recipe.example = ""
     host.write(f"{PACKAGED}/queued.service", f"[Service]\nExecStart=/bin/queued $ARGS\n{lines}\n")
 
 
 @pytest.mark.parametrize("unit", ["queued", ""], ids=["named", "found by its command"])
-def test_an_unknown_program_keeps_the_settings_of_its_packaged_unit(host: Host, unit):
+def test_an_unknown_program_keeps_the_settings_of_its_packaged_unit(host: SystemdHost, unit):
     unknown_program(host, "User=nobody\nEnvironment=DATA=%S/%p")
     host.recipe.unit = unit
-    assert host.obey().is_required
+    assert host.follow_advice().is_required
     assert (dict(host.spec.environment)["DATA"], host.spec.user) == ("/var/lib/queued", "nobody")
 
 
-def test_a_file_of_variables_still_overrides_the_units_default(host: Host):
+def test_a_file_of_variables_still_overrides_the_units_default(host: SystemdHost):
     unknown_program(host, "Environment=DATA=/usual\nEnvironmentFile=-/etc/default/%p")
     host.write("etc/default/queued", "DATA=/site\n")
-    assert host.obey().is_required
+    assert host.follow_advice().is_required
     assert "DATA" not in dict(host.spec.environment)
     assert host.settings() == ["EnvironmentFile=-/etc/default/queued"]
 
@@ -201,7 +201,7 @@ def test_a_file_of_variables_still_overrides_the_units_default(host: Host):
         ("ProtectSystem=full", False),
     ],
 )
-def test_a_setting_that_may_choose_the_files_needs_a_decision(host: Host, line, is_required):
+def test_a_setting_that_may_choose_the_files_needs_a_decision(host: SystemdHost, line, is_required):
     unknown_program(host, line)
     (advice,) = host.advice()
     host.type(advice.step.commands)
@@ -210,13 +210,13 @@ def test_a_setting_that_may_choose_the_files_needs_a_decision(host: Host, line, 
     assert not host.advice()
 
 
-def test_a_unit_with_only_the_same_command_needs_no_step(host: Host):
+def test_a_unit_with_only_the_same_command_needs_no_step(host: SystemdHost):
     unknown_program(host, "Restart=always")
     assert not host.advice()
 
 
 @pytest.mark.parametrize("line", ["Environment=ARGS=--other", "Type=oneshot"])
-def test_another_use_of_the_program_is_not_taken_for_its_unit(host: Host, line):
+def test_another_use_of_the_program_is_not_taken_for_its_unit(host: SystemdHost, line):
     unknown_program(host, f"User=nobody\n{line}")
     host.recipe.unit = ""
     assert not host.advice()

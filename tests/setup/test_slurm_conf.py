@@ -20,7 +20,7 @@ from hadelect.schedulers.slurm import conflicts, installation, state_directory
 from hadelect.schedulers.slurm.conf import SlurmConf
 from hadelect.schedulers.table import advice_on, program_of, recipe_for
 from hadelect.setup.pool import settings_in
-from tests.setup.conftest import Machine
+from tests.setup.conftest import SetupMachine
 
 NAMES = {
     "cm1": "127.0.0.1",
@@ -36,10 +36,10 @@ TIMEOUTS = "MessageTimeout=30\nUnkillableStepTimeout=150"
 READY = f"{MOVING}\n{TIMEOUTS}"
 
 
-class Slurm:
+class SlurmInstallation:
     """A Slurm under a prefix of its own."""
 
-    def __init__(self, prefix: Path, machine: Machine) -> None:
+    def __init__(self, prefix: Path, machine: SetupMachine) -> None:
         self.prefix, self.machine = prefix, machine
         self.conf, self.state = prefix / "etc/slurm.conf", prefix / "state"
         for name in ("etc/conf.d", "sbin", "bin", "state"):
@@ -65,7 +65,7 @@ class Slurm:
         config = load(self.machine.conf)
         return list(program_of(config.controllee).conflicts(config))
 
-    def obey(self, steps: list[Instruction]) -> None:
+    def follow_advice(self, steps: list[Instruction]) -> None:
         """Remove the lines that the steps name by their numbers, and add those that they print."""
         gone = {int(number) for step in steps for number in re.findall(r"line (\d+)\)", step.text)}
         lines = enumerate(self.conf.read_text().splitlines(), start=1)
@@ -78,7 +78,9 @@ def pasted(steps: list[Instruction]) -> list[str]:
 
 
 @pytest.fixture
-def slurm(tmp_path: Path, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Slurm:
+def slurm(
+    tmp_path: Path, machine: SetupMachine, monkeypatch: pytest.MonkeyPatch
+) -> SlurmInstallation:
     def resolve(host: str, port: object, *_: object, **__: object) -> list[tuple]:
         if host.lower() not in NAMES and not host[0].isdigit():
             raise socket.gaierror
@@ -94,7 +96,7 @@ def slurm(tmp_path: Path, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.delenv("SLURM_CONF", raising=False)
     monkeypatch.setenv("PATH", f"{tmp_path}/slurm/sbin:{os.environ['PATH']}")
     (tmp_path / "stale.conf").write_text("ClusterName=stale\n")
-    return Slurm(tmp_path / "slurm", machine)
+    return SlurmInstallation(tmp_path / "slurm", machine)
 
 
 # --- Reading ---
@@ -116,7 +118,7 @@ def slurm(tmp_path: Path, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> 
         ("Include conf.d/b.conf\nInclude conf.d/b.conf\n", "/beside slurm.conf"),
     ],
 )
-def test_values_are_read_as_slurm_reads_them(slurm: Slurm, text: str, value: str):
+def test_values_are_read_as_slurm_reads_them(slurm: SlurmInstallation, text: str, value: str):
     (slurm.prefix / "etc/conf.d/conf.d").mkdir()
     for name, content in {
         "demo.conf": "include conf.d/b.conf",
@@ -149,7 +151,9 @@ def test_values_are_read_as_slurm_reads_them(slurm: Slurm, text: str, value: str
         (b"Include %c.conf\nClusterName=c\n", "put ClusterName before"),
     ],
 )
-def test_a_damaged_file_is_refused_with_its_name(slurm: Slurm, content: bytes, cause: str):
+def test_a_damaged_file_is_refused_with_its_name(
+    slurm: SlurmInstallation, content: bytes, cause: str
+):
     slurm.conf.write_bytes(content)
     refusal = slurm.init(code=1)
     assert cause in refusal
@@ -157,7 +161,9 @@ def test_a_damaged_file_is_refused_with_its_name(slurm: Slurm, content: bytes, c
     assert not slurm.machine.root.exists()
 
 
-def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(slurm: Slurm, monkeypatch):
+def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(
+    slurm: SlurmInstallation, monkeypatch
+):
     os.truncate(slurm.conf, 1 << 32)
     assert f"{slurm.conf} is too large" in slurm.init(code=1)
     os.mkfifo(slurm.conf.with_name("pipe"))
@@ -173,7 +179,7 @@ def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(slurm: Slurm,
 
 @pytest.mark.ci
 @pytest.mark.parametrize("piece", ["a", " ", "a ", "\\\\", "\\\n", 'a="', "a=b ", "\\ "])
-def test_a_long_line_is_read_at_once(slurm: Slurm, piece: str):
+def test_a_long_line_is_read_at_once(slurm: SlurmInstallation, piece: str):
     """If the time were quadratic, this test would reach its limit."""
     slurm.write(f"x{piece * 200_000}x")
     assert SlurmConf(slurm.conf).values["clustername"] == "Demo"
@@ -183,7 +189,7 @@ def test_a_long_line_is_read_at_once(slurm: Slurm, piece: str):
 
 
 @pytest.mark.ci
-def test_its_own_prefix_wins_over_a_stale_file(slurm: Slurm):
+def test_its_own_prefix_wins_over_a_stale_file(slurm: SlurmInstallation):
     slurm.init()
     given = dict(load(slurm.machine.conf).controllee.environment)
     assert given["SLURM_CONF"] == str(slurm.conf)
@@ -191,7 +197,7 @@ def test_its_own_prefix_wins_over_a_stale_file(slurm: Slurm):
 
 
 @pytest.mark.ci
-def test_the_library_knows_where_slurm_conf_is(slurm: Slurm):
+def test_the_library_knows_where_slurm_conf_is(slurm: SlurmInstallation):
     elsewhere = slurm.prefix / "it's $(here); 100%/slurm.conf"
     for directory in (elsewhere.parent, slurm.prefix / "lib64/slurm"):
         directory.mkdir(parents=True)
@@ -203,7 +209,7 @@ def test_the_library_knows_where_slurm_conf_is(slurm: Slurm):
 
 
 @pytest.mark.ci
-def test_the_options_and_variables_of_the_unit(slurm: Slurm, tmp_path: Path):
+def test_the_options_and_variables_of_the_unit(slurm: SlurmInstallation, tmp_path: Path):
     other = slurm.conf.rename(tmp_path / "other.conf")
     (tmp_path / "default").write_text(
         f"#SLURMCTLD_OPTIONS=-R\nSLURMCTLD_OPTIONS=\"-Dvc --systemd -L '/a b' \\\n-i\"\n"
@@ -244,7 +250,7 @@ def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path,
         ("cm1", "cm1,cm2", f"{MOVING}\nSlurmctldHost=cm2", "cm1,cm2"),
     ],
 )
-def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...]):
+def test_the_line_has_host_names(slurm: SlurmInstallation, monkeypatch, case: tuple[str, ...]):
     host, members, present, names = case
     monkeypatch.setattr(socket, "gethostname", lambda: host)
     slurm.write(present)
@@ -253,7 +259,7 @@ def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...
     assert pasted(steps) == lines == pasted(slurm.ask("clients"))
     assert lines[0] in printed
     assert "not known as a head node" not in printed
-    slurm.obey(steps)
+    slurm.follow_advice(steps)
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
     assert pasted(slurm.ask("clients")) == lines
 
@@ -271,7 +277,7 @@ def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...
         f"{MOVING}\nCommunicationParameters=NoInAddrAny",
     ],
 )
-def test_what_works_is_not_refused(slurm: Slurm, text: str):
+def test_what_works_is_not_refused(slurm: SlurmInstallation, text: str):
     slurm.write(text)
     assert "MessageTimeout=30" in slurm.init()
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
@@ -291,15 +297,17 @@ def test_what_works_is_not_refused(slurm: Slurm, text: str):
         ("SlurmctldPrimaryOnProg=add-address", []),
     ],
 )
-def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, instead: list[str]):
+def test_a_line_in_the_way_is_named_with_its_place(
+    slurm: SlurmInstallation, line: str, instead: list[str]
+):
     slurm.conf.with_name("add-address").write_text("ip address add 10.0.0.100/24 dev eth0\n")
     slurm.write(f"{READY}\n{line}")
     named = f"`{line}` ({slurm.conf}, line 6)"
     assert named in slurm.init()
-    assert named in slurm.machine.warned()
+    assert named in slurm.machine.config_warnings()
     steps = slurm.ask("required_changes")
     assert pasted(steps) == instead
-    slurm.obey(steps)
+    slurm.follow_advice(steps)
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
@@ -320,7 +328,7 @@ def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, inst
         ("JobCompType=jobcomp/filetxt", "JobCompLoc"),
     ],
 )
-def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words: str):
+def test_advice_refuses_nothing_and_is_no_warning(slurm: SlurmInstallation, line: str, words: str):
     slurm.conf.with_name("slurm.key").touch()
     slurm.write(f"{READY}\n{line}")
     assert words in slurm.init()
@@ -334,7 +342,7 @@ def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words
     ("line", "words"),
     [("SlurmUser=nosuchuser", "Make the user"), ("AuthType=auth/slurm", "slurm.key")],
 )
-def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
+def test_a_new_head_node_lacks_something(slurm: SlurmInstallation, line: str, words: str):
     slurm.write(f"{READY}\n{line}")
     slurm.init()
     (step,) = slurm.ask("required_changes")
@@ -342,7 +350,7 @@ def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
 
 
 @pytest.mark.ci
-def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
+def test_each_line_goes_into_the_file_that_sets_it(slurm: SlurmInstallation):
     hosts, times = slurm.conf.with_name("hosts.conf"), slurm.conf.with_name("times.conf")
     hosts.write_text("SlurmctldHost=cm1\n")
     times.write_text("MessageTimeout=10\n")
@@ -362,7 +370,9 @@ def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
 
 
 @pytest.mark.parametrize("question", ["clients", "clients_without_pool"])
-def test_configless_machines_skip_the_step_about_slurm_conf(slurm: Slurm, question: str):
+def test_configless_machines_skip_the_step_about_slurm_conf(
+    slurm: SlurmInstallation, question: str
+):
     slurm.write(f"{READY}\nSlurmctldParameters=enable_configless")
     slurm.init()
     fetch, edit, *_ = slurm.ask(question)
@@ -370,14 +380,14 @@ def test_configless_machines_skip_the_step_about_slurm_conf(slurm: Slurm, questi
     assert edit.text.startswith("Skip this step on configless machines.")
 
 
-def test_an_ipv6_address_must_be_enabled(slurm: Slurm):
+def test_an_ipv6_address_must_be_enabled(slurm: SlurmInstallation):
     slurm.write("CommunicationParameters=block_null_hash")
     steps = list(conflicts.required_edits(SlurmConf(slurm.conf), ip_address("fd00::100")))
     assert pasted(steps) == ["CommunicationParameters=block_null_hash,EnableIPv6"]
 
 
 @pytest.mark.ci
-def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: Slurm):
+def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: SlurmInstallation):
     slurm.init()
     for text, words in (("SlurmctldHost=cm2", MOVING), ("oops", "line 6"), ("Include x", "line 6")):
         slurm.write(f"{READY}\n{text}")
@@ -387,7 +397,7 @@ def test_check_config_names_a_backup_line_and_a_damaged_file(slurm: Slurm):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("state_is", ["local", "shared"])
-def test_a_controller_that_is_no_member_is_stopped(slurm: Slurm, state_is: str):
+def test_a_controller_that_is_no_member_is_stopped(slurm: SlurmInstallation, state_is: str):
     slurm.write("SlurmctldHost=old(10.77.0.9)\nSlurmctldHost=spare\nSlurmctldHost=cm2")
     printed = slurm.init(state_is=state_is)
     stopped = re.findall(r"ssh (\S+) 'systemctl disable --now slurmctld'", printed)
@@ -400,7 +410,9 @@ def test_a_controller_that_is_no_member_is_stopped(slurm: Slurm, state_is: str):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("other", ["slurmd/", "cred_state", "SlurmdLogFile"])
-def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypatch, other: str):
+def test_the_printed_steps_move_the_state(
+    slurm: SlurmInstallation, tmp_path: Path, monkeypatch, other: str
+):
     monkeypatch.setattr(state_directory, "NEW_PLACE", str(tmp_path / "new"))
     (tmp_path / "new").mkdir()
     (slurm.state / "hash.3/job.3").mkdir(parents=True)
@@ -447,25 +459,25 @@ def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypa
         ("ControlMachine=cm1", "local", False),
     ],
 )
-def test_the_way_back(slurm: Slurm, text: str, state_is: str, is_hindered: bool):
+def test_the_way_back(slurm: SlurmInstallation, text: str, state_is: str, is_hindered: bool):
     slurm.init(state_is=state_is)
     slurm.write(text)
     steps = slurm.ask("required_changes_without_pool")
     assert bool(steps) == is_hindered
-    slurm.obey(steps)
+    slurm.follow_advice(steps)
     assert not slurm.ask("required_changes_without_pool")
     lines = pasted(slurm.ask("clients_without_pool"))
     assert re.fullmatch(r"SlurmctldHost=cm1(\(cm1-ib\))?", lines[0])
 
 
 @pytest.mark.ci
-def test_the_way_back_names_the_address_of_this_member(slurm: Slurm):
+def test_the_way_back_names_the_address_of_this_member(slurm: SlurmInstallation):
     slurm.init("cm1-ib,cm2-ib")
     assert pasted(slurm.ask("required_changes_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
 
 
 @pytest.mark.ci
-def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
+def test_the_way_back_reads_the_file_of_the_unit(slurm: SlurmInstallation):
     """Without a service address, hadelect's slurmctld has a file that names only this machine."""
     slurm.init()
     slurm.write("SlurmctldHost=cm1")
@@ -480,7 +492,9 @@ def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("line", ["SlurmctldHost=cm2(10.0.0.100)", "SlurmctldHost=old"])
-def test_the_steps_also_fit_a_head_node_that_joins_a_running_pool(slurm: Slurm, line: str):
+def test_the_steps_also_fit_a_head_node_that_joins_a_running_pool(
+    slurm: SlurmInstallation, line: str
+):
     slurm.init()
     slurm.write(line)
     texts = [step.text for step in slurm.ask("preparations") + slurm.ask("clients")]

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.ci
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "google-chrome"))), None)
 PICTURES = os.environ.get("HADELECT_PICTURES")
-PATIENT = 120_000  # Milliseconds; a busy machine is no failure.
+TIMEOUT_MS = 120_000  # Milliseconds; a busy machine is no failure.
 A, B, C = "cm1.example.org:51450", "cm2.example.org:51450", "cm3.example.org:51450"
 POOL = (A, B, C)
 
@@ -50,7 +50,7 @@ def browser() -> Iterator[Any]:
     if CHROMIUM is None:
         pytest.skip("needs chromium, which `make test-ci` installs")
     with api().sync_playwright() as playwright:
-        running = playwright.chromium.launch(executable_path=CHROMIUM, timeout=PATIENT)
+        running = playwright.chromium.launch(executable_path=CHROMIUM, timeout=TIMEOUT_MS)
         yield running
         running.close()
 
@@ -59,7 +59,7 @@ Open = Callable[..., Any]
 
 
 @pytest.fixture
-def look(browser: Any, request: pytest.FixtureRequest) -> Iterator[Open]:
+def open_page(browser: Any, request: pytest.FixtureRequest) -> Iterator[Open]:
     """Opens the page of a server; afterwards no script has failed or was refused."""
     complaints: list[str] = []
     contexts = []
@@ -67,7 +67,7 @@ def look(browser: Any, request: pytest.FixtureRequest) -> Iterator[Open]:
     def opened(server: HttpServer, width: int = 1280, **options: Any) -> Any:
         size = {"width": width, "height": 800}
         context = browser.new_context(viewport=size, locale="en-GB", **options)
-        context.set_default_timeout(PATIENT)
+        context.set_default_timeout(TIMEOUT_MS)
         contexts.append(context)
         page = context.new_page()
         page.on("pageerror", lambda error: complaints.append(str(error)))
@@ -138,7 +138,7 @@ def period(name: str, since: str | None, until: str | None = None, **why: str) -
     return {"member": name, "since": since, "until": until, "until_is_exact": True, **told}
 
 
-def past(*leaders: dict[str, Any], **more: Any) -> dict[str, Any]:
+def timeline_of(*leaders: dict[str, Any], **more: Any) -> dict[str, Any]:
     return {
         "from": ago(days=1),
         "until": ago(),
@@ -149,8 +149,8 @@ def past(*leaders: dict[str, Any], **more: Any) -> dict[str, Any]:
     }
 
 
-def day() -> dict[str, Any]:
-    return past(
+def eventful_timeline() -> dict[str, Any]:
+    return timeline_of(
         period(A, None, ago(hours=15, seconds=0.04)),
         period(
             B, ago(hours=15), ago(hours=9), cause="handover", because="new kernel", operator="marie"
@@ -180,7 +180,7 @@ def day() -> dict[str, Any]:
     )
 
 
-def well() -> dict[str, Any]:
+def healthy_status() -> dict[str, Any]:
     return status(
         row(A, replica=copy("66.4012", 0.4)),
         leader(B, replica=copy("66.4012", 0.0)),
@@ -204,7 +204,7 @@ def serve() -> Iterator[Serve]:
             status=lambda: says,
             page=lambda: "pool <physics>\n",
             metrics=lambda: b"",
-            web=WebView(explain=lambda: why, timeline=lambda: timeline or day()),
+            web=WebView(explain=lambda: why, timeline=lambda: timeline or eventful_timeline()),
         )
         running.append(HttpServer(("127.0.0.1", 0), replace(view, **more)))
         return running[-1]
@@ -214,70 +214,78 @@ def serve() -> Iterator[Serve]:
         server.close()
 
 
-def has(page: Any, where: str, *texts: str) -> None:
+def wait_for_text(page: Any, where: str, *texts: str) -> None:
     for text in texts:
-        api().expect(page.locator(where)).to_contain_text(text, timeout=PATIENT)
+        api().expect(page.locator(where)).to_contain_text(text, timeout=TIMEOUT_MS)
 
 
 @pytest.mark.parametrize("options", few_first([{}, {"color_scheme": "dark"}, {"width": 390}], 1))
-def test_a_pool_that_is_well(look: Open, serve: Serve, options: dict[str, Any]) -> None:
+def test_a_pool_that_is_well(open_page: Open, serve: Serve, options: dict[str, Any]) -> None:
     """Who leads since when, every member with its state and copy, and the last day."""
-    page = look(serve(well()), **options)
-    has(page, "h1", "cm2 leads")
-    has(page, "header", "(3 h ", "NEGOTIATOR runs")
-    has(page, "#members", "leads", "stands by", "66.3990, 42 s behind", "without a leader")
-    has(page, "#changes", "cm2 takes over from cm1", "the leader crashed")
-    has(page, "#changes", "planned by marie: new kernel", "reload: HAD_LOG (marie)")
+    page = open_page(serve(healthy_status()), **options)
+    wait_for_text(page, "h1", "cm2 leads")
+    wait_for_text(page, "header", "(3 h ", "NEGOTIATOR runs")
+    wait_for_text(
+        page, "#members", "leads", "stands by", "66.3990, 42 s behind", "without a leader"
+    )
+    wait_for_text(page, "#changes", "cm2 takes over from cm1", "the leader crashed")
+    wait_for_text(page, "#changes", "planned by marie: new kernel", "reload: HAD_LOG (marie)")
     assert page.locator("#links").is_hidden()
     width = page.evaluate("document.documentElement.scrollWidth - innerWidth")
     assert width <= 0, "it can be moved sideways"
 
 
 @pytest.mark.parametrize("options", few_first([{}, {"width": 390, "color_scheme": "dark"}], 1))
-def test_nobody_leads(look: Open, serve: Serve, options: dict[str, Any]) -> None:
+def test_nobody_leads(open_page: Open, serve: Serve, options: dict[str, Any]) -> None:
     """It says so, and what to do."""
     gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
     rows = (row(A, **gone), row(B, **gone), row(C, drained=True, hears=[]))
     warning = "no leader: no member that is reachable is fit and undrained"
-    told = past(*day()["leaders"][:-1], period(B, ago(hours=3), ago(seconds=754)))
+    told = timeline_of(
+        *eventful_timeline()["leaders"][:-1], period(B, ago(hours=3), ago(seconds=754))
+    )
     why = {
         "member": C,
         "lines": [{"text": "hears 1 of 3 voters: 2 must agree", "holds_back": True}],
     }
     web = WebView(explain=lambda: why, timeline=lambda: told)
-    page = look(serve(status(*rows, warnings=[warning], agreed={"number": 1}), web=web), **options)
-    has(page, "h1", "Nobody leads")
-    has(page, "#todo", "cm1 is unreachable", "cm2 is unreachable", "systemctl start hadelect-had")
-    has(page, "#todo", "hadelect undrain cm3", "cm3: hears 1 of 3", "hadelect explain")
-    has(page, "#members", "no answer for 13 min", "nobody")
+    page = open_page(
+        serve(status(*rows, warnings=[warning], agreed={"number": 1}), web=web), **options
+    )
+    wait_for_text(page, "h1", "Nobody leads")
+    wait_for_text(
+        page, "#todo", "cm1 is unreachable", "cm2 is unreachable", "systemctl start hadelect-had"
+    )
+    wait_for_text(page, "#todo", "hadelect undrain cm3", "cm3: hears 1 of 3", "hadelect explain")
+    wait_for_text(page, "#members", "no answer for 13 min", "nobody")
 
 
-def test_a_cut_link(look: Open, serve: Serve) -> None:
+def test_a_cut_link(open_page: Open, serve: Serve) -> None:
     """A small graph and a sentence, also for a link that works one way only."""
     one_way = status(row(A, hears=[B]), leader(B), row(C))
-    page = look(serve(one_way))
-    has(page, "#links", "cm1 does not hear cm3")
+    page = open_page(serve(one_way))
+    wait_for_text(page, "#links", "cm1 does not hear cm3")
     assert page.locator("#links line.cut").count() == 1
     unreached = row(A, reachable=False, role="UNREACHABLE", hears=[])
-    page = look(serve(status(unreached, leader(B), row(C, hears=[B]))))
-    has(page, "#links", "cm1 and cm3 do not hear each other")
-    has(page, "#members", "cm3 does not hear it, cm2 does")
+    page = open_page(serve(status(unreached, leader(B), row(C, hears=[B]))))
+    wait_for_text(page, "#links", "cm1 and cm3 do not hear each other")
+    wait_for_text(page, "#members", "cm3 does not hear it, cm2 does")
 
 
-def test_a_warning_about_a_copy(look: Open, serve: Serve) -> None:
+def test_a_warning_about_a_copy(open_page: Open, serve: Serve) -> None:
     """The page is not green, and names the member. An unknown lag is not shown as a year."""
     warned = row(A)
     warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
-    page = look(serve(status(warned, leader(B), row(C))))
-    has(page, "#todo", "cm1: mend it")
-    has(page, "#members", "7.4, lag unknown")
+    page = open_page(serve(status(warned, leader(B), row(C))))
+    wait_for_text(page, "#todo", "cm1: mend it")
+    wait_for_text(page, "#members", "7.4, lag unknown")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
-def test_a_degraded_pool_is_amber(look: Open, serve: Serve) -> None:
-    page = look(serve(status(row(A, drained=True, mute=True), leader(B), row(C))))
-    has(page, "#members", "drained · no vote")
-    has(page, "header", "cm2 leads, but the pool is degraded", "cm1 is drained")
+def test_a_degraded_pool_is_amber(open_page: Open, serve: Serve) -> None:
+    page = open_page(serve(status(row(A, drained=True, mute=True), leader(B), row(C))))
+    wait_for_text(page, "#members", "drained · no vote")
+    wait_for_text(page, "header", "cm2 leads, but the pool is degraded", "cm1 is drained")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
@@ -302,33 +310,35 @@ def real_status(state: Any, **rules: Any) -> StatusReply:
     return status_of(replace(facts, notices=(*facts.notices, away)), {}, state, standby_state.NOW)
 
 
-def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
+def test_each_fault_is_shown_once(open_page: Open, serve: Serve) -> None:
     """The status has most faults twice: as a fault, and in a warning or in a member's row."""
     alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
     own = Replica(
         problem="the disk is full", warnings=(alarm,), unreachable=((standby_state.A, "cut"),)
     )
     state = standby_state.replicating(own, Replica(problem="the daemon hangs"))
-    page = look(serve(status_dict(real_status(state)), past()))
-    has(page, "h1", "degraded")
+    page = open_page(serve(status_dict(real_status(state)), timeline_of()))
+    wait_for_text(page, "h1", "degraded")
     text = shown(page)
     for words in ("no route", "saved copy 7.4", "disk is full", "daemon hangs", "reach no standby"):
         assert text.count(words) == 1, words
     assert text.count("cannot talk") == 1
     assert "hadelect state forget 7.4" in page.locator("#todo code").all_inner_texts()
-    has(page, "#warnings", standby_state.FACTS.notices[0].text)
+    wait_for_text(page, "#warnings", standby_state.FACTS.notices[0].text)
 
 
-def test_a_pause_is_shown_once_and_hides_no_other_fault(look: Open, serve: Serve) -> None:
+def test_a_pause_is_shown_once_and_hides_no_other_fault(open_page: Open, serve: Serve) -> None:
     hold = Hold(
         standby_state.A, is_pause=True, because="new switches (ann)", since=1_790_000_000, until=0
     )
-    page = look(serve(status_dict(real_status(standby_state.follower(), hold=hold)), past()))
-    has(page, "#todo", "hadelect resume", "cm3 is unreachable")
+    page = open_page(
+        serve(status_dict(real_status(standby_state.follower(), hold=hold)), timeline_of())
+    )
+    wait_for_text(page, "#todo", "hadelect resume", "cm3 is unreachable")
     assert shown(page).count("new switches") == 1
 
 
-def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
+def test_since_when_the_pool_is_degraded(open_page: Open, serve: Serve) -> None:
     """Each fault has its own time, or the page says that it does not know the beginning."""
     away = row(A, role="UNREACHABLE", reachable=False, last_heard_seconds=754.0)
 
@@ -342,109 +352,111 @@ def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
     order = entry_for(Emit(Role.PASSIVE, 7, logged(Kind.DRAINED, because="a disk")), drained_at, C)
     history = ReadHistory((json.dumps({**order, "operator": "ann"}),))
     changes = timeline_dict({C: history}, None, datetime.now(UTC).timestamp())["changes"]
-    page = look(serve(says, past(period(B, ago(hours=5)), changes=changes)))
-    has(page, "#todo li:nth-child(1)", "since ", "(13 min)")
-    has(page, "#todo li:nth-child(2)", f"since {at(page, drained_at)} (2 h")
-    has(page, "#todo li:nth-child(3)", "beginning not known")
+    page = open_page(serve(says, timeline_of(period(B, ago(hours=5)), changes=changes)))
+    wait_for_text(page, "#todo li:nth-child(1)", "since ", "(13 min)")
+    wait_for_text(page, "#todo li:nth-child(2)", f"since {at(page, drained_at)} (2 h")
+    wait_for_text(page, "#todo li:nth-child(3)", "beginning not known")
     assert "since" not in page.locator("#more").inner_text(), "that is the leader's time"
     says.update(with_alarms("an alarm of 4 s", "a new fault"))
-    has(page, "#todo li:nth-child(4)", "a new fault", "since ")
-    has(page, "#todo li:nth-child(3)", "4 s", "beginning not known")
+    wait_for_text(page, "#todo li:nth-child(4)", "a new fault", "since ")
+    wait_for_text(page, "#todo li:nth-child(3)", "4 s", "beginning not known")
 
 
-def test_since_when_nobody_leads(look: Open, serve: Serve) -> None:
+def test_since_when_nobody_leads(open_page: Open, serve: Serve) -> None:
     """The drain is named once, although the status and the explanation both have it."""
     gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
     nobody = {"kind": "KIND_NOBODY_FIT", "text": "no leader: nobody is fit", "member": ""}
     rows = (row(A, **gone), row(B, **gone), row(C, drained=True, hears=[]))
     says, end = status(*rows, warnings=[nobody["text"]], tagged=[nobody]), ago(seconds=754)
     line = {"topic": "drained", "text": "drained until `hadelect undrain`", "holds_back": True}
-    told = past({**period(B, ago(hours=3), end), "until_is_exact": False})
+    told = timeline_of({**period(B, ago(hours=3), end), "until_is_exact": False})
     web = WebView(explain=lambda: {"member": C, "lines": [line]}, timeline=lambda: told)
-    page = look(serve(says, web=web))
-    has(page, "#more", f"since {at(page, end)} or earlier (at least 13 min)")
+    page = open_page(serve(says, web=web))
+    wait_for_text(page, "#more", f"since {at(page, end)} or earlier (at least 13 min)")
     assert shown(page).count("undrain") == 1
     assert page.locator("#warnings").is_hidden()
-    has(look(serve(says, past())), "#more", "beginning not known")
+    wait_for_text(open_page(serve(says, timeline_of())), "#more", "beginning not known")
 
 
-def test_a_leader_that_only_others_reach(look: Open, serve: Serve) -> None:
+def test_a_leader_that_only_others_reach(open_page: Open, serve: Serve) -> None:
     """This member knows nothing of the scheduler, so it does not say that none runs."""
     away = row(B, role="UNREACHABLE", reachable=False)
-    page = look(serve(status(row(A), away, row(C), leader=B)))
-    has(page, "h1", "cm2 leads, say the other members")
+    page = open_page(serve(status(row(A), away, row(C), leader=B)))
+    wait_for_text(page, "h1", "cm2 leads, say the other members")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
-def test_the_timeline_of_a_young_pool(look: Open, serve: Serve) -> None:
+def test_the_timeline_of_a_young_pool(open_page: Open, serve: Serve) -> None:
     """Two leaders within ten minutes share the width of the lanes."""
-    young = past(period(A, ago(minutes=10), ago(minutes=5)), period(B, ago(minutes=5)))
-    page = look(serve(well(), young))
+    young = timeline_of(period(A, ago(minutes=10), ago(minutes=5)), period(B, ago(minutes=5)))
+    page = open_page(serve(healthy_status(), young))
     page.locator("#hours span").first.wait_for()
     lane = page.locator(".lane").first
     share = lane.locator("i").bounding_box()["width"] / lane.bounding_box()["width"]
     assert 0.4 < share < 0.5
 
 
-def test_trouble(look: Open, serve: Serve) -> None:
+def test_trouble(open_page: Open, serve: Serve) -> None:
     """A leader whose scheduler does not run, and two leaders, are not shown as well."""
-    page = look(serve(status(row(A), leader(B, state="stop_failed"), row(C))))
-    has(page, "header", "cm2 leads", "NEGOTIATOR does not run", "It cannot be killed")
+    page = open_page(serve(status(row(A), leader(B, state="stop_failed"), row(C))))
+    wait_for_text(page, "header", "cm2 leads", "NEGOTIATOR does not run", "It cannot be killed")
     assert page.locator("html").get_attribute("data-state") == "bad"
-    page = look(serve(status(leader(A), leader(B), row(C))))
-    has(page, "h1", "cm1 and cm2 lead at the same time")
+    page = open_page(serve(status(leader(A), leader(B), row(C))))
+    wait_for_text(page, "h1", "cm1 and cm2 lead at the same time")
     assert page.locator("html").get_attribute("data-state") == "bad"
 
 
-def test_the_copy_of_a_dead_machine_has_no_age(look: Open, serve: Serve) -> None:
+def test_the_copy_of_a_dead_machine_has_no_age(open_page: Open, serve: Serve) -> None:
     """Nobody knows what it has now."""
     dead = row(A, role="UNREACHABLE", reachable=False, replica=copy("66.4012", 0.4))
-    page = look(serve(status(dead, leader(B), row(C))))
-    has(page, "#members", "its copy of the state was 66.4012")
+    page = open_page(serve(status(dead, leader(B), row(C))))
+    wait_for_text(page, "#members", "its copy of the state was 66.4012")
 
 
-def test_a_member_that_answers_no_more(look: Open, serve: Serve) -> None:
+def test_a_member_that_answers_no_more(open_page: Open, serve: Serve) -> None:
     """The page does not show old news as new, and says where else to look."""
     for more in ({}, {"alive": lambda: False}):  # The process is gone; its loop hangs.
         beats = [True]
-        server = serve(well(), **({"alive": lambda beats=beats: beats[0]} if more else {}))
-        page = look(server)
-        has(page, "h1", "cm2 leads")
+        server = serve(
+            healthy_status(), **({"alive": lambda beats=beats: beats[0]} if more else {})
+        )
+        page = open_page(server)
+        wait_for_text(page, "h1", "cm2 leads")
         if more:
             beats[0] = False
         else:
             page.route("**/*", lambda route: route.abort())
         page.clock.fast_forward(200_000)
-        has(page, "h1", "No answer from cm3")
-        has(page, "header", "3 min", "Who leads is not known here", "Ask another member")
+        wait_for_text(page, "h1", "No answer from cm3")
+        wait_for_text(page, "header", "3 min", "Who leads is not known here", "Ask another member")
         assert page.locator("html").get_attribute("data-state") == "old"
         assert page.locator("#todo a").first.get_attribute("href").startswith("http://cm1.example")
 
 
-def test_text_stays_text(look: Open, serve: Serve) -> None:
+def test_text_stays_text(open_page: Open, serve: Serve) -> None:
     """What users, members and programs wrote is shown as it is."""
     name, evil = "<script>alert(1)</script>", "<img src=x onerror=alert(1)>"
     broken = copy("7.4", 0.0, f"{evil} `{evil}`")
     unfit = row(name, unfit_because=f"unfit {evil}", fit=False, replica=broken)
     rows = (unfit, leader(B, hears=[name]))
-    told = past(
+    told = timeline_of(
         period(name, ago(hours=2), ago(hours=1), cause=evil, because=evil, operator=evil),
         period(B, ago(hours=1)),
         changes=[{"time": ago(hours=1), "member": name, "because": evil, "operator": evil}],
         missing=[{"member": name, "because": evil}],
     )
     says = status(*rows, pool=evil, warnings=[f"warned {evil}"], promise=evil, answered_by=name)
-    page = look(serve(says, told, page=lambda: f"</pre></noscript>{evil}\n"))
+    page = open_page(serve(says, told, page=lambda: f"</pre></noscript>{evil}\n"))
     for where in ("#pool", "#todo", "#members", "#warnings", "#changes", "#source"):
-        has(page, where, evil)
+        wait_for_text(page, where, evil)
     for where in ("#members", "#changes", "#source"):
-        has(page, where, name)
-    has(page, "#members code", evil)
+        wait_for_text(page, where, name)
+    wait_for_text(page, "#members code", evil)
     assert page.locator("script").count() == 1
     assert page.locator("img").count() == 0
 
 
-def test_without_scripts(look: Open, serve: Serve) -> None:
+def test_without_scripts(open_page: Open, serve: Serve) -> None:
     """The text that curl gets."""
-    page = look(serve(well()), java_script_enabled=False)
-    has(page, "pre", "pool <physics>")
+    page = open_page(serve(healthy_status()), java_script_enabled=False)
+    wait_for_text(page, "pre", "pool <physics>")

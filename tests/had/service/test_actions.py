@@ -13,15 +13,15 @@ from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.service import actions
 from hadelect.had.service.actions import ActionDeps, ServiceActions
 from hadelect.state_dir.ledger import Ledger
-from tests.schedulers.slurm_head_node import CONF, Head
-from tests.schedulers.slurm_state import State
+from tests.schedulers.slurm_head_node import CONF, SlurmHeadNode
+from tests.schedulers.slurm_state import SlurmState
 from tests.waiting import async_wait_until
 
 
 class Leader:
     def __init__(self, home, service=None):
         if service is None:
-            self.state, head = State(home), Head(home / "head")
+            self.state, head = SlurmState(home), SlurmHeadNode(home / "head")
             head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
             service = head.service
         self.heard, self._ran, self.term = [], [], Term(64)

@@ -5,7 +5,7 @@ import pytest
 from hadelect.core.vocabulary import ActionKind, Term
 from tests.configs import replicating
 from tests.had.service.test_actions import Leader
-from tests.schedulers.condor_head_node import Head
+from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
 
 pytestmark = pytest.mark.ci
@@ -15,7 +15,7 @@ REMOVED = f"{SUBMITTED}103 1.0 JobStatus 3\n"
 
 def head_node(home, queue):
     home.mkdir(exist_ok=True)
-    head = Head(home, "schedd", ("condor_schedd",))
+    head = CondorHeadNode(home, "schedd", ("condor_schedd",))
     head.config = replicating(head.config)
     (home / "job_queue.log").write_text(queue)
     return Leader(home, head.service)
