@@ -25,9 +25,8 @@ from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, 
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.status.status_json import status_dict
 from tests.certificates import certify
-from tests.had.members import LONG, Running, addresses, config_of, led, pool_of
-from tests.had.test_member import get, unix
-from tests.net.test_tls import spoiled
+from tests.had.members import LONG, Running, addresses, config_of, get, led, pool_of, unix
+from tests.net.bad_certificates import spoiled
 from tests.waiting import async_wait_until
 
 

@@ -11,7 +11,7 @@ from hadelect.cli.main import cli
 from hadelect.core.events import Drain, Persisted, Tick
 from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import Millis
-from tests.had.telemetry.test_recorder import Life
+from tests.had.telemetry.recorded_core import Life
 
 
 @pytest.fixture

@@ -52,7 +52,7 @@ from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
-from tests.formats.test_record_files import BOOT, CHANGING, MARK, MARKED, VOTERS
+from tests.formats.samples import BOOT, CHANGING, MARK, MARKED, VOTERS
 from tests.replication.machines import Member
 from tests.waiting import async_wait_until
 

@@ -7,9 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 
-from hadelect.cli.main import cli
 from hadelect.core import member, record
 from hadelect.core.events import SupervisorReady
 from hadelect.core.frozen import replace
@@ -17,16 +15,11 @@ from hadelect.core.record import FORMAT
 from hadelect.core.vocabulary import Millis
 from hadelect.had.telemetry import recorder
 from tests.core.member import rules_of
-from tests.had.telemetry.test_recorder import Life
+from tests.formats.samples import typed
+from tests.had.telemetry.recorded_core import Life
 
 SAMPLE = Path(__file__).with_name("flight-2.jsonl.gz")
 Change = Callable[[dict[str, Any]], None]
-
-
-def typed(*words: str) -> tuple[int, str, str]:
-    done = CliRunner().invoke(cli, ["replay", *words])
-    assert done.exception is None or isinstance(done.exception, SystemExit)
-    return done.exit_code, done.stdout, done.stderr
 
 
 def changed(into: Path, change: Change) -> Path:

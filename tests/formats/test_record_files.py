@@ -11,49 +11,24 @@ from unittest.mock import Mock
 
 import pytest
 
-from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
-from hadelect.core.replication.versions import StateMark
-from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.state_dir import record_file
-from hadelect.state_dir.record_codec import FORMAT, Memory, Voters, encode
+from hadelect.state_dir.record_codec import FORMAT, Memory, encode
 from hadelect.state_dir.record_file import RecordFile, StateDirError
 from hadelect.supervisor import double_slot_file, previous_run
 from hadelect.supervisor.spec import ConfigurationError
-
-HERE = Path(__file__).parent
-BOOT = "b0070000-0000-4000-8000-000000000001"
-VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
-NEWEST = Record(
-    serial=7,
-    term=Term(129),
-    vote=Name("cm2:51450"),
-    led=Term(64),
-    drained=True,
-    promised_term=Term(129),
-    promised_to=Name("cm2:51450"),
-    promised_life="beef",
-    promised_hash="cd" * 32,
-    longest_lease_ms=Millis(14000),
-    started_without_record=True,
-    clean=True,
-    promised_until=Millis(123456),
-    embargo_until=Millis(234567),
-)
-OLD = PoolSettings(VOTERS.members[:1], (Name("gone:51450"),), (0, 5), Millis(3000))
-HOLD = Hold(Name("cm1:51450"), True, "a new slurm.conf (alice)", 1_800_000_000, 1_800_007_200)
-NEW = PoolSettings(VOTERS.members, VOTERS.witnesses, (0, 1, 2), Millis(10_000), HOLD)
-CHANGING = PoolConfig(Term(129), 4, NEW, before=OLD)
-AGREED = replace(
+from tests.formats.samples import (
+    AGREED,
+    BOOT,
+    CHANGING,
+    HERE,
+    MARKED,
     NEWEST,
-    config=CHANGING,
-    file_lease_ms=Millis(3000),
-    drained_because="disk swap (alice)",
+    TIMED,
+    VOTERS,
+    opened,
 )
-ASKED = replace(CHANGING, now=replace(NEW, hold=replace(HOLD, asked_at=Millis(345_678))))
-TIMED = replace(AGREED, config=ASKED, held_until=Millis(9_000_000), hold_expired=True)
-MARK = StateMark(Term(64), 1, "0123456789abcdef")
-MARKED = replace(TIMED, mode="majority", mark=MARK, planned_end=Term(64))
+
 REMEDY = r"was written by a newer hadelect \(format 99\): install the release that wrote it"
 
 
@@ -70,12 +45,6 @@ def changed(sample: str, path: Path, *, without: str = "", **fields: object) -> 
     body.pop(without, None)
     double_slot_file.create(str(path), json.dumps(body).encode())
     return path.read_bytes()
-
-
-def opened(directory: Path) -> RecordFile:
-    found = RecordFile(directory, Voters((Name("another:1"),)))
-    found.close(60)
-    return found
 
 
 # --- election.record -----------------------------------------------------------------------------

@@ -27,10 +27,18 @@ from hadelect.state_dir import activation, unfinished_restore
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor.linux import boot_id
-from tests.formats.test_flight_files import typed
-from tests.formats.test_record_files import BOOT, MARKED, VOTERS, opened
-from tests.formats.test_replication_files import unpack
-from tests.formats.test_stream_samples import IDENTITY, A, B, contains
+from tests.formats.samples import (
+    BOOT,
+    IDENTITY,
+    MARKED,
+    VOTERS,
+    A,
+    B,
+    contains,
+    opened,
+    typed,
+    unpack_catalog,
+)
 from tests.replication.machines import Member
 
 SAMPLES = Path(__file__).with_name("0.4.0")
@@ -86,7 +94,7 @@ def test_the_note(state_dir: Path) -> None:
 
 
 def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
-    member, why = Member(unpack("0.4.0/catalog.tar.gz", tmp_path)), stored("why.json")
+    member, why = Member(unpack_catalog("0.4.0/catalog.tar.gz", tmp_path)), stored("why.json")
     with closing(member.store) as store:
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
         (copy,) = store.saved_copies()

@@ -23,9 +23,7 @@ from hadelect.replication.store.backup_file import Backup
 from hadelect.replication.store.named_copy import Tally
 from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.state_dir.ledger import Ledger
-from tests.formats.test_flight_files import typed
-from tests.formats.test_replication_files import unpack
-from tests.formats.test_stream_samples import IDENTITY, A, B, contains
+from tests.formats.samples import IDENTITY, A, B, contains, typed, unpack_catalog
 from tests.replication.machines import Member
 
 SAMPLES = Path(__file__).with_name("0.5.0")
@@ -61,7 +59,7 @@ def test_a_backup() -> None:
 
 
 def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
-    member = Member(unpack("0.5.0/catalog.tar.gz", tmp_path))
+    member = Member(unpack_catalog("0.5.0/catalog.tar.gz", tmp_path))
     with closing(member.store) as store:
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
         (copy,) = store.saved_copies()

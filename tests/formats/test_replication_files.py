@@ -7,7 +7,6 @@ import shutil
 import sqlite3
 import subprocess
 import sys
-import tarfile
 from contextlib import closing
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
 from tests.e2e.releases import RELEASED, unpacked
+from tests.formats.samples import set_catalog_column, unpack_catalog
 from tests.had.members import addresses
 from tests.ports import free_ports
 from tests.processes import completed, configure
@@ -38,21 +38,7 @@ def kept(tmp_path: Path) -> Path:
     """The directory of a member, as the released catalog 3 left it. The paths of STATE_FILE stand
     in it: they are made those of this test.
     """
-    return unpack("catalog-3.tar.gz", tmp_path)
-
-
-def unpack(sample: str, tmp_path: Path) -> Path:
-    with tarfile.open(HERE / sample) as packed:
-        packed.extraction_filter = getattr(tarfile, "tar_filter", None)  # Python 3.11.2 has none.
-        packed.extractall(tmp_path / "member")
-    roots = [str(tmp_path / "member" / name) for name in ("job_queue", "spool")]
-    changed(tmp_path / "member", "roots", json.dumps(roots))
-    return tmp_path / "member"
-
-
-def changed(member: Path, column: str, value: object) -> None:
-    with closing(sqlite3.connect(member / "replication/catalog.sqlite")) as db, db:
-        db.execute(f"UPDATE state SET {column} = ?", (value,))
+    return unpack_catalog("catalog-3.tar.gz", tmp_path)
 
 
 def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
@@ -81,7 +67,7 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
 @pytest.mark.parametrize("value", [None, "x", 7])
 def test_a_damaged_catalog_names_its_remedy(kept: Path, value: object) -> None:
     """A value that no release writes stops the start with a sentence, not with a traceback."""
-    changed(kept, "live", value)
+    set_catalog_column(kept, "live", value)
     with pytest.raises(
         StoreError,
         match="its field `live` has the invalid value .* remove .*/replication: this member",
@@ -104,7 +90,7 @@ def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
     the next number, migrate from the last, and add a sample (README.md).
     """
     Catalog(tmp_path / "new.sqlite", []).close()
-    kept = unpack("catalog-3-origin.tar.gz", tmp_path)
+    kept = unpack_catalog("catalog-3-origin.tar.gz", tmp_path)
 
     def tables(path: Path) -> tuple[int, set[str]]:
         with closing(sqlite3.connect(path)) as db:
@@ -117,7 +103,7 @@ def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
 
 def test_a_newer_catalog_is_refused_and_left_alone(kept: Path) -> None:
     """In words, whatever else has changed in it."""
-    changed(kept, "format", FORMAT + 1)
+    set_catalog_column(kept, "format", FORMAT + 1)
     catalog = kept / "replication/catalog.sqlite"
     with closing(sqlite3.connect(catalog)) as db, db:
         db.execute("ALTER TABLE state DROP COLUMN roots")
@@ -132,7 +118,7 @@ def test_a_newer_catalog_is_refused_and_left_alone(kept: Path) -> None:
 def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
     """As an administrator meets it who went back to an older release: 78, no traceback."""
     if newer == "catalog":
-        changed(kept, "format", FORMAT + 1)
+        set_catalog_column(kept, "format", FORMAT + 1)
     state = kept / "state"
     state.mkdir()
     (kept / "replication").rename(state / "replication")
@@ -162,14 +148,14 @@ def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
 @pytest.mark.parametrize("value", [None, "three", 2])
 def test_a_number_that_no_release_gave_is_refused_in_words(kept: Path, value: object) -> None:
     """No traceback, and the way out."""
-    changed(kept, "format", value)
+    set_catalog_column(kept, "format", value)
     with pytest.raises(StoreError, match="remove"):
         Member(kept)
 
 
 def test_roots_that_cannot_be_read_are_refused_in_words(kept: Path) -> None:
     """As any other damage."""
-    changed(kept, "roots", "junk")
+    set_catalog_column(kept, "roots", "junk")
     with pytest.raises(StoreError, match="if the file is damaged, remove"):
         Member(kept)
 
@@ -237,7 +223,7 @@ def test_a_sample_of_a_reason_is_read(kept: Path) -> None:
 
 
 def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
-    member = Member(unpack("catalog-3-break.tar.gz", tmp_path))
+    member = Member(unpack_catalog("catalog-3-break.tar.gz", tmp_path))
     with closing(member.store) as store:
         edited = Break(Term(1), 2, BreakCause.EDITED)
         assert [one.lineage.last_break for one in store.versions()] == [edited, edited, None]
@@ -247,7 +233,7 @@ def test_a_sample_of_a_catalog_with_a_break_opens_whole(tmp_path: Path) -> None:
 
 
 def test_a_sample_of_a_catalog_with_the_id_of_its_state_opens_whole(tmp_path: Path) -> None:
-    member = Member(unpack("catalog-3-origin.tar.gz", tmp_path))
+    member = Member(unpack_catalog("catalog-3-origin.tar.gz", tmp_path))
     with closing(member.store) as store:
         origins = [one.lineage.origin for one in store.versions()]
         assert origins == [Origin("0123456789abcdef", Term(1)), None]

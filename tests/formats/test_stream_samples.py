@@ -14,7 +14,6 @@ from google.protobuf.json_format import MessageToDict
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import BreakCause, as_break
-from hadelect.core.vocabulary import Arbitration, Identity, Name
 from hadelect.net.transport import StreamEnded
 from hadelect.net.wire import Wire
 from hadelect.pb import election_pb2, replication_pb2
@@ -30,12 +29,11 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
+from tests.formats.samples import IDENTITY, A, B, contains
 from tests.replication.daemons import Running, pool
 from tests.waiting import async_wait_until
 
 HERE = Path(__file__).parent
-A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
-IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 KEY = Seal("pool", b"0123456789abcdef")  # Of make_samples.py.
 LIVES = bytes(range(16)), bytes(range(16, 32))
 UNKNOWN = b"\xc0\x3e\x01"  # Field 1000 is 1.
@@ -50,15 +48,6 @@ def replication_sample() -> dict[str, bytes]:
 
 
 ELECTION = sample("election-stream-1.json")
-
-
-def contains(new: Any, old: Any) -> bool:
-    """All that was said before is said now, besides what may have come since."""
-    if isinstance(old, dict):
-        return isinstance(new, dict) and all(
-            name in new and contains(new[name], value) for name, value in old.items()
-        )
-    return bool(new == old)
 
 
 @pytest.mark.parametrize("kind", ELECTION)

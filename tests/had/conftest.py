@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.had.had import Had
+from tests.had.had_process import Had
 
 
 @pytest.fixture

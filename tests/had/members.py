@@ -6,11 +6,15 @@ one is a process of its own and has tests of its own.
 
 import asyncio
 import hashlib
+import http.client
 import secrets
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
+
+import grpc
+import grpc.aio
 
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
@@ -255,3 +259,25 @@ def taken(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
         if kind is socket.SOCK_STREAM:
             sock.listen()
         yield int(sock.getsockname()[1])
+
+
+def unix(running: Running) -> grpc.aio.Channel:
+    options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
+    return grpc.aio.insecure_channel(f"unix:{running.config.control_socket}", options=options)
+
+
+def tcp(running: Running) -> grpc.aio.Channel:
+    options = (("grpc.use_local_subchannel_pool", 1),)
+    return grpc.aio.insecure_channel(running.name, options=options)
+
+
+async def get(running: Running, path: str) -> tuple[int, str]:
+    def ask() -> tuple[int, str]:
+        link = http.client.HTTPConnection("127.0.0.1", running.member.http_port, timeout=30)
+        link.request("GET", path)
+        answer = link.getresponse()
+        text = answer.read().decode()
+        link.close()
+        return answer.status, text
+
+    return await asyncio.to_thread(ask)

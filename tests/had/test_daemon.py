@@ -20,7 +20,7 @@ from hadelect.supervisor import child_process, packets
 from hadelect.system import exits
 from tests import needs
 from tests.certificates import certify
-from tests.had.had import Had
+from tests.had.had_process import Had
 from tests.had.members import led, pool_of
 from tests.processes import children, completed, name_of
 from tests.waiting import async_wait_until

@@ -1,7 +1,6 @@
 """Members that really talk: real gRPC, UDP, Unix sockets, HTTP and files, and the real core."""
 
 import asyncio
-import http.client
 import json
 import random
 import socket
@@ -31,32 +30,10 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.configs import replicating
-from tests.had.members import DEADLINE, Running, agreed, led, pool_of
+from tests.had.members import DEADLINE, Running, agreed, get, led, pool_of, tcp, unix
 from tests.waiting import async_wait_until
 
 DICE = random.Random(51450)
-
-
-def unix(running: Running) -> grpc.aio.Channel:
-    options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
-    return grpc.aio.insecure_channel(f"unix:{running.config.control_socket}", options=options)
-
-
-def tcp(running: Running) -> grpc.aio.Channel:
-    options = (("grpc.use_local_subchannel_pool", 1),)
-    return grpc.aio.insecure_channel(running.name, options=options)
-
-
-async def get(running: Running, path: str) -> tuple[int, str]:
-    def ask() -> tuple[int, str]:
-        link = http.client.HTTPConnection("127.0.0.1", running.member.http_port, timeout=30)
-        link.request("GET", path)
-        answer = link.getresponse()
-        text = answer.read().decode()
-        link.close()
-        return answer.status, text
-
-    return await asyncio.to_thread(ask)
 
 
 @pytest.mark.ci

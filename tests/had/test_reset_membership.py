@@ -11,7 +11,7 @@ from hadelect.core.vocabulary import Name, Term
 from hadelect.state_dir.record_codec import decode
 from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
-from tests.had.had import Had
+from tests.had.had_process import Had
 from tests.ports import free_ports
 from tests.processes import children, completed
 from tests.waiting import async_wait_until

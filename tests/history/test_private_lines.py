@@ -28,8 +28,7 @@ from hadelect.history.history_file import (
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.certificates import certify
-from tests.had.members import DEADLINE, Running, led, pool_of
-from tests.had.test_member import get, unix
+from tests.had.members import DEADLINE, Running, get, led, pool_of, unix
 from tests.processes import configure
 from tests.waiting import async_wait_until
 

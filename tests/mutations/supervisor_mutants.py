@@ -18,7 +18,7 @@ KEEPER = (
         "        self._tree.is_orphan = True\n        self._send_death_notice()\n"
         "        self._kill(self._tree)\n",
         "a peer starts beside a tree that hangs in the kernel",
-        test("supervisor/test_stuck.py::test_daemon_killed"),
+        test("supervisor/test_unkillable_scheduler.py::test_daemon_killed"),
     ),
     Mutant(
         "the service address outlives its daemon",
@@ -44,7 +44,7 @@ KEEPER = (
         '        if tree and tree.kill_loop:\n            return "the previous',
         '        if tree and not tree:\n            return "the previous',
         "two on one host",
-        test("supervisor/test_stuck.py::test_asked_stop"),
+        test("supervisor/test_unkillable_scheduler.py::test_asked_stop"),
     ),
     Mutant(
         "a start after its deadline",
@@ -62,7 +62,7 @@ KEEPER = (
         "            self._terms.release(term)\n"
         "            self._report_released(term, because)\n",
         "peers start while the controllee still stops",
-        test("supervisor/test_stuck.py::test_asked_stop"),
+        test("supervisor/test_unkillable_scheduler.py::test_asked_stop"),
     ),
     Mutant(
         "nobody but the init holds the deadline",
@@ -70,7 +70,7 @@ KEEPER = (
         "        self._loop.at(tree.deadline + _GUARD_MS, check)\n",
         "        self._loop.at(tree.deadline + 60_000, check)\n",
         "daemon and init frozen: the tree runs on",
-        test("supervisor/test_daemon_lives.py::test_frozen_daemon_and_init"),
+        test("supervisor/test_daemon_failures.py::test_frozen_daemon_and_init"),
     ),
     Mutant(
         "what an earlier life left is not looked for",
@@ -165,7 +165,7 @@ INIT = (
         "        self._deadline = self._loop.at(at_ms, self._on_deadline)\n",
         "        self._deadline = self._loop.at(at_ms + 60_000, self._on_deadline)\n",
         "authority is over, the tree lives",
-        test("supervisor/test_daemon_lives.py::test_frozen_daemon_and_supervisor"),
+        test("supervisor/test_daemon_failures.py::test_frozen_daemon_and_supervisor"),
     ),
     Mutant(
         "an extend is acknowledged, not obeyed",
@@ -247,7 +247,7 @@ DAEMON = (
         "            return min(self.end_due, ",
         "            return max(self.end_due, ",
         "a frozen supervisor is noticed when it is too late",
-        test("supervisor/test_daemon_lives.py::test_frozen_supervisor_and_init"),
+        test("supervisor/test_daemon_failures.py::test_frozen_supervisor_and_init"),
     ),
     Mutant(
         "who wakes first takes the others for dead",
@@ -272,7 +272,7 @@ DAEMON = (
         "        self._stop_watching()\n",
         "        self._stop_watching()\n",
         "it starts what the daemon has reported as dead",
-        test("supervisor/test_daemon_lives.py::test_start_at_a_frozen_supervisor"),
+        test("supervisor/test_daemon_failures.py::test_start_at_a_frozen_supervisor"),
     ),
     Mutant(
         "the daemon says STOPPED without a look",
@@ -281,7 +281,7 @@ DAEMON = (
         "        if self._fence:\n            return self._on_killed(because)\n"
         "        if self._fence is None:\n",
         "it resigns beside a living tree",
-        test("supervisor/test_daemon_lives.py::test_frozen_supervisor_and_init"),
+        test("supervisor/test_daemon_failures.py::test_frozen_supervisor_and_init"),
     ),
 )
 

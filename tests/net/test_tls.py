@@ -1,8 +1,6 @@
 """Members with mutual TLS, with real certificates."""
 
 import asyncio
-import os
-import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -26,8 +24,8 @@ from hadelect.replication.daemon import daemon
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating
-from tests.had.members import Running, addresses, config_of, led, pool_of
-from tests.had.test_member import unix
+from tests.had.members import Running, addresses, config_of, led, pool_of, unix
+from tests.net.bad_certificates import CURVE, spoiled
 from tests.waiting import async_wait_until
 
 
@@ -156,29 +154,6 @@ async def test_each_port_takes_a_renewed_certificate_once(tmp_path, monkeypatch)
             assert configurations.call_count == len(ports)
     finally:
         await server.stop(0)
-
-
-def encrypted(tls: TlsSpec) -> TlsSpec:
-    key = tls.key.with_name("encrypted.key")
-    words = f"pkcs8 -topk8 -in {tls.key} -passout pass:secret -out {key}"
-    subprocess.run(["openssl", *words.split()], check=True, capture_output=True)
-    return replace(tls, key=key)
-
-
-CURVE = "ec -pkeyopt ec_paramgen_curve:"  # A kind of key, as `openssl req` takes it.
-SPOILED: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
-    (lambda _, home: certify(home, "IP:127.0.0.1", days=-1), "has expired; this machine's clock"),
-    (lambda _, home: certify(home, "IP:127.0.0.1", days=9, first=1), "is not yet valid; this mach"),
-    (lambda _, home: certify(home, "DNS:cm9.example"), "it is for cm9.example, members expect 127"),
-    (lambda tls, home: replace(certify(home, "DNS:cm9.example"), cert=tls.cert), "mismatch"),
-    (lambda _, home: certify(home, "IP:127.0.0.1", key=f"{CURVE}P-224"), "use ECDSA keys on"),
-    (lambda tls, _: encrypted(tls), "unencrypted"),
-    (lambda tls, home: replace(tls, key=home / "missing"), "No such file"),
-    (lambda tls, _: replace(tls, cert=Path(os.devnull)), "HAD_TLS_CERT"),
-    (lambda tls, _: replace(tls, ca=Path(os.devnull)), "HAD_TLS_CA: it holds no certificate"),
-    (lambda tls, _: replace(tls, ca=tls.cert), "unable to get"),
-]
-spoiled = pytest.mark.parametrize(("spoil", "words"), SPOILED)
 
 
 @pytest.mark.full

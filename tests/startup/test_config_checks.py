@@ -19,7 +19,7 @@ from tests.certificates import certify
 from tests.mounting import bound
 from tests.ports import free_ports
 from tests.processes import command_line, completed, configure
-from tests.startup.test_startup_checks import led_once, put_away
+from tests.startup.prepared_members import led_once, put_away
 
 
 class Machine:

@@ -8,27 +8,19 @@ import pytest
 
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Address, LogSpec, TlsSpec
-from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Term
 from hadelect.had.member import Member, MemberDeps
 from hadelect.net import ports
 from hadelect.net.ports import ANY, ListenAddress, PortError, place_of
 from hadelect.startup.arguments import Arguments, UsageError, parse
-from hadelect.startup.startup_checks import Prepared, prepare
+from hadelect.startup.startup_checks import prepare
 from hadelect.state_dir import record_file
 from hadelect.state_dir.membership import member_key, reset
 from hadelect.state_dir.record_file import LastWrite
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.linux import Notifier
 from tests.had.members import addresses, config_of, taken
-
-
-def put_away(prepared: Prepared) -> None:
-    prepared.store.close(60)
-    prepared.udp.close()
-    prepared.log.close()
-    prepared.history.close()
+from tests.startup.prepared_members import led_once, put_away
 
 
 def test_everything_wrong_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -127,13 +119,6 @@ async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: P
     if member._http is not None:
         member._http.close()
     put_away(prepared)
-
-
-def led_once(prepared: Prepared) -> Prepared:
-    """Others may rely on its list from now on."""
-    record = Record(term=Term(64), vote=prepared.rules.me, led=Term(64))
-    prepared.store.persist(record, lambda *_: None)
-    return prepared
 
 
 def test_the_list_in_force_outlives_the_configuration(tmp_path: Path) -> None:

@@ -4,8 +4,8 @@ from pathlib import Path
 import pytest
 
 from tests import needs
+from tests.supervisor.external_harness import GUARDS, Pair, pair
 from tests.supervisor.harness import Had
-from tests.supervisor.outside import GUARDS, Pair, pair
 
 
 @pytest.fixture

@@ -27,6 +27,8 @@ PIDFD_GETFD = 438  # On every architecture; see pidfd_getfd(2).
 FAR_MS = 600_000  # A deadline that no test lives to see.
 NAMESPACE = pytest.param("namespace", marks=needs.NAMESPACE_FENCE.mark)
 CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
+# How many processes each of these kinds of controllee.py has.
+TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 2}
 
 Said = dict[str, Any]
 

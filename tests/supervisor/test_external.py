@@ -7,9 +7,9 @@ import signal
 import pytest
 
 from tests import needs
+from tests.supervisor.external_harness import Pair, count
 from tests.supervisor.harness import FAR_MS
 from tests.supervisor.other_manager import ask
-from tests.supervisor.outside import Pair
 from tests.waiting import wait_until
 
 # What does not depend on the sure way to kill: the other one is for `make test-all`.
@@ -18,10 +18,6 @@ kill_first = pytest.mark.parametrize(
     ["kill", pytest.param("unit", marks=[needs.CGROUP.mark, pytest.mark.full])],
     indirect=True,
 )
-
-
-def count(two: Pair, word: str) -> int:
-    return sum(line.startswith(f"{word} ") for line in two.outside.asked())
 
 
 @pytest.mark.ci

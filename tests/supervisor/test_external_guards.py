@@ -12,8 +12,8 @@ import pytest
 from hadelect.supervisor.linux import boottime_ms
 from tests.processes import frozen, script
 from tests.stalled_files import stalled
+from tests.supervisor.external_harness import Pair
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had
-from tests.supervisor.outside import Pair
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full

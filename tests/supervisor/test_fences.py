@@ -22,11 +22,11 @@ from tests.supervisor.harness import (
     HERE,
     NAMESPACE,
     PATIENCE_S,
+    TREES,
     Had,
     is_alive,
     unread,
 )
-from tests.supervisor.test_whole_tree import TREES
 from tests.waiting import wait_until
 
 fall_backs = pytest.mark.parametrize("kind", [CGROUP, "subreaper"])

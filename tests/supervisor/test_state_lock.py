@@ -13,8 +13,8 @@ import pytest
 from hadelect.supervisor import state_lock
 from hadelect.supervisor.linux import boot_id
 from tests import needs
+from tests.supervisor.external_harness import Pair
 from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, Had, is_alive
-from tests.supervisor.outside import Pair
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci

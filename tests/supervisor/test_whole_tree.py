@@ -11,10 +11,8 @@ import pytest
 from hadelect.supervisor.linux import boottime_ms
 from tests import needs
 from tests.seeds import few_first
-from tests.supervisor.harness import Had
+from tests.supervisor.harness import TREES, Had
 from tests.waiting import wait_until
-
-TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 2}
 
 # `make test` tries every kind of tree where the supervisor kills it and where only the kernel is
 # left to do so, and one kind in all other cases: who kills does not know what a tree did to itself.

@@ -18,8 +18,7 @@ from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.system.clock import stamp, stamp_at
 from tests.certificates import certify
-from tests.had.members import led, pool_of
-from tests.had.test_member import get, unix
+from tests.had.members import get, led, pool_of, unix
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 from tests.simulator.world import World

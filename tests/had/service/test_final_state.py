@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.vocabulary import ActionKind, Term
 from tests.configs import replicating
-from tests.had.service.test_actions import Leader
+from tests.had.service.leader_actions import Leader
 from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
 

@@ -20,8 +20,8 @@ from hadelect.had.service.stuck import SAMPLES, Sign
 from hadelect.had.service.watch import WatchDeps
 from hadelect.schedulers.service import QueryResult
 from tests.had.members import StandInSupervisor, led, pool_of
-from tests.had.service.test_stuck_scheduler import running, tell
-from tests.had.service.test_watch import Module, report
+from tests.had.service.hanging_scheduler import running, tell
+from tests.had.service.stand_in_service import Module, report
 from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)

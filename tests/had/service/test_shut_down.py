@@ -7,7 +7,7 @@ import pytest
 from hadelect.core.effects import Run
 from hadelect.core.vocabulary import ActionKind, Cause, Term
 from hadelect.had.service import actions
-from tests.had.service.test_actions import Leader
+from tests.had.service.leader_actions import Leader
 from tests.schedulers.torque_head_node import head_in
 from tests.waiting import async_wait_until
 

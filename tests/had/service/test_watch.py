@@ -16,73 +16,16 @@ from hadelect.had.service.watch import WatchDeps
 from hadelect.pb.control_pb2 import DrainRequest, DrillRequest, RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.schedulers.service import (
-    Counter,
-    LostJob,
     Obstacle,
     QueryResult,
-    Service,
     Severity,
-    StartPlan,
-    Survey,
 )
 from hadelect.startup import start_needs
-from tests.had.members import led, pool_of, slower
-from tests.had.test_member import unix
+from tests.had.members import led, pool_of, slower, unix
+from tests.had.service.stand_in_service import Module, report
 from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
-
-
-class Module(Service):
-    def __init__(self):
-        super().__init__(lambda: None)
-        self.answers, self.left_over, self.next_id = [], "", 100
-        self.clean_ups, self.surveys, self.commands = [], [], ()
-        self.error = self.agrees = None
-        self.release = "old"
-
-    def ask(self, *, leads):
-        return self.answers.pop(0) if self.answers else QueryResult(Outcome.DONE)
-
-    def obstacles(self, *, leads, in_doubt):
-        if self.error:
-            raise self.error
-        return []
-
-    def facts(self, *, leads):
-        return (("release", self.release),)
-
-    def conversion(self, own, leaders):
-        return "it converts" if leaders and own != leaders else ""
-
-    def confirms_counter(self):
-        return self.agrees
-
-    def difference(self, own, leaders, leader):
-        return ""
-
-    def before_stop(self):
-        pass
-
-    def after_stop(self):
-        pass
-
-    def counter(self):
-        return Counter(self.next_id, 0)
-
-    def later_id(self, one, other):
-        return max(one, other)
-
-    def plan_start(self, given, *, is_unplanned):
-        return StartPlan(given)
-
-    def survey(self, loss):
-        self.surveys.append(loss.at)
-        return Survey((LostJob(7, "alice", "/secret", "", "7", state="RUNNING"),), self.commands)
-
-    def clean_up(self, lost_at):
-        self.clean_ups.append(lost_at)
-        return self.left_over
 
 
 @pytest.fixture
@@ -99,10 +42,6 @@ async def leader(module, tmp_path):
         await led([running])
         await async_wait_until(lambda: report(running).ids.next_id == 100)
         yield running
-
-
-def report(running):
-    return running.member.driver.state.service
 
 
 def lose(running, seconds_ago):

@@ -17,8 +17,7 @@ from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, 
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.replication.metrics import Metrics as ReplicationMetrics
 from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
-from tests.had.members import led, pool_of
-from tests.had.test_member import get
+from tests.had.members import get, led, pool_of
 from tests.interface.declared import families
 from tests.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
 

@@ -4,71 +4,30 @@ import gzip
 import os
 import threading
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from hadelect.core import member
-from hadelect.core.effects import Record
-from hadelect.core.events import Event, Persisted, SupervisorReady, Tick
+from hadelect.core.events import Event, Tick
 from hadelect.core.frozen import replace
 from hadelect.core.record import Head, NewRules, RecordLine, Replay, Snapshot, Step
 from hadelect.core.state import Decision, State
-from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Rules
+from hadelect.core.vocabulary import Millis, Rules
 from hadelect.had.telemetry import recorder
 from hadelect.had.telemetry.recorder import (
     Block,
     Flight,
-    FlightRecorder,
-    Ring,
     Unreadable,
     files_in,
 )
+from tests.had.telemetry.recorded_core import RULES, Life
 from tests.waiting import wait_until
-
-RULES = Rules(Name("a:1"), Identity("p", (Name("a:1"),), (), Arbitration.MAJORITY, "X"))
 
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its thread has its time; a hung disk is another matter."""
     monkeypatch.setattr(recorder, "LAST_SECONDS", 60)
-
-
-class Life:
-    """One member's core, watched by a recorder."""
-
-    def __init__(self, directory: Path, max_bytes: int = 1_000_000, core: object = member) -> None:
-        self.directory = directory
-        self.rules = RULES
-        self.core: Any = core
-        self.recorder = FlightRecorder(Ring(directory, max_bytes))
-        self.now = 0
-        found = Record(clean=True)
-        decision = member.boot(RULES, found, True, Millis(0))
-        self.recorder.booted(RULES, found, decision, same_boot=True)
-        self.state = decision.state
-        for event in (Persisted(1), SupervisorReady("0" * 64)):
-            self.feed(event)
-
-    def feed(self, event: Event, after: int = 0) -> None:
-        self.now += after
-        now = Millis(self.now)
-        self.recorder.hears(self.rules, self.state, event, now)
-        decision = self.core.step(self.rules, self.state, event, now)
-        self.recorder.decided(event, decision)
-        self.state = decision.state
-
-    def run(self, ticks: int, every: int = 500) -> None:
-        for _ in range(ticks):
-            self.feed(Tick(Millis(self.now + every)), every)
-            self.feed(Persisted(self.state.record.serial))
-
-    def lines(self) -> list[RecordLine]:
-        return [line for path in files_in(self.directory) for _, line in Flight(path).lines()]
-
-    def written(self, count: int) -> None:
-        wait_until(lambda: self.directory.exists() and len(self.lines()) >= count)
 
 
 def replayed(lines: list[RecordLine]) -> int:

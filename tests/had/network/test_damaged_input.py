@@ -20,7 +20,7 @@ from hadelect.supervisor import death_notice, packets
 from hadelect.system.text import printable
 from hadelect.web.server import HttpServer, HttpView
 from tests.had.damage import SOON, any_bytes, damaged
-from tests.net.test_wire import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of
+from tests.net.message_strategies import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of
 
 # --- the wire ------------------------------------------------------------------------------------
 

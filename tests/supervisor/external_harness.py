@@ -133,3 +133,7 @@ def pair(home: Path, guard: str) -> Iterator[Pair]:
             outside.manners()  # What is left must be able to end.
     finally:
         outside.close()
+
+
+def count(two: Pair, word: str) -> int:
+    return sum(line.startswith(f"{word} ") for line in two.outside.asked())

@@ -21,7 +21,7 @@ from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import SLOT_BYTES, SLOTS, Slot
 from tests.core.member import A, say_alive
 from tests.had.damage import SOON, any_bytes
-from tests.net.test_wire import NAMES
+from tests.net.message_strategies import NAMES
 
 # --- the store -----------------------------------------------------------------------------------
 

@@ -7,9 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from hadelect.supervisor.external import ExternalFence
+from tests.supervisor.external_harness import Pair, count
 from tests.supervisor.other_manager import ask
-from tests.supervisor.outside import Pair
-from tests.supervisor.test_external import count
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full

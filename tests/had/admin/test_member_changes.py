@@ -11,8 +11,7 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.had.admin import commands
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.had.members import LONG, Running, addresses, agreed, led, pool_of
-from tests.had.test_member import unix
+from tests.had.members import LONG, Running, addresses, agreed, led, pool_of, unix
 from tests.test_reload import asked, written
 from tests.waiting import async_wait_until
 
