@@ -25,8 +25,17 @@ from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, 
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.status.status_json import status_dict
 from tests.certificates import certify
-from tests.had.members import LONG, Running, addresses, config_of, get, led, pool_of, unix
-from tests.net.bad_certificates import spoiled
+from tests.had.members import (
+    LONG_LEASE,
+    RunningMember,
+    addresses,
+    config_of,
+    http_get,
+    pool_of,
+    unix_channel,
+    wait_for_stable_leader,
+)
+from tests.net.bad_certificates import each_bad_certificate
 from tests.waiting import async_wait_until
 
 
@@ -37,18 +46,18 @@ def written(config: Config, **texts: str) -> Config:
     return replace(config, values=tuple((n, texts.get(n, before.get(n, ""))) for n in names))
 
 
-async def asked(running: Running) -> ReloadReply:
-    async with unix(running) as channel:
+async def asked(running: RunningMember) -> ReloadReply:
+    async with unix_channel(running) as channel:
         reply: ReloadReply = await ControlStub(channel).Reload(ReloadRequest(operator="alice"))
     return reply
 
 
-def facts(running: Running) -> tuple[Any, ...]:
+def facts(running: RunningMember) -> tuple[Any, ...]:
     state = running.member.driver.state
     return state.role, state.term, state.leader, running.supervisor.running
 
 
-def failed(running: Running) -> float:
+def failed(running: RunningMember) -> float:
     return running.gauge("config_reload_failed")
 
 
@@ -61,7 +70,7 @@ def slower(config: Config) -> Config:
 async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
     """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
     async with pool_of(tmp_path, 3, written) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         before = [facts(running) for running in pool]
         for running in pool:
             running.file = lambda c=running.config: slower(c)  # type: ignore[misc]
@@ -91,7 +100,7 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
 async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
     """Nothing of the file is taken, the reply says every mistake, the metric is raised."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         before = facts(running)
 
         def broken() -> Config:
@@ -136,12 +145,12 @@ async def test_what_must_be_equal_is_refused_as_a_whole(
 ) -> None:
     """Arbitration, pool and scheduler: not even the timing beside them is taken."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         running.file = lambda: replace(change(running.config), lease=9.0)
         reply = await asked(running)
         assert not reply.ok
         assert "undo the change" in reply.problems[0]
-        assert running.member.driver.rules.lease_ms == 1000 * LONG
+        assert running.member.driver.rules.lease_ms == 1000 * LONG_LEASE
 
 
 @pytest.mark.ci
@@ -150,7 +159,7 @@ async def test_too_many_processes_for_a_reload(
 ) -> None:
     """It is refused, and the history has who asked, as for any other reload."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
 
         def start(_: threading.Thread) -> None:
             raise RuntimeError("can't start new thread")
@@ -168,7 +177,7 @@ async def test_too_many_processes_for_a_reload(
 async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
     """The voters' list in force is durable; status says what the file proposes."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         members = (*running.config.members, *addresses(1))
         text = " ".join(member.name for member in members)
         running.file = lambda: replace(written(running.config, HAD_LIST=text), members=members)
@@ -183,7 +192,7 @@ async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
 async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
     """Once the file says what the pool agreed on, nobody is told to change the pool."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         running.file = lambda: written(running.config, HAD_LIST="as the pool agreed")
         assert (await asked(running)).variables[0].outcome == "applied"
         assert not (await asked(running)).variables
@@ -194,7 +203,7 @@ async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
 async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
     """The supervisor is told for the next start; status warns until then."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, argv=("/bin/false",), stop_timeout=7.0)
         texts = {"NEGOTIATOR": "/bin/false", "NEGOTIATOR_STOP_TIMEOUT": "7"}
         running.file = lambda: replace(written(running.config, **texts), controllee=changed)
@@ -211,7 +220,7 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
             "user": None,
         }
         assert any("needs a restart" in words for words in running.member.status().warnings)
-        async with unix(running) as channel:
+        async with unix_channel(running) as channel:
             answer = await ControlStub(channel).Restart(RestartRequest())
         assert answer.ok, answer.text
         assert not any("needs a restart" in words for words in running.member.status().warnings)
@@ -221,7 +230,7 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
 async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path) -> None:
     """A user that does not exist: the running scheduler keeps what it could be started with."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, user="nobody-of-that-name")
         text = {"NEGOTIATOR_USER": "nobody-of-that-name"}
         running.file = lambda: replace(written(running.config, **text), controllee=changed)
@@ -236,7 +245,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     STATUS_INTERVAL of an external scheduler waits for a restart.
     """
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         before, patience = facts(running), running.member.in_force.command_timeout()
         hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
         probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
@@ -278,7 +287,7 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
         return replace(written(config), log=replace(config.log, json=form == "json", debug=True))
 
     async with pool_of(tmp_path, 1, logged) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         secret = {
             "NEGOTIATOR_ENVIRONMENT": "PASSWORD=hunter2",
             "NEGOTIATOR_ARGS": "--password hunter2",
@@ -305,16 +314,18 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
     assert "hunter2" not in "".join(told)
 
 
-async def pages(running: Running) -> str:
+async def pages(running: RunningMember) -> str:
     """What HTTP shows to everybody."""
-    return "".join([(await get(running, path))[1] for path in ("/status.json", "/", "/metrics")])
+    return "".join(
+        [(await http_get(running, path))[1] for path in ("/status.json", "/", "/metrics")]
+    )
 
 
 @pytest.mark.ci
 async def test_the_history_names_who_asked(tmp_path: Path) -> None:
     """Of a reload that was taken and of one that was refused; whatever the name is made of."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         await asked(running)
         running.file = lambda: replace(written(running.config, HAD_POOL="other"), pool="other")
         assert not (await asked(running)).ok
@@ -340,7 +351,7 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
     HAD_DEBUG it says more, until that is taken back.
     """
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         path = running.config.log.path
         assert path is not None
         path.rename(path.with_suffix(".1"))
@@ -379,7 +390,7 @@ async def test_a_file_that_hangs_delays_nothing(
     released = threading.Event()
 
     async with pool_of(tmp_path, 3, written) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         before = facts(leader)
 
         def hangs() -> Config:
@@ -400,7 +411,7 @@ async def test_a_file_that_hangs_delays_nothing(
 async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
     """Whoever asks while one runs shares the next one."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         reads: list[float] = []
 
         def read() -> Config:
@@ -419,7 +430,7 @@ async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
 async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
     """A reload never moves the leader, not by a mistake of ours either."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
 
         def bug() -> Config:
             raise RecursionError("deep")
@@ -434,7 +445,7 @@ async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
 async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
     """Over TCP nobody commands."""
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         async with grpc.aio.insecure_channel(running.name) as channel:
             with pytest.raises(grpc.aio.AioRpcError) as refused:
                 await ControlStub(channel).Reload(ReloadRequest(), timeout=3)
@@ -457,7 +468,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
         return replace(written(config), tls=old)
 
     async with pool_of(tmp_path, 2, tls) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         before = [facts(running) for running in pool]
         peer = leader.member.rules.peers[0]
         session = leader.member.peers.link(peer).session
@@ -482,14 +493,14 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
 
 
 @pytest.mark.full
-@spoiled
+@each_bad_certificate
 async def test_a_certificate_that_peers_would_refuse_is_refused(
     tmp_path: Path, spoil: Callable[..., Any], words: str
 ) -> None:
     """Ended, not begun, for another host, with another key…: the old one goes on."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda c: replace(written(c), tls=tls)) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         before = facts(running)
         ends = running.gauge("certificate_expiry_timestamp_seconds")
         assert ends > time.time() + 3600
@@ -510,7 +521,7 @@ async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> No
     """Another kind of port: the first member that had it would hear nobody, and lead."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, written) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         text = {"HAD_TLS_CERT": str(tls.cert)}
         running.file = lambda: replace(written(running.config, **text), tls=tls)
         reply = await asked(running)
@@ -538,10 +549,10 @@ async def test_a_standby_counts_all_that_agreed_on_a_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It knows the new lease before the others have reported that they know it."""
-    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
-    monkeypatch.setattr(commands, "REPORT_SECONDS", LONG)
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
+    monkeypatch.setattr(commands, "REPORT_SECONDS", LONG_LEASE)
     async with pool_of(tmp_path, 3, written) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: all(one.member.driver.state.record.config for one in pool))
         standby = next(one for one in pool if one is not leader)
         longer = replace(written(standby.config, HAD_LEASE_DURATION="12"), lease=12)

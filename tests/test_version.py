@@ -13,7 +13,7 @@ from hadelect.build import ARCHIVED
 from hadelect.config.model import Config
 from hadelect.had import member
 from tests import needs
-from tests.had.members import led, pool_of
+from tests.had.members import pool_of, wait_for_stable_leader
 from tests.waiting import async_wait_until
 
 ROOT = Path(__file__).parent.parent
@@ -150,7 +150,7 @@ async def test_members_of_different_builds_elect_together(
         return config
 
     async with pool_of(tmp_path, 3, of_the_next_build) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: all(row.reachable for row in leader.member.status().members))
         status = leader.member.status()
         assert len({row.version for row in status.members}) == 3

@@ -10,14 +10,14 @@ import time
 from pathlib import Path
 
 from tests.bench.table import Goal, Row, render, row
-from tests.supervisor.harness import Had
+from tests.supervisor.harness import SupervisorProcess
 from tests.waiting import wait_until
 
 
 def measure(trials: int) -> list[Row]:
     births, notices = zip(*(crash() for _ in range(trials)), strict=True)
-    with tempfile.TemporaryDirectory() as directory, Had(Path(directory)) as had:
-        had.ready(controllee={"argv": ["/bin/sleep", "1000"]})
+    with tempfile.TemporaryDirectory() as directory, SupervisorProcess(Path(directory)) as had:
+        had.configure_and_wait(controllee={"argv": ["/bin/sleep", "1000"]})
         rows = [
             *(row(what, "ms", values) for what, values in commands(had, trials).items()),
             *idle(had, 10.0),
@@ -36,38 +36,38 @@ def measure(trials: int) -> list[Row]:
 
 def crash() -> tuple[float, float]:
     """One life with a tree of five processes: until it is ready, and from its end to the notice."""
-    with tempfile.TemporaryDirectory() as directory, Had(Path(directory)) as had:
-        had.expect("born")
+    with tempfile.TemporaryDirectory() as directory, SupervisorProcess(Path(directory)) as had:
+        had.wait_for("born")
         asked = time.perf_counter()
         had.configure("forks")
-        had.expect("SupervisorReady")
+        had.wait_for("SupervisorReady")
         birth = time.perf_counter() - asked
         had.order("start", term=1, for_ms=30_000)
-        had.expect_up(1)
-        wait_until(lambda: len(had.living()) == 5)
+        had.wait_for_scheduler(1)
+        wait_until(lambda: len(had.scheduler_pids()) == 5)
         killed = time.perf_counter()
         had.kill(had.daemon)
-        had.expect_notice()
+        had.wait_for_notice()
         notice = time.perf_counter() - killed
-        assert not had.living()
+        assert not had.scheduler_pids()
     return birth * 1000, notice * 1000
 
 
-def commands(had: Had, trials: int) -> dict[str, list[float]]:
+def commands(had: SupervisorProcess, trials: int) -> dict[str, list[float]]:
     """As the daemon sees them."""
     starts, stops = [], []
     for trial in range(1000, 1000 + trials):
         had.order("start", term=trial, for_ms=30_000)
-        starts.append(had.expect("ControlleeChanged", state="running")["took_ms"])
+        starts.append(had.wait_for("ControlleeChanged", state="running")["took_ms"])
         had.order("stop", term=trial, kill=True)
-        stops.append(had.expect("ControlleeChanged", state="stopped")["took_ms"])
+        stops.append(had.wait_for("ControlleeChanged", state="stopped")["took_ms"])
     return {"start -> exec'd": starts, "stop (kill) -> verified": stops}
 
 
-def idle(had: Had, seconds: float) -> list[Row]:
+def idle(had: SupervisorProcess, seconds: float) -> list[Row]:
     """A running scheduler, extended ten times a second (the default is twice)."""
     had.order("start", term=10_000, for_ms=30_000)
-    had.expect("ControlleeChanged", state="running")
+    had.wait_for("ControlleeChanged", state="running")
     had.order("keep", term=10_000, for_ms=30_000)
     ours = (had.process.pid, had.init)
     before = sum(map(cpu_ns, ours))

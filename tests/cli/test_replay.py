@@ -11,7 +11,7 @@ from hadelect.cli.main import cli
 from hadelect.core.events import Drain, Persisted, Tick
 from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import Millis
-from tests.had.telemetry.recorded_core import Life
+from tests.had.telemetry.recorded_core import RecordedCore
 
 
 @pytest.fixture
@@ -20,7 +20,7 @@ def flight(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr("hadelect.had.telemetry.recorder.__version__", "1.0")
     monkeypatch.setattr("hadelect.cli.replay.__version__", "1.0")
     monkeypatch.setattr("hadelect.had.telemetry.recorder.LAST_SECONDS", 60)
-    life = Life(tmp_path / "flight")  # It has heard of its disk and its supervisor.
+    life = RecordedCore(tmp_path / "flight")  # It has heard of its disk and its supervisor.
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)
     life.recorder.close()
@@ -47,7 +47,7 @@ def test_the_decisions_in_words(flight: Path) -> None:
 @pytest.mark.usefixtures("named_pool")
 def test_a_record_says_which_pool_wrote_it(flight: Path) -> None:
     """Its decisions may contain advice with that pool's name."""
-    life = Life(flight.with_name("named"))
+    life = RecordedCore(flight.with_name("named"))
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)
     life.feed(Drain(1, drained=True, because="it is the only member"))

@@ -16,7 +16,7 @@ from hadelect.core.vocabulary import Millis
 from hadelect.had.telemetry import recorder
 from tests.core.member import rules_of
 from tests.formats.samples import typed
-from tests.had.telemetry.recorded_core import Life
+from tests.had.telemetry.recorded_core import RecordedCore
 
 SAMPLE = Path(__file__).with_name("flight-2.jsonl.gz")
 Change = Callable[[dict[str, Any]], None]
@@ -123,7 +123,7 @@ def test_a_newer_ring_is_gone_on_with(tmp_path: Path, monkeypatch: pytest.Monkey
     theirs = changed(ring / "00000007.jsonl.gz", newer)
     (ring / "00000008.another").write_text("way to record")
     before = theirs.read_bytes()
-    ours = Life(ring)
+    ours = RecordedCore(ring)
     ours.recorder.close()
     assert theirs.read_bytes() == before
     assert ours.recorder.dropped == 0

@@ -7,7 +7,7 @@ from hadelect.cli.history import HistorySource
 from hadelect.config.model import Config
 from hadelect.history.history_file import Excerpt, History, excerpt
 from hadelect.history.milestones import MemberSource, milestone_of
-from tests.had.members import led, pool_of
+from tests.had.members import pool_of, wait_for_stable_leader
 
 SAMPLE = Path(__file__).with_name("history-1")
 NEWER = json.dumps({"format": 2, "when": 5, "what": ["another", "way", "to", "say", "it"]})
@@ -54,7 +54,7 @@ async def test_a_member_starts_on_a_newer_history(tmp_path: Path) -> None:
         return config
 
     async with pool_of(tmp_path, 1, newer) as pool:
-        member = await led(pool)
+        member = await wait_for_stable_leader(pool)
     lines = (member.config.state_dir / "history").read_text().splitlines()
     assert lines[0] == NEWER
     assert json.loads(lines[1])["because"] == "HAD starts"

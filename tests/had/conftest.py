@@ -3,13 +3,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.had.had_process import Had
+from tests.had.had_process import HadProcess
 
 
 @pytest.fixture
-def had(tmp_path: Path) -> Iterator[Had]:
+def had(tmp_path: Path) -> Iterator[HadProcess]:
     """Not started yet."""
-    had = Had(tmp_path)
+    had = HadProcess(tmp_path)
     yield had
     if had.process is not None and had.process.poll() is None:
         had.process.kill()

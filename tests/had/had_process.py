@@ -9,7 +9,7 @@ from tests.ports import free_ports
 from tests.processes import command_line, configure, our_environment
 
 
-class Had:
+class HadProcess:
     def __init__(self, home: Path) -> None:
         self.home = home
         (self.port,) = free_ports(1)
@@ -32,13 +32,13 @@ class Had:
         configure(self.config, self.settings)
         return command_line("had", "--config", self.config, *arguments)
 
-    def part(self, *module: str) -> list[str]:
+    def module_command(self, *module: str) -> list[str]:
         """What the command line becomes, and what that starts. Writes the configuration."""
         configure(self.config, self.settings)
         return [sys.executable, "-P", "-m", *module, "--config", str(self.config)]
 
     def start(self, **environment: str) -> None:
-        self.run(self.part("hadelect.supervisor", "--"), **environment)
+        self.run(self.module_command("hadelect.supervisor", "--"), **environment)
 
     def run(
         self, command: Sequence[str], pass_fds: Sequence[int] = (), **environment: str
@@ -53,9 +53,9 @@ class Had:
             )
         return self.process
 
-    def says(self, words: str) -> bool:
+    def has_logged(self, words: str) -> bool:
         return words in self.log.read_text()
 
-    def ends(self, within: float = 60) -> int:
+    def wait_for_exit(self, within: float = 60) -> int:
         assert self.process is not None
         return self.process.wait(within)

@@ -38,7 +38,9 @@ from tests.ports import free_ports
 from tests.waiting import async_wait_until
 
 DEADLINE = 30.0
-LONG = 60.0  # A lease that outlasts any pause of this process, in which all members stand still.
+LONG_LEASE = (
+    60.0  # A lease that outlasts any pause of this process, in which all members stand still.
+)
 
 
 def addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
@@ -123,7 +125,7 @@ class StandInSupervisor:
         self.running = effect.to
 
 
-class Running:
+class RunningMember:
     """One member that runs."""
 
     def __init__(self, config: Config, look: Lookup = lookup) -> None:
@@ -156,12 +158,12 @@ class Running:
         self._task = asyncio.create_task(self.member.run())
         self.supervisor.ready()
 
-    def relax(self) -> None:
+    def propose_long_lease(self) -> None:
         """The pool agrees on a long lease."""
-        self.config = replace(self.config, lease=LONG)
+        self.config = replace(self.config, lease=LONG_LEASE)
         in_force = self.member.in_force
-        in_force.config = replace(in_force.config, lease=LONG)
-        driver, lease_ms = self.member.driver, Millis(int(LONG * 1000))
+        in_force.config = replace(in_force.config, lease=LONG_LEASE)
+        driver, lease_ms = self.member.driver, Millis(int(LONG_LEASE * 1000))
         facts = in_force.facts
         in_force.facts = replace(facts, file=replace(facts.file, lease_ms=lease_ms))
         driver.hear(Reloaded(replace(driver.own, lease_ms=lease_ms), "a long lease"))
@@ -189,7 +191,7 @@ class Running:
         lines = self.member._http_view().metrics().decode().splitlines()
         return next(float(one.split()[1]) for one in lines if one.startswith(f"hadelect_{name} "))
 
-    def counted(self, result: str) -> float:
+    def message_count(self, result: str) -> float:
         """Messages of all kinds with that result."""
         samples = next(iter(self.member.metrics.messages.collect())).samples
         return sum(
@@ -202,10 +204,10 @@ class Running:
 @asynccontextmanager
 async def pool_of(
     home: Path, count: int = 3, change: Callable[[Config], Config] = lambda config: config
-) -> AsyncIterator[list[Running]]:
+) -> AsyncIterator[list[RunningMember]]:
     """`count` members that run until the end of the block."""
     members = addresses(count)
-    pool = [Running(change(config_of(me, members, home))) for me in members]
+    pool = [RunningMember(change(config_of(me, members, home))) for me in members]
     try:
         for running in pool:
             await running.start()
@@ -216,7 +218,7 @@ async def pool_of(
             await running.vanish()
 
 
-def leader_of(pool: list[Running]) -> Running | None:
+def leader_of(pool: list[RunningMember]) -> RunningMember | None:
     """The one that leads and whom all others follow; None while they do not agree."""
     leaders = [running for running in pool if running.role is Role.LEADER]
     if len(leaders) != 1:
@@ -225,7 +227,7 @@ def leader_of(pool: list[Running]) -> Running | None:
     return leaders[0] if agreed else None
 
 
-async def agreed(pool: list[Running]) -> Running:
+async def wait_for_leader(pool: list[RunningMember]) -> RunningMember:
     """The leader, once all agree. If this process pauses, another one may lead soon."""
     await async_wait_until(lambda: leader_of(pool))
     leader = leader_of(pool)
@@ -233,26 +235,26 @@ async def agreed(pool: list[Running]) -> Running:
     return leader
 
 
-async def led(pool: list[Running]) -> Running:
+async def wait_for_stable_leader(pool: list[RunningMember]) -> RunningMember:
     """The leader, once all agree; it stays, and its silence would be noticed after a minute."""
-    await agreed(pool)
+    await wait_for_leader(pool)
     for running in pool:
-        running.relax()
-    await async_wait_until(lambda: stays(leader_of(pool)))
-    return await agreed(pool)
+        running.propose_long_lease()
+    await async_wait_until(lambda: has_long_lease(leader_of(pool)))
+    return await wait_for_leader(pool)
 
 
-def stays(leader: Running | None) -> bool:
+def has_long_lease(leader: RunningMember | None) -> bool:
     leading = leader and leader.member.driver.state.leading
-    return bool(leading and leading.authority_until - boottime_ms() > LONG * 500)
+    return bool(leading and leading.authority_until - boottime_ms() > LONG_LEASE * 500)
 
 
-def slower(config: Config) -> Config:
+def with_slow_timing(config: Config) -> Config:
     return replace(config, heartbeat=0.5, lease=3.0, margin=0.5)
 
 
 @contextmanager
-def taken(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
+def occupied_port(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
     """A port that somebody else uses."""
     with closing(socket.socket(type=kind)) as sock:
         sock.bind((ip, 0))
@@ -261,17 +263,17 @@ def taken(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
         yield int(sock.getsockname()[1])
 
 
-def unix(running: Running) -> grpc.aio.Channel:
+def unix_channel(running: RunningMember) -> grpc.aio.Channel:
     options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
     return grpc.aio.insecure_channel(f"unix:{running.config.control_socket}", options=options)
 
 
-def tcp(running: Running) -> grpc.aio.Channel:
+def tcp_channel(running: RunningMember) -> grpc.aio.Channel:
     options = (("grpc.use_local_subchannel_pool", 1),)
     return grpc.aio.insecure_channel(running.name, options=options)
 
 
-async def get(running: Running, path: str) -> tuple[int, str]:
+async def http_get(running: RunningMember, path: str) -> tuple[int, str]:
     def ask() -> tuple[int, str]:
         link = http.client.HTTPConnection("127.0.0.1", running.member.http_port, timeout=30)
         link.request("GET", path)

@@ -6,7 +6,7 @@ import pytest
 
 from hadelect.had import boot_check
 from hadelect.had.boot_check import BootCheck, boot_warning
-from tests.had.members import led, pool_of, slower
+from tests.had.members import pool_of, wait_for_stable_leader, with_slow_timing
 from tests.waiting import async_wait_until
 
 
@@ -86,8 +86,8 @@ async def test_each_member_shows_the_warnings_of_all(systemctl, tmp_path):
         return {one.member for one in notices if one.name == "unit_not_enabled"}
 
     systemctl("disabled")
-    async with pool_of(tmp_path, 3, slower) as pool:
-        await led(pool)
+    async with pool_of(tmp_path, 3, with_slow_timing) as pool:
+        await wait_for_stable_leader(pool)
         await async_wait_until(lambda: all(len(warned(one)) == 3 for one in pool))
         systemctl("enabled")
         await async_wait_until(lambda: not any(map(warned, pool)))

@@ -15,7 +15,7 @@ from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.status.takeover import failures_survived
 from tests import needs
 from tests.faults.pools import pool as pool_state
-from tests.had.members import addresses, config_of, led, pool_of
+from tests.had.members import addresses, config_of, pool_of, wait_for_stable_leader
 from tests.waiting import async_wait_until
 
 
@@ -41,7 +41,7 @@ async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatc
     shutil.copy("/bin/true", program)
     spec = ControlleeSpec("NEGOTIATOR", (str(program),))
     async with pool_of(tmp_path, 3, lambda config: replace(config, controllee=spec)) as pool:
-        await led(pool)
+        await wait_for_stable_leader(pool)
         drivers = [one.member.driver for one in pool]
 
         def survives(failures):
@@ -95,7 +95,7 @@ def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
 async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     async with pool_of(tmp_path, 3) as pool:
-        await led(pool)
+        await wait_for_stable_leader(pool)
         drivers = [one.member.driver for one in pool]
         voter = next(one.member for one in pool if not one.member.driver.state.leading)
         record = voter.config.state_dir / "election.record"

@@ -12,7 +12,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
 from tests.certificates import certify
-from tests.had.members import Running, addresses, config_of, taken
+from tests.had.members import RunningMember, addresses, config_of, occupied_port
 from tests.ports import free_ports
 from tests.waiting import async_wait_until
 
@@ -49,7 +49,7 @@ async def test_who_answers() -> None:
     assert not await is_condor_daemon_at("127.0.0.1", port, 30)
     async with condor_had(port):
         assert await is_condor_daemon_at("127.0.0.1", port, 30)
-    with taken(socket.SOCK_STREAM) as silent:
+    with occupied_port(socket.SOCK_STREAM) as silent:
         assert not await is_condor_daemon_at("127.0.0.1", silent, 0.05)
 
 
@@ -63,7 +63,7 @@ async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: b
     tls = certify(tmp_path, "IP:127.0.0.1", 99) if with_tls else None
 
     config = config_of(members[0], members, tmp_path)
-    running = Running(replace(config, arbitration="none", tls=tls))
+    running = RunningMember(replace(config, arbitration="none", tls=tls))
     other, log = members[1], config.log.path
     assert log is not None
 

@@ -20,27 +20,27 @@ from hadelect.supervisor import child_process, packets
 from hadelect.system import exits
 from tests import needs
 from tests.certificates import certify
-from tests.had.had_process import Had
-from tests.had.members import led, pool_of
+from tests.had.had_process import HadProcess
+from tests.had.members import pool_of, wait_for_stable_leader
 from tests.processes import children, completed, name_of
 from tests.waiting import async_wait_until
 
 
 @pytest.mark.ci
-async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
+async def test_a_pool_of_one_leads_and_stops_cleanly(had: HadProcess) -> None:
     """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
     had.start()
-    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
     had.process.send_signal(signal.SIGHUP)
-    await async_wait_until(lambda: had.says("reload: nothing has changed"))
+    await async_wait_until(lambda: had.has_logged("reload: nothing has changed"))
     had.process.send_signal(signal.SIGTERM)
-    assert had.ends() == 0
+    assert had.wait_for_exit() == 0
     assert "Traceback" not in had.log.read_text()
     assert (had.home / "state" / "history").read_text().count("\n") >= 5
 
 
 @pytest.mark.full
-async def test_systemd_has_patience(had: Had) -> None:
+async def test_systemd_has_patience(had: HadProcess) -> None:
     """A member that waits in PRE until an earlier scheduler is dead, and one whose scheduler stops
     slowly, ask systemd for more time, again and again: it would end them after 90 s.
     """
@@ -71,26 +71,26 @@ async def test_systemd_has_patience(had: Had) -> None:
         assert not any(b"READY" in words for words in before)
         lives.unlink()
         hears(b"READY=1")
-        await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
+        await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
         had.process.send_signal(signal.SIGTERM)
         hears(b"STOPPING=1")
         assert hears(more_time)
         assert hears(more_time)
         stops.touch()
-        assert had.ends() == 0
+        assert had.wait_for_exit() == 0
 
 
-async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: Had) -> None:
+async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: HadProcess) -> None:
     """The daemon does not listen to signals yet: 0 all the same."""
     had.start()
     supervisor = had.process.pid
     await async_wait_until(lambda: bool(children(supervisor)))
     had.process.send_signal(signal.SIGTERM)
-    assert had.ends() == 0
+    assert had.wait_for_exit() == 0
 
 
 @pytest.mark.full
-async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
+async def test_many_may_connect_and_the_controllee_may_select(had: HadProcess) -> None:
     """Systemd's soft limit of 1024: the daemon raises its own; the scheduler's stays."""
     given = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, given[1]))
@@ -98,7 +98,7 @@ async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
         had.start()
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, given)
-    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
     supervisor = had.process.pid
     enough = min(given[1], child_process.MAX_OPEN_FILES)
     daemon, *inits = children(supervisor)
@@ -130,35 +130,35 @@ def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
 
 
 @pytest.mark.full
-async def test_configuration_errors_are_said_at_once(had: Had) -> None:
+async def test_configuration_errors_are_said_at_once(had: HadProcess) -> None:
     """Two mistakes, two lines, exit 78, no traceback."""
     had.settings["HAD_ARBITRATION"] = "quorum"
     had.settings["NEGOTIATOR"] = "/nonexistent/negotiator"
     had.start()
-    assert had.ends() == 78
-    assert had.says("quorum")
-    assert had.says("/nonexistent/negotiator")
-    assert not had.says("Traceback")
+    assert had.wait_for_exit() == 78
+    assert had.has_logged("quorum")
+    assert had.has_logged("/nonexistent/negotiator")
+    assert not had.has_logged("Traceback")
 
 
 @pytest.mark.full
-async def test_a_misspelt_name_is_said_beside_the_errors(had: Had) -> None:
+async def test_a_misspelt_name_is_said_beside_the_errors(had: HadProcess) -> None:
     """HAD_LIST is missing since somebody wrote HAD_LSIT: both are told."""
     had.settings["HAD_LSIT"] = had.settings.pop("HAD_LIST")
     had.start()
-    assert had.ends() == 78
-    assert had.says("HAD_LIST: required")
-    assert had.says("did you mean HAD_LIST?")
+    assert had.wait_for_exit() == 78
+    assert had.has_logged("HAD_LIST: required")
+    assert had.has_logged("did you mean HAD_LIST?")
 
 
 @pytest.mark.full
-async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
+async def test_a_certificate_that_has_ended_stops_the_start(had: HadProcess) -> None:
     """As any mistake in the configuration: one line with the remedy, exit 78."""
     tls = certify(had.home, "IP:127.0.0.1", days=-1)
     for name, path in (("CERT", tls.cert), ("KEY", tls.key), ("CA", tls.ca)):
         had.settings[f"HAD_TLS_{name}"] = str(path)
     had.start()
-    assert had.ends() == 78
+    assert had.wait_for_exit() == 78
     (line,) = had.log.read_text().splitlines()
     assert "certificate has expired" in line
     assert "install a certificate that is valid now" in line
@@ -166,55 +166,57 @@ async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("arguments", [["--no-such-option"], []])
-async def test_a_daemon_without_supervisor_is_refused(had: Had, arguments: list[str]) -> None:
+async def test_a_daemon_without_supervisor_is_refused(
+    had: HadProcess, arguments: list[str]
+) -> None:
     """Nobody would hold the scheduler's deadline: 78, and how to start it."""
-    had.run([*had.part("hadelect.daemon"), *arguments])
-    assert had.ends() == 78
-    assert had.says("hadelect had")
+    had.run([*had.module_command("hadelect.daemon"), *arguments])
+    assert had.wait_for_exit() == 78
+    assert had.has_logged("hadelect had")
 
 
 @pytest.mark.full
-async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
+async def test_a_supervisor_that_speaks_another_language(had: HadProcess) -> None:
     """The daemon ends, and not with 0: then nobody would start it again."""
     had.settings["NEGOTIATOR"] = "/bin/true"
     supervisor, daemons_end = packets.pair()
     os.set_inheritable(daemons_end.fileno(), True)
     fd = daemons_end.fileno()
-    had.run(had.part("hadelect.daemon"), [fd], HADELECT_SUPERVISOR_FD=str(fd))
+    had.run(had.module_command("hadelect.daemon"), [fd], HADELECT_SUPERVISOR_FD=str(fd))
     daemons_end.close()
     supervisor.settimeout(60)
     while packets.receive(supervisor).do != "configure":  # type: ignore[union-attr]
         pass
     packets.send(supervisor, {"do": "ready"})  # Without a word of what it is.
-    assert had.ends() == 75
-    assert had.says("sent a message that HAD cannot read: fence: a text is needed")
+    assert had.wait_for_exit() == 75
+    assert had.has_logged("sent a message that HAD cannot read: fence: a text is needed")
     supervisor.close()
 
 
 @pytest.mark.full
-async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
+async def test_a_second_sigterm_gives_a_clean_stop_up(had: HadProcess) -> None:
     """A scheduler that does not stop: the second signal ends the daemon, and not with 0."""
     stubborn = had.home / "stubborn"
     stubborn.write_text("#!/bin/sh\ntrap '' TERM\necho deaf\nwhile :; do sleep 1; done\n")
     stubborn.chmod(0o755)
     had.settings.update({"NEGOTIATOR": str(stubborn), "NEGOTIATOR_STOP_TIMEOUT": "60"})
     had.start()
-    await async_wait_until(lambda: had.says("deaf"))
+    await async_wait_until(lambda: had.has_logged("deaf"))
     had.process.send_signal(signal.SIGTERM)
-    await async_wait_until(lambda: had.says("stops its scheduler"))
+    await async_wait_until(lambda: had.has_logged("stops its scheduler"))
     time.sleep(1.2)  # Signals closer together count as one.
     had.process.send_signal(signal.SIGTERM)
-    assert had.ends() != 0
-    assert had.says("HAD exits without a clean stop")
+    assert had.wait_for_exit() != 0
+    assert had.has_logged("HAD exits without a clean stop")
 
 
 @pytest.mark.full
-async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
+async def test_a_reload_of_what_is_only_starting(had: HadProcess) -> None:
     """SIGHUP again and again, from the supervisor's first moment on, ends nobody."""
     process = had.run(had.command())
     words = Path(f"/proc/{process.pid}/cmdline")
     await async_wait_until(lambda: b"hadelect.supervisor" in words.read_bytes())
-    while not had.says("NEGOTIATOR runs"):
+    while not had.has_logged("NEGOTIATOR runs"):
         process.send_signal(signal.SIGHUP)
         assert process.poll() is None
         await asyncio.sleep(0.02)
@@ -222,7 +224,7 @@ async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
 
 @pytest.mark.ci
 @needs.NAMESPACES.mark
-async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
+async def test_a_container_that_is_stopped_as_it_starts(had: HadProcess) -> None:
     """The kernel drops a signal for PID 1 that has no handler yet: SIGTERM waits for ours."""
     pid = had.run(["unshare", "--pid", "--fork", "--kill-child", *had.command()]).pid
 
@@ -235,11 +237,11 @@ async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
 
     await async_wait_until(first)
     os.kill(first(), signal.SIGTERM)
-    assert had.ends() == 0
+    assert had.wait_for_exit() == 0
 
 
 @pytest.mark.ci
-async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
+async def test_a_reload_while_the_daemon_starts_is_not_lost(had: HadProcess) -> None:
     """It has read the configuration and does not listen yet: as soon as it does, it reads again."""
     late = had.home / "config.d" / "late.conf"
     late.parent.mkdir()
@@ -259,7 +261,7 @@ async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
     await async_wait_until(lambda: not is_read())
     had.process.send_signal(signal.SIGHUP)
     await async_wait_until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 6\n"))
-    await async_wait_until(lambda: had.says("reload: NEGOTIATOR_STOP_TIMEOUT"))
+    await async_wait_until(lambda: had.has_logged("reload: NEGOTIATOR_STOP_TIMEOUT"))
 
 
 @pytest.mark.full
@@ -273,7 +275,7 @@ async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
         return replace(config, log=replace(config.log, path=pipe))
 
     async with pool_of(tmp_path, 3, into_pipe) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         for _ in range(5000):
             leader.member.output("stdout", "x" * 100)
         assert leader.member.log.dropped > 0
@@ -304,7 +306,7 @@ async def test_a_clean_stop_among_too_many_processes(
         raise RuntimeError("can't start new thread")
 
     async with pool_of(tmp_path, 1) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         monkeypatch.setattr(threading.Thread, "start", start)
         assert await leader.end() == 0
         exits.to_stderr("the last words")

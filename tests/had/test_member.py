@@ -30,7 +30,16 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.configs import replicating
-from tests.had.members import DEADLINE, Running, agreed, get, led, pool_of, tcp, unix
+from tests.had.members import (
+    DEADLINE,
+    RunningMember,
+    http_get,
+    pool_of,
+    tcp_channel,
+    unix_channel,
+    wait_for_leader,
+    wait_for_stable_leader,
+)
 from tests.waiting import async_wait_until
 
 DICE = random.Random(51450)
@@ -40,7 +49,7 @@ DICE = random.Random(51450)
 async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
     """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: leader.supervisor.extends > 3)
         assert [r.supervisor.running is not None for r in pool] == [r is leader for r in pool]
         await async_wait_until(lambda: all(len(r.supervisor.peers) == 2 for r in pool))
@@ -55,7 +64,7 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
         return config
 
     async with pool_of(tmp_path, 1, full) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         history, log = running.config.state_dir / "history", running.config.log.path
         warning = f"{history} cannot be written: No space left on device"
         await async_wait_until(
@@ -75,13 +84,13 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
 async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
     """SIGTERM's way: exit 0, and a peer leads long before the lease is over."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         others = [r for r in pool if r is not leader]
         assert await leader.end() == 0
         await led_by_one(others)
 
 
-async def led_by_one(pool: list[Running]) -> None:
+async def led_by_one(pool: list[RunningMember]) -> None:
     await async_wait_until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
 
 
@@ -89,7 +98,7 @@ async def led_by_one(pool: list[Running]) -> None:
 async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
     """The leader vanishes without a word: another one leads within lease and round."""
     async with pool_of(tmp_path) as pool:
-        leader = await agreed(pool)
+        leader = await wait_for_leader(pool)
         await leader.vanish()
         await led_by_one([r for r in pool if r is not leader])
 
@@ -98,19 +107,19 @@ async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
 async def test_http_says_who_leads(tmp_path: Path) -> None:
     """/leader is 200 on the leader alone; status, page and metrics agree."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         for running in pool:
-            assert (await get(running, "/leader"))[0] == (200 if running is leader else 503)
-            assert (await get(running, "/health"))[0] == 200
-            assert (await get(running, "/ready"))[0] == 200
-            status = json.loads((await get(running, "/status.json"))[1])
+            assert (await http_get(running, "/leader"))[0] == (200 if running is leader else 503)
+            assert (await http_get(running, "/health"))[0] == 200
+            assert (await http_get(running, "/ready"))[0] == 200
+            status = json.loads((await http_get(running, "/status.json"))[1])
             assert status["leader"] == leader.name
             assert status["answered_by"] == running.name
             assert len(status["members"]) == 3
-            page = (await get(running, "/"))[1]
+            page = (await http_get(running, "/"))[1]
             assert f"leader {leader.name}" in page
             assert f"{leader.name} leads term" in page  # It explains itself, as `explain` does.
-            metrics = (await get(running, "/metrics"))[1]
+            metrics = (await http_get(running, "/metrics"))[1]
             assert f"hadelect_is_leader {float(running is leader)}" in metrics
             assert 'hadelect_messages_total{direction="in",kind="Hello",result="ok"}' in metrics
 
@@ -122,9 +131,9 @@ async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> 
     async with pool_of(tmp_path, 3, lambda c: replace(c, digest=next(digests))) as pool:
         first, second, other = pool
 
-        async def shown(peer: Running, value: float) -> None:
+        async def shown(peer: RunningMember, value: float) -> None:
             line = f'hadelect_config_mismatch{{peer="{peer.name}"}} {value}'
-            while line not in (await get(first, "/metrics"))[1]:
+            while line not in (await http_get(first, "/metrics"))[1]:
                 await asyncio.sleep(0.05)
 
         await shown(second, 0.0)
@@ -142,7 +151,7 @@ async def test_full_debug_says_every_step(tmp_path: Path) -> None:
         return replace(config, log=replace(config.log, debug=next(loud)))
 
     async with pool_of(tmp_path, 2, change) as pool:
-        await led(pool)
+        await wait_for_stable_leader(pool)
         log, quiet = (running.config.state_dir / "log" for running in pool)
         await async_wait_until(lambda: f"hears {pool[1].name}: " in log.read_text())
         await async_wait_until(lambda: f"; tells {pool[1].name}: " in log.read_text())
@@ -154,7 +163,7 @@ async def test_a_member_that_is_refused_is_a_mismatch(tmp_path: Path) -> None:
     names = iter(("one", "another"))
     async with pool_of(tmp_path, 2, lambda c: replace(c, pool=next(names))) as (first, second):
         expected = f'hadelect_config_mismatch{{peer="{second.name}"}} 1.0'
-        while expected not in (await get(first, "/metrics"))[1]:
+        while expected not in (await http_get(first, "/metrics"))[1]:
             await asyncio.sleep(0.05)
 
 
@@ -171,26 +180,26 @@ async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
 async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
     """Reading is free; a command over TCP is refused with the remedy."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
-        for channel in (unix(pool[0]), tcp(pool[0])):
+        leader = await wait_for_stable_leader(pool)
+        for channel in (unix_channel(pool[0]), tcp_channel(pool[0])):
             async with channel:
                 reply = await ControlStub(channel).Status(StatusRequest())
                 assert reply.leader == leader.name
-        async with tcp(leader) as channel:
+        async with tcp_channel(leader) as channel:
             with pytest.raises(grpc.aio.AioRpcError) as refused:
                 await ControlStub(channel).Handover(HandoverRequest())
         assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
         assert "HAD_CONTROL_SOCKET" in str(refused.value.details())
-        assert (await led(pool)) is leader
+        assert (await wait_for_stable_leader(pool)) is leader
 
 
 @pytest.mark.full
 async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> None:
     """A member that does not lead forwards it; the answer comes when the successor leads."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         asked, to = (r for r in pool if r is not leader)
-        async with unix(asked) as channel:
+        async with unix_channel(asked) as channel:
             stub = ControlStub(channel)
             dry = await stub.Handover(HandoverRequest(to=to.name, dry_run=True))
             assert (dry.ok, to.name in dry.text) == (True, True)
@@ -198,7 +207,7 @@ async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> N
             request = HandoverRequest(to=to.name, reason="kernel update", operator="ann")
             reply = await stub.Handover(request)
         assert reply.ok, reply.text
-        assert (await led(pool)) is to
+        assert (await wait_for_stable_leader(pool)) is to
         history = leader.config.state_dir / "history"
         await async_wait_until(lambda: "kernel update (ann)" in history.read_text())
         assert '"operator":"ann"' in history.read_text()
@@ -208,10 +217,10 @@ async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> N
 async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None:
     """The leader stays; the answer comes when its scheduler runs again. A standby has none."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         asked, standby = (r for r in pool if r is not leader)
         term = leader.member.driver.state.term
-        async with unix(asked) as channel:
+        async with unix_channel(asked) as channel:
             stub = ControlStub(channel)
             request = RestartRequest(reason="new arguments", operator="ann")
             reply = await stub.Restart(request)
@@ -243,12 +252,12 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
             driver = running.member.driver
             await async_wait_until(lambda d=driver: "does not answer" in str(d.state.replica))  # type: ignore[misc]
             driver.hear(ReplicaChanged(copy))
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         other = next(r for r in pool if r is not leader)
         driver = leader.member.driver
         apart = replace(copy, unreachable=((Name(other.name), "no answer"),))
         driver.hear(ReplicaChanged(apart))
-        async with unix(leader) as channel:
+        async with unix_channel(leader) as channel:
             stub = ControlStub(channel)
             monkeypatch.setattr(commands, "RESTART_SECONDS", 0.01)
             request = HandoverRequest(dry_run=True, wait_seconds=4 * DEADLINE)
@@ -266,8 +275,8 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
 async def test_a_refused_command_says_why(tmp_path: Path) -> None:
     """Strangers, impossible successors: ok is false and the text names the reason."""
     async with pool_of(tmp_path) as pool:
-        await led(pool)
-        async with unix(pool[0]) as channel:
+        await wait_for_stable_leader(pool)
+        async with unix_channel(pool[0]) as channel:
             stub = ControlStub(channel)
             handover = await stub.Handover(HandoverRequest(to="cm9:1"))
             drain = await stub.Drain(DrainRequest(member="cm9:1"))
@@ -280,9 +289,9 @@ async def test_a_refused_command_says_why(tmp_path: Path) -> None:
 async def test_drain_of_another_member(tmp_path: Path) -> None:
     """A drained leader hands over, does not lead again, and says so everywhere."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         asked = next(r for r in pool if r is not leader)
-        async with unix(asked) as channel:
+        async with unix_channel(asked) as channel:
             reply = await ControlStub(channel).Drain(DrainRequest(member=leader.name))
         assert reply.ok, reply.text
         await async_wait_until(lambda: leader.role is not Role.LEADER)
@@ -301,7 +310,7 @@ async def test_a_deleted_control_socket_is_made_again(
         for _ in range(2):
             socket.unlink()
             await async_wait_until(socket.is_socket)
-            async with unix(alone) as channel:
+            async with unix_channel(alone) as channel:
                 stub = ControlStub(channel)
                 reply = await stub.Drain(DrainRequest(undrain=True), wait_for_ready=True)
             assert reply.ok, reply.text
@@ -315,9 +324,9 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
     """At once, and again after a change; one more than there are seats is refused."""
     monkeypatch.setattr(watchers, "MOST_WATCHERS", 2)
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         watched = next(r for r in pool if r is not leader)
-        async with unix(watched) as channel:
+        async with unix_channel(watched) as channel:
             stub = ControlStub(channel)
             calls = [stub.Watch(StatusRequest()) for _ in range(2)]
             assert [(await call.read()).leader for call in calls] == [leader.name] * 2
@@ -335,7 +344,7 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
 @pytest.mark.ci
 async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         await async_wait_until(lambda: running.member.driver.state.controllee.pid)
         _, watcher = running.member.watchers.take()
         await watcher.next()
@@ -348,8 +357,8 @@ async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: 
 async def test_standard_health(tmp_path: Path) -> None:
     """grpc.health.v1 says SERVING once the member takes part."""
     async with pool_of(tmp_path, 1) as pool:
-        await led(pool)
-        async with tcp(pool[0]) as channel:
+        await wait_for_stable_leader(pool)
+        async with tcp_channel(pool[0]) as channel:
             stub = health_pb2_grpc.HealthStub(channel)
             reply = await stub.Check(health_pb2.HealthCheckRequest(service=""))
         assert reply.status == health_pb2.HealthCheckResponse.SERVING
@@ -384,7 +393,7 @@ def pour(address: tuple[str, int] | str, data: bytes) -> None:
 async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
     """Noise on TCP, UDP, HTTP and the Unix socket is refused; the datagrams are counted."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         term = leader.member.driver.state.term
         with socket.socket(type=socket.SOCK_DGRAM) as udp:
             for data in JUNK:
@@ -393,8 +402,8 @@ async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
                 await asyncio.to_thread(pour, str(leader.config.control_socket), data)
                 assert leader.member.http_port
                 await asyncio.to_thread(pour, ("127.0.0.1", leader.member.http_port), data)
-        await async_wait_until(lambda: leader.counted("refused") >= len(JUNK))
-        assert (await led(pool)) is leader
+        await async_wait_until(lambda: leader.message_count("refused") >= len(JUNK))
+        assert (await wait_for_stable_leader(pool)) is leader
         assert leader.member.driver.state.term == term
 
 
@@ -408,9 +417,9 @@ async def said(channel: grpc.aio.Channel, data: bytes) -> object:
 async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path) -> None:
     """Bytes that are no envelope, and a message that is far too long, end that stream alone."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
-        before = leader.counted("refused")
-        async with tcp(leader) as channel:
+        leader = await wait_for_stable_leader(pool)
+        before = leader.message_count("refused")
+        async with tcp_channel(leader) as channel:
             for data in (DICE.randbytes(500), b"", b"\0" * 200_000):
                 with pytest.raises(grpc.aio.AioRpcError) as refused:
                     await said(channel, data)
@@ -418,17 +427,17 @@ async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path
                     grpc.StatusCode.INVALID_ARGUMENT,
                     grpc.StatusCode.RESOURCE_EXHAUSTED,
                 )
-        await async_wait_until(lambda: leader.counted("refused") >= before + 2)
-        assert (await led(pool)) is leader
+        await async_wait_until(lambda: leader.message_count("refused") >= before + 2)
+        assert (await wait_for_stable_leader(pool)) is leader
 
 
 @pytest.mark.ci
 async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> None:
     """By both doors; a stranger's name is refused with those that there are."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         standby = next(r for r in pool if r is not leader)
-        async with tcp(standby) as channel:
+        async with tcp_channel(standby) as channel:
             stub = ControlStub(channel)
             own = await stub.Explain(ExplainRequest())
             assert (own.role, own.leader) == ("PASSIVE", leader.name)
@@ -438,7 +447,7 @@ async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> Non
             with pytest.raises(grpc.aio.AioRpcError) as refused:
                 await stub.Explain(ExplainRequest(member="stranger:1"))
         assert "stranger:1 is not a member of this pool" in str(refused.value.details())
-        async with unix(leader) as channel:
+        async with unix_channel(leader) as channel:
             told = await ControlStub(channel).Explain(ExplainRequest())
             assert told.lines[0].topic == "leads"
 
@@ -447,8 +456,8 @@ async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> Non
 async def test_every_member_reads_its_history_out(tmp_path: Path) -> None:
     """What it wrote down, from a cursor on; asked by too many it refuses some and goes on."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
-        async with tcp(leader) as channel:
+        leader = await wait_for_stable_leader(pool)
+        async with tcp_channel(leader) as channel:
             stub = ControlStub(channel)
 
             async def became_leader() -> HistoryReply | None:

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.ci
 
 def parts_of_leader(had):
     """Wait for the scheduler. Return the pids of supervisor, daemon, init and scheduler."""
-    wait_until(lambda: had.says("NEGOTIATOR runs"), otherwise=had.log.read_text)
+    wait_until(lambda: had.has_logged("NEGOTIATOR runs"), otherwise=had.log.read_text)
     daemon, *others = children(had.process.pid)
     (init,) = [
         pid for pid, name in processes("comm") if pid in others and name == [b"hadelect-init\n"]
@@ -74,7 +74,7 @@ def test_only_had_gets_a_lower_oom_score(had):
     }
     had.settings |= commands
     with_score = ["/bin/sh", "-ec", 'echo 950 >/proc/self/oom_score_adj; exec "$@"', ""]
-    had.run([*with_score, *had.part("hadelect.supervisor", "--")])
+    had.run([*with_score, *had.module_command("hadelect.supervisor", "--")])
     scores = [int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in parts_of_leader(had)]
     assert scores == [50, 50, 50, 950]
     wait_until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))

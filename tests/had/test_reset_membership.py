@@ -11,13 +11,13 @@ from hadelect.core.vocabulary import Name, Term
 from hadelect.state_dir.record_codec import decode
 from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
-from tests.had.had_process import Had
+from tests.had.had_process import HadProcess
 from tests.ports import free_ports
 from tests.processes import children, completed
 from tests.waiting import async_wait_until
 
 
-def in_force(had: Had) -> tuple[str, ...]:
+def in_force(had: HadProcess) -> tuple[str, ...]:
     """What the state directory remembers."""
     with (had.home / "state" / FILE).open("rb") as file:
         newest = double_slot_file.read(file.fileno()).newest
@@ -25,7 +25,7 @@ def in_force(had: Had) -> tuple[str, ...]:
     return decode(newest.content).voters.members
 
 
-def other_list(had: Had) -> str:
+def other_list(had: HadProcess) -> str:
     """One more member in the file, which does not run."""
     (port,) = free_ports(1)
     had.settings["HAD_LIST"] = f"127.0.0.1:{had.port}, 127.0.0.1:{port}"
@@ -33,7 +33,7 @@ def other_list(had: Had) -> str:
 
 
 @pytest.mark.full
-def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
+def test_it_writes_the_list_and_starts_nothing(had: HadProcess) -> None:
     """The next command is printed; typed once more it changes nothing."""
     me = f"127.0.0.1:{had.port}"
     RecordFile(had.home / "state", Voters((Name(me), Name("old:1")))).close(60)
@@ -52,21 +52,21 @@ def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
 
 
 @pytest.mark.full
-async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
+async def test_it_refuses_beside_a_had_that_runs(had: HadProcess) -> None:
     """Also while that one's daemon has crashed: its supervisor starts another. Its list stays."""
     had.start()
-    await async_wait_until(lambda: had.says("NEGOTIATOR runs"))
+    await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
     other_list(had)
     done = completed(had.command("--reset-membership"))
     assert (done.returncode, done.stdout) == (78, "")
     assert f"a HAD (pid {had.process.pid}) already runs on it; stop that one" in done.stderr
     had.process.terminate()
-    assert had.ends() == 0
+    assert had.wait_for_exit() == 0
     assert in_force(had) == (f"127.0.0.1:{had.port}",)
 
 
 @pytest.mark.full
-async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
+async def test_without_it_the_member_warns_and_names_it(had: HadProcess) -> None:
     """The member has voted, and the pool has agreed on no list yet."""
     me = f"127.0.0.1:{had.port}"
     store = RecordFile(had.home / "state", Voters((Name(me), Name("127.0.0.1:1"))))
@@ -74,13 +74,15 @@ async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     store.close(60)
     other = other_list(had)
     had.start()
-    await async_wait_until(lambda: had.says(f"hadelect.conf lists {me} {other}. To use the list"))
+    await async_wait_until(
+        lambda: had.has_logged(f"hadelect.conf lists {me} {other}. To use the list")
+    )
     had.process.terminate()
-    assert had.ends() == 0
+    assert had.wait_for_exit() == 0
 
 
 @pytest.mark.ci
-def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:
+def test_a_mistake_in_the_file_changes_nothing(had: HadProcess) -> None:
     """78, and every error on a line of its own."""
     had.settings |= {"HAD_ARBITRATION": "maybe", "HAD_PRESET": "slow"}
     done = completed(had.command("--reset-membership"))
@@ -90,7 +92,7 @@ def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:
 
 
 @pytest.mark.full
-async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
+async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: HadProcess) -> None:
     """The list is taken at the start of the unit. Until the pool has had a leader, a daemon that is
     started again after a crash takes that of the file.
     """
@@ -100,11 +102,11 @@ async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(path)
         supervisor = had.run(had.command("--reset-membership"), NOTIFY_SOCKET=path).pid
-        await async_wait_until(lambda: had.says("PASSIVE (was PRE)"))
-        assert had.says(f"the list of members in use is now {me} {other}")
+        await async_wait_until(lambda: had.has_logged("PASSIVE (was PRE)"))
+        assert had.has_logged(f"the list of members in use is now {me} {other}")
         had.config.write_text(had.config.read_text().replace(f", {other}", ""))
         os.kill(children(supervisor)[0], signal.SIGKILL)
         await async_wait_until(lambda: in_force(had) == (me,))
         had.process.terminate()
-        assert had.ends() == 0
+        assert had.wait_for_exit() == 0
     assert in_force(had) == (me,)

@@ -28,7 +28,14 @@ from hadelect.history.history_file import (
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.certificates import certify
-from tests.had.members import DEADLINE, Running, get, led, pool_of, unix
+from tests.had.members import (
+    DEADLINE,
+    RunningMember,
+    http_get,
+    pool_of,
+    unix_channel,
+    wait_for_stable_leader,
+)
 from tests.processes import configure
 from tests.waiting import async_wait_until
 
@@ -47,7 +54,7 @@ def public_files_that_name_alice(directory: Path) -> list[str]:
     return [path.name for path in open_ones if b"alice" in path.read_bytes()]
 
 
-def view_from(member: Running, home: Path) -> PoolView:
+def view_from(member: RunningMember, home: Path) -> PoolView:
     config = member.config
     names = ", ".join(one.name for one in config.members)
     configure(home / "conf", {"HAD_LIST": names, "HAD_STATE_DIR": config.state_dir})
@@ -55,8 +62,8 @@ def view_from(member: Running, home: Path) -> PoolView:
     return replace(view, pool=config.pool, control_socket=config.control_socket, tls=config.tls)
 
 
-async def lose_a_job(pool: list[Running]) -> Running:
-    leader = await led(pool)
+async def lose_a_job(pool: list[RunningMember]) -> RunningMember:
+    leader = await wait_for_stable_leader(pool)
     leader.member.hear(ServiceLogged(LOST, warning=True))
     for name in ("history", "log"):
         path = leader.config.state_dir / name
@@ -80,14 +87,14 @@ async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
         leader = await lose_a_job(pool)
         for member in pool:
             for route in ("/", "/status.json", "/explain.json", "/timeline.json", "/metrics"):
-                assert "alice" not in (await get(member, route))[1]
+                assert "alice" not in (await http_get(member, route))[1]
             operator = view_from(member, tmp_path)
             user = replace(operator, control_socket=tmp_path / "none")
             for view, is_operator in ((operator, True), (user, False)):
                 source = RemoteHistory(view, leader.name)
                 (line,) = [one for one in await source.new_lines("") if "job 7 is lost" in one]
                 assert ("alice" in line, source.withheld) == (is_operator, not is_operator)
-        async with unix(leader) as channel:
+        async with unix_channel(leader) as channel:
             with pytest.raises(grpc.aio.AioRpcError, match="nobody:1"):
                 await ControlStub(channel).History(HistoryRequest(member="nobody:1"))
     assert "/alice/dir" in "".join(await LocalHistory(view_from(leader, tmp_path)).new_lines(""))

@@ -20,7 +20,7 @@ def encrypted(tls: TlsSpec) -> TlsSpec:
 
 
 CURVE = "ec -pkeyopt ec_paramgen_curve:"  # A kind of key, as `openssl req` takes it.
-SPOILED: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
+BAD_CERTIFICATES: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
     (lambda _, home: certify(home, "IP:127.0.0.1", days=-1), "has expired; this machine's clock"),
     (lambda _, home: certify(home, "IP:127.0.0.1", days=9, first=1), "is not yet valid; this mach"),
     (lambda _, home: certify(home, "DNS:cm9.example"), "it is for cm9.example, members expect 127"),
@@ -32,4 +32,4 @@ SPOILED: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
     (lambda tls, _: replace(tls, ca=Path(os.devnull)), "HAD_TLS_CA: it holds no certificate"),
     (lambda tls, _: replace(tls, ca=tls.cert), "unable to get"),
 ]
-spoiled = pytest.mark.parametrize(("spoil", "words"), SPOILED)
+each_bad_certificate = pytest.mark.parametrize(("spoil", "words"), BAD_CERTIFICATES)

@@ -24,8 +24,15 @@ from hadelect.replication.daemon import daemon
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating
-from tests.had.members import Running, addresses, config_of, led, pool_of, unix
-from tests.net.bad_certificates import CURVE, spoiled
+from tests.had.members import (
+    RunningMember,
+    addresses,
+    config_of,
+    pool_of,
+    unix_channel,
+    wait_for_stable_leader,
+)
+from tests.net.bad_certificates import CURVE, each_bad_certificate
 from tests.waiting import async_wait_until
 
 
@@ -34,9 +41,9 @@ async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> 
     """The streams, and a command forwarded between members, go through mutual TLS."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         asked = next(r for r in pool if r is not leader)
-        async with unix(asked) as channel:
+        async with unix_channel(asked) as channel:
             reply = await ControlStub(channel).Handover(HandoverRequest())
         assert reply.ok, reply.text
 
@@ -46,7 +53,7 @@ async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
     """Not even the status: with TLS on, TCP is for holders of a certificate."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as pool:
-        await led(pool)
+        await wait_for_stable_leader(pool)
         ca = grpc.ssl_channel_credentials(tls.ca.read_bytes())
         for channel in (
             grpc.aio.insecure_channel(pool[0].name),
@@ -70,7 +77,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
         return replace(config_of(members[number], members, tmp_path), tls=tls)
 
     other = replace(config(1, right), arbitration="none")
-    senior, junior = Running(config(0, right)), Running(other)
+    senior, junior = RunningMember(config(0, right)), RunningMember(other)
     assert junior.prepared.tls is not None
     junior.prepared.tls.renew(read(wrong))  # With which it would not have started.
     await senior.start()
@@ -91,7 +98,7 @@ async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
     for number, member in enumerate(members):
         (home := tmp_path / f"authority{number}").mkdir()
         config = config_of(member, members, tmp_path)
-        running.append(Running(replace(config, tls=certify(home, "IP:127.0.0.1"))))
+        running.append(RunningMember(replace(config, tls=certify(home, "IP:127.0.0.1"))))
     first, second = running
     log = first.config.log.path
     assert log is not None
@@ -157,7 +164,7 @@ async def test_each_port_takes_a_renewed_certificate_once(tmp_path, monkeypatch)
 
 
 @pytest.mark.full
-@spoiled
+@each_bad_certificate
 async def test_a_certificate_that_peers_would_refuse_stops_the_start(
     tmp_path: Path, spoil: Callable[[TlsSpec, Path], TlsSpec], words: str
 ) -> None:
@@ -231,7 +238,7 @@ async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> N
     """It starts and reloads with a warning: its scheduler is worth more than its certificate."""
     tls = certify(tmp_path, "IP:127.0.0.1", key="ed25519")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         (said,) = [text for text in running.member.status().warnings if "gRPC" in text]
         assert "because it is the only one" in said
         assert not running.member.rules.others

@@ -17,7 +17,7 @@ from hadelect.core.frozen import replace
 from hadelect.setup import certificates
 from hadelect.setup.certificates import Authority, Identity
 from tests.cli.keyboard import Keyboard
-from tests.had.members import Running, addresses, config_of
+from tests.had.members import RunningMember, addresses, config_of
 
 MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
 WITNESS = ("--witness", "10.77.0.3")
@@ -114,10 +114,10 @@ class MachineWithMember:
             *("--set", f"HAD_CONTROL_SOCKET={self.config.control_socket}"),
             *("--set", "HAD_POOL=hadelect"),
         )
-        self.running: Running | None = None
+        self.running: RunningMember | None = None
 
     async def start(self, config: Config | None = None, **changes: object) -> None:
-        self.running = Running(replace(config or self.config, **changes))
+        self.running = RunningMember(replace(config or self.config, **changes))
         await self.running.start()
 
     async def init(self, *more: object, code: int = 0) -> str:

@@ -11,7 +11,7 @@ from hadelect.supervisor import fence, previous_run
 from tests import needs
 from tests.ports import free_ports
 from tests.processes import command_line, completed, configure
-from tests.supervisor.harness import Had
+from tests.supervisor.harness import SupervisorProcess
 
 pytestmark = pytest.mark.ci
 
@@ -85,8 +85,8 @@ def test_which_members_need_a_fence(tmp_path: Path) -> None:
 @needs.NAMESPACES.mark
 def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
     files = written(tmp_path, "usual"), written(tmp_path, "other", HAD_FENCE_TREE="cgroup")
-    with Had(tmp_path / "var") as had:
-        had.ready(fence="namespace")
+    with SupervisorProcess(tmp_path / "var") as had:
+        had.configure_and_wait(fence="namespace")
         assert refused_with_few_rights(*files) == ["other"]
     assert previous_run.living_init(str(tmp_path / "var")) == (0, "")
 

@@ -19,14 +19,14 @@ from hadelect.state_dir.membership import member_key, reset
 from hadelect.state_dir.record_file import LastWrite
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.linux import Notifier
-from tests.had.members import addresses, config_of, taken
+from tests.had.members import addresses, config_of, occupied_port
 from tests.startup.prepared_members import led_once, put_away
 
 
 def test_everything_wrong_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """State directory, port, certificate and log: four lines."""
     monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
-    with taken(socket.SOCK_DGRAM) as port:
+    with occupied_port(socket.SOCK_DGRAM) as port:
         me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
         gone = tmp_path / "gone"
         config = replace(
@@ -64,7 +64,7 @@ def test_a_port_in_use(
 ) -> None:
     """TCP or UDP: the port, and how to find who has it."""
     monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
-    with taken(kind) as port:
+    with occupied_port(kind) as port:
         me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
         with pytest.raises(ConfigError, match=rf"port {port} .*in use.*ss -lnp") as refused:
             prepare(config_of(me, (me,), tmp_path))
@@ -89,7 +89,7 @@ async def test_the_doors_that_open_later_are_checked_too(tmp_path: Path) -> None
     """HTTP port in use and a control socket of another HAD: both lines at once."""
     (me,) = addresses(1)
     sock = tmp_path / "c.sock"
-    with taken(socket.SOCK_STREAM) as port, socket.socket(socket.AF_UNIX) as other:
+    with occupied_port(socket.SOCK_STREAM) as port, socket.socket(socket.AF_UNIX) as other:
         other.bind(str(sock))
         other.listen()
         config = replace(

@@ -7,7 +7,7 @@ from hadelect.pb.control_pb2 import SetActivationRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Activation, Stage
-from tests.had.members import DEADLINE, agreed, led, pool_of
+from tests.had.members import DEADLINE, pool_of, wait_for_leader, wait_for_stable_leader
 
 
 async def order(at, to, wanted):
@@ -27,7 +27,7 @@ async def test_only_the_member_that_cuts_over_leads(tmp_path):
     async with pool_of(tmp_path, change=waiting) as pool:
         first, _, last = pool
         assert (await order(first, last, Activation(Stage.CUTTING_OVER))).ok
-        assert await agreed(pool) is last
+        assert await wait_for_leader(pool) is last
         assert activation.from_wire(first.member.status().activation).state_changed == 7
         assert (await order(last, first, Activation())).ok
         assert not (first.config.state_dir / activation.FILE).exists()
@@ -37,7 +37,7 @@ async def test_only_the_member_that_cuts_over_leads(tmp_path):
 @pytest.mark.ci
 async def test_only_one_member_becomes_the_home(tmp_path):
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         one, other = (running for running in pool if running is not leader)
         for_leader, for_one = (Activation(Stage.DEACTIVATED, it.name) for it in (leader, one))
         assert (await order(one, leader, for_one)).text == f"{leader.name} leads"

@@ -4,31 +4,31 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.supervisor.external_harness import GUARDS, Pair, pair
-from tests.supervisor.harness import Had
+from tests.supervisor.external_harness import GUARDS, ExternalSetup, external_setup
+from tests.supervisor.harness import SupervisorProcess
 
 
 @pytest.fixture
-def had(tmp_path: Path) -> Iterator[Had]:
+def had(tmp_path: Path) -> Iterator[SupervisorProcess]:
     """A supervisor that has just been started."""
-    with Had(tmp_path / "state") as started:
+    with SupervisorProcess(tmp_path / "state") as started:
         yield started
 
 
 @pytest.fixture(params=GUARDS)
-def two(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pair]:
+def managed(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalSetup]:
     """A supervisor and another manager; the sure way is the unit's cgroup, or the KILL command."""
-    with pair(tmp_path, str(request.param)) as both:
+    with external_setup(tmp_path, str(request.param)) as both:
         yield both
 
 
 @pytest.fixture(params=[pytest.param("unit", marks=needs.CGROUP.mark)])
-def with_unit(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pair]:
-    with pair(tmp_path, str(request.param)) as both:
+def with_unit(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalSetup]:
+    with external_setup(tmp_path, str(request.param)) as both:
         yield both
 
 
 @pytest.fixture
-def with_kill(tmp_path: Path) -> Iterator[Pair]:
-    with pair(tmp_path, "kill") as both:
+def with_kill(tmp_path: Path) -> Iterator[ExternalSetup]:
+    with external_setup(tmp_path, "kill") as both:
         yield both

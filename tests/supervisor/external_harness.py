@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.supervisor import fence
 from tests import needs
-from tests.supervisor.harness import FAR_MS, HERE, Had, Said, is_alive, processes
+from tests.supervisor.harness import FAR_MS, HERE, Report, SupervisorProcess, is_alive, processes
 from tests.waiting import wait_until
 
 MANAGER = [sys.executable, "-I", "-S", "-E", str(HERE / "other_manager.py")]
@@ -20,7 +20,7 @@ MANAGER = [sys.executable, "-I", "-S", "-E", str(HERE / "other_manager.py")]
 GUARDS = [pytest.param("unit", marks=needs.CGROUP.mark), "kill"]
 
 
-class Outside:
+class ExternalManager:
     """The other manager: a daemon with one service."""
 
     def __init__(self, directory: Path, *, with_unit: bool) -> None:
@@ -35,30 +35,30 @@ class Outside:
         wait_until((directory / "socket").exists)
 
     def close(self) -> None:
-        self.do("kill")
+        self.run_by_hand("kill")
         self._daemon.kill()
         self._daemon.wait()
-        for pid in self.services():
+        for pid in self.scheduler_pids():
             os.kill(pid, 9)
         fence.remove_cgroup(self.cgroup)
 
-    def do(self, word: str) -> int:
+    def run_by_hand(self, word: str) -> int:
         """As an administrator would, by hand; the manners do not apply."""
         (self.directory / "manners").unlink(missing_ok=True)
         return subprocess.run([*MANAGER, word, str(self.directory)], check=False).returncode
 
-    def manners(self, **manners: object) -> None:
+    def misbehave(self, **manners: object) -> None:
         lines = "".join(f"{word} {manner}\n" for word, manner in manners.items())
         (self.directory / "new").write_text(lines)
         (self.directory / "new").rename(self.directory / "manners")
 
-    def asked(self) -> list[str]:
+    def commands_run(self) -> list[str]:
         try:
             return (self.directory / "asked").read_text().splitlines()
         except FileNotFoundError:
             return []
 
-    def services(self) -> list[int]:
+    def scheduler_pids(self) -> list[int]:
         """Host pids of the living service, whoever started it."""
         service = [b"/bin/sleep", f"9{self._mark}".encode()]
         found = processes("cmdline")
@@ -80,18 +80,18 @@ class Outside:
         }
 
 
-class Pair:
+class ExternalSetup:
     """One supervisor, and the other manager beside it."""
 
-    def __init__(self, had: Had, outside: Outside, *, kill: bool) -> None:
-        self.had, self.outside, self._kill = had, outside, kill
+    def __init__(self, had: SupervisorProcess, manager: ExternalManager, *, kill: bool) -> None:
+        self.had, self.manager, self._kill = had, manager, kill
 
-    def ready(
+    def configure_and_wait(
         self, *, start_grace: float = 30.0, stop_timeout: float = 30.0, **other: object
-    ) -> Said:
-        self.had.expect("born")
+    ) -> Report:
+        self.had.wait_for("born")
         self.configure(start_grace=start_grace, stop_timeout=stop_timeout, **other)  # type: ignore[arg-type]
-        return self.had.expect("SupervisorReady")
+        return self.had.wait_for("SupervisorReady")
 
     def configure(
         self,
@@ -101,7 +101,7 @@ class Pair:
         replicates: bool = False,
         **other: object,
     ) -> None:
-        external = self.outside.spec(kill=self._kill, **other)
+        external = self.manager.spec(kill=self._kill, **other)
         self.had.configure(
             replicates=replicates,
             controllee={
@@ -112,28 +112,30 @@ class Pair:
             },
         )
 
-    def running(self, term: int = 1, for_ms: int = FAR_MS) -> Said:
+    def start_scheduler(self, term: int = 1, for_ms: int = FAR_MS) -> Report:
         self.had.order("start", term=term, for_ms=for_ms)
-        said = self.had.expect("ControlleeChanged", state="running", term=term)
-        wait_until(lambda: len(self.outside.services()) == 1)  # A shim may be about to become it.
+        said = self.had.wait_for("ControlleeChanged", state="running", term=term)
+        wait_until(
+            lambda: len(self.manager.scheduler_pids()) == 1
+        )  # A shim may be about to become it.
         return said
 
-    def raised(self, **other: object) -> Said:
-        self.ready(**other)  # type: ignore[arg-type]
-        return self.running()
+    def configure_and_start(self, **other: object) -> Report:
+        self.configure_and_wait(**other)  # type: ignore[arg-type]
+        return self.start_scheduler()
 
 
 @contextmanager
-def pair(home: Path, guard: str) -> Iterator[Pair]:
+def external_setup(home: Path, guard: str) -> Iterator[ExternalSetup]:
     """`guard`: unit, kill, or both."""
-    outside = Outside(home / "outside", with_unit=guard != "kill")
+    manager = ExternalManager(home / "outside", with_unit=guard != "kill")
     try:
-        with Had(home / "state") as had:
-            yield Pair(had, outside, kill=guard != "unit")
-            outside.manners()  # What is left must be able to end.
+        with SupervisorProcess(home / "state") as had:
+            yield ExternalSetup(had, manager, kill=guard != "unit")
+            manager.misbehave()  # What is left must be able to end.
     finally:
-        outside.close()
+        manager.close()
 
 
-def count(two: Pair, word: str) -> int:
-    return sum(line.startswith(f"{word} ") for line in two.outside.asked())
+def times_run(managed: ExternalSetup, word: str) -> int:
+    return sum(line.startswith(f"{word} ") for line in managed.manager.commands_run())

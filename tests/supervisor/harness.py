@@ -30,10 +30,10 @@ CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
 # How many processes each of these kinds of controllee.py has.
 TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 2}
 
-Said = dict[str, Any]
+Report = dict[str, Any]
 
 
-def unread(pid: int) -> list[bytes]:
+def unread_packets(pid: int) -> list[bytes]:
     """What waits first in each socket of a process, left where it is; root may look."""
     syscall = ctypes.CDLL(None, use_errno=True).syscall
     pidfd = pidfd_open(pid)
@@ -64,7 +64,7 @@ def remove_cgroup(state_dir: Path) -> None:
         wait_until(is_removed)
 
 
-class Had:
+class SupervisorProcess:
     """The process under test. Every process of its scheduler carries `member` in its environment,
     so that the host sees which of them live.
     """
@@ -81,7 +81,7 @@ class Had:
         self.state_dir = state_dir
         self.inbox = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.inbox.bind(("127.0.0.1", 0))
-        self.said: list[Said] = []
+        self.reports: list[Report] = []
         self._rest = b""
         self.process = subprocess.Popen(
             [python, "-P", str(HERE / "stand_in_supervisor.py"), *arguments],
@@ -112,7 +112,7 @@ class Had:
         self.inbox.close()
         if self.init and is_alive(self.init):
             self.kill(self.init, signal.SIGCONT)  # Frozen, it does not see that it is alone.
-        wait_until(lambda: not self.living())
+        wait_until(lambda: not self.scheduler_pids())
         wait_until(lambda: not self.init or not is_alive(self.init))
         remove_cgroup(self.state_dir)
 
@@ -124,14 +124,14 @@ class Had:
         with contextlib.suppress(BrokenPipeError):
             self.process.stdin.write(json.dumps({"do": do, **order}).encode() + b"\n")
 
-    def expect(self, event: str, patience_s: float = PATIENCE_S, **fields: object) -> Said:
+    def wait_for(self, event: str, patience_s: float = PATIENCE_S, **fields: object) -> Report:
         """The next line of this event with these fields; others before it are skipped."""
 
-        def find() -> Said | None:
-            self._read()
-            for place, said in enumerate(self.said):
+        def find() -> Report | None:
+            self.read_reports()
+            for place, said in enumerate(self.reports):
                 if said["event"] == event and fields.items() <= said.items():
-                    del self.said[: place + 1]
+                    del self.reports[: place + 1]
                     return said
             return None
 
@@ -143,23 +143,23 @@ class Had:
             self.init = found["init"]
         return found
 
-    def all_until(self, event: str, **fields: object) -> list[Said]:
+    def wait_for_reports_up_to(self, event: str, **fields: object) -> list[Report]:
         """As `expect`, but return the lines before it, too."""
 
         def is_there() -> bool:
-            self._read()
-            return any(({"event": event} | fields).items() <= one.items() for one in self.said)
+            self.read_reports()
+            return any(({"event": event} | fields).items() <= one.items() for one in self.reports)
 
         wait_until(is_there)
-        before = list(self.said)
-        return before[: before.index(self.expect(event, **fields)) + 1]
+        before = list(self.reports)
+        return before[: before.index(self.wait_for(event, **fields)) + 1]
 
-    def expect_proof(self) -> Said:
+    def wait_for_death_proof(self) -> Report:
         """That it was stopped, with the secret; a supervisor that is late proves it afterwards."""
-        said = self.expect("ControlleeChanged", state="stopped")
-        return said if said["secret"] else self.expect("ControlleeChanged", state="stopped")
+        said = self.wait_for("ControlleeChanged", state="stopped")
+        return said if said["secret"] else self.wait_for("ControlleeChanged", state="stopped")
 
-    def _read(self) -> None:
+    def read_reports(self) -> None:
         assert self.process.stdout
         fd = self.process.stdout.fileno()
         ready = select.poll()  # `select` takes no descriptor above 1023.
@@ -169,7 +169,7 @@ class Had:
             if not chunk:
                 return
             *lines, self._rest = (self._rest + chunk).split(b"\n")
-            self.said += [json.loads(line) for line in lines]
+            self.reports += [json.loads(line) for line in lines]
 
     def configure(self, kind: str = "runs", **given: object) -> None:
         """Unless the test names a fence, it gets the best one that this machine has."""
@@ -189,42 +189,42 @@ class Had:
         )
         self.order("peers", peers=[["127.0.0.1", self.inbox.getsockname()[1]]])
 
-    def ready(self, kind: str = "runs", **given: object) -> Said:
-        self.expect("born")
+    def configure_and_wait(self, kind: str = "runs", **given: object) -> Report:
+        self.wait_for("born")
         self.configure(kind, **given)
-        return self.expect("SupervisorReady")
+        return self.wait_for("SupervisorReady")
 
-    def running(self, kind: str = "runs", term: int = 1, **given: object) -> Said:
+    def configure_and_start(self, kind: str = "runs", term: int = 1, **given: object) -> Report:
         """Started and seen to run, its whole tree; its deadline is far away."""
-        self.ready(kind, **given)
+        self.configure_and_wait(kind, **given)
         self.order("start", term=term, for_ms=FAR_MS)
-        return self.expect_up(term)
+        return self.wait_for_scheduler(term)
 
-    def extended(self, term: int, for_ms: int) -> None:
+    def extend_and_wait(self, term: int, for_ms: int) -> None:
         """And acknowledged: whoever is frozen next, the others hold this deadline."""
         self.order("extend", term=term, for_ms=for_ms)
         self.order("settle")
 
-        def settled() -> list[Said]:
-            self._read()
-            return [said for said in self.said if said["event"] == "settled"]
+        def settled() -> list[Report]:
+            self.read_reports()
+            return [said for said in self.reports if said["event"] == "settled"]
 
         (said,) = wait_until(settled)
-        self.said.remove(said)
+        self.reports.remove(said)
 
-    def expect_up(self, term: int) -> Said:
-        running = self.expect("ControlleeChanged", state="running", term=term)
+    def wait_for_scheduler(self, term: int) -> Report:
+        running = self.wait_for("ControlleeChanged", state="running", term=term)
 
         def says_up() -> bool:
-            self._read()
-            return any(said.get("line", "").startswith("up") for said in self.said)
+            self.read_reports()
+            return any(said.get("line", "").startswith("up") for said in self.reports)
 
         wait_until(says_up)
         return running
 
     # --- the world ---
 
-    def living(self) -> list[int]:
+    def scheduler_pids(self) -> list[int]:
         """Host pids of all living processes of the scheduler."""
         mark = f"HADELECT_MEMBER={self.member}".encode()
         return [pid for pid, words in processes("environ") if mark in words and is_alive(pid)]
@@ -241,11 +241,11 @@ class Had:
             found.append(death_notice.decode(self.inbox.recv(2048)))
         return found
 
-    def expect_notices(self) -> list[int]:
+    def wait_for_three_notices(self) -> list[int]:
         """The terms of three: a tree that takes long to die is announced after the next birth."""
-        return [self.expect_notice().term for _ in range(3)]
+        return [self.wait_for_notice().term for _ in range(3)]
 
-    def expect_notice(self) -> death_notice.Datagram:
+    def wait_for_notice(self) -> death_notice.Datagram:
         assert is_readable(self.inbox, PATIENCE_S), "no notice"
         return death_notice.decode(self.inbox.recv(2048))
 

@@ -8,47 +8,47 @@ from hadelect.supervisor import packets
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Packet
 from hadelect.supervisor.supervisor import drop_cancelled_starts, read_batch
-from tests.supervisor.harness import FAR_MS, Had
+from tests.supervisor.harness import FAR_MS, SupervisorProcess
 from tests.waiting import wait_until
 
 
 @pytest.mark.ci
-def test_start_queued_before_the_end_is_not_obeyed(had: Had) -> None:
+def test_start_queued_before_the_end_is_not_obeyed(had: SupervisorProcess) -> None:
     """A start that the daemon sent just before it was killed is never carried out."""
-    had.ready()
+    had.configure_and_wait()
     for term in (1, 65, 129):
         had.order("start-and-die", term=term, for_ms=30_000)
-        had.expect("born")
+        had.wait_for("born")
         had.configure()
-        had.expect("SupervisorReady")
-        assert not had.living()
+        had.wait_for("SupervisorReady")
+        assert not had.scheduler_pids()
         # Either it was read before the end, then it was killed and announced; or never.
         assert all(told.term <= term for told in had.notices())
 
 
 @pytest.mark.full
-def test_released_by_notice(had: Had) -> None:
+def test_released_by_notice(had: SupervisorProcess) -> None:
     """No term up to an announced one starts again, whatever a new daemon says; a later one does."""
-    had.running(term=65)
+    had.configure_and_start(term=65)
     had.kill(had.daemon)
-    had.expect_notice()
-    had.ready()
+    had.wait_for_notice()
+    had.configure_and_wait()
     for term in (1, 64, 65):
         had.order("start", term=term, for_ms=30_000)
-        refused = had.expect("ControlleeChanged", state="stopped", term=term)
+        refused = had.wait_for("ControlleeChanged", state="stopped", term=term)
         assert "has already ended" in refused["because"]
-        assert not had.living()
+        assert not had.scheduler_pids()
     had.order("start", term=66, for_ms=30_000)
-    had.expect_up(66)
+    had.wait_for_scheduler(66)
 
 
 @pytest.mark.ci
-def test_start_after_its_deadline(had: Had) -> None:
+def test_start_after_its_deadline(had: SupervisorProcess) -> None:
     """A start whose deadline has passed starts nothing."""
-    had.ready()
+    had.configure_and_wait()
     had.order("raw", packet='{"do":"start","term":1,"deadline":1}')  # The daemon gives it up, too.
-    had.expect("output", stream="supervisor", line="start refused: the lease has already run out")
-    assert not had.living()
+    had.wait_for("output", stream="supervisor", line="start refused: the lease has already run out")
+    assert not had.scheduler_pids()
 
 
 def test_a_start_that_was_taken_back_is_not_obeyed() -> None:
@@ -72,10 +72,10 @@ def test_nothing_that_waited_before_the_end_is_obeyed() -> None:
 
 
 @pytest.mark.ci
-def test_another_term(had: Had) -> None:
+def test_another_term(had: SupervisorProcess) -> None:
     """While a term runs no other is started, extended, stopped or retitled."""
-    had.running(term=5)
-    before = had.living()
+    had.configure_and_start(term=5)
+    before = had.scheduler_pids()
     for order in (
         {"do": "start", "for_ms": 30_000},
         {"do": "extend", "for_ms": 1},
@@ -83,64 +83,64 @@ def test_another_term(had: Had) -> None:
         {"do": "retitle", "to": 9},
     ):
         had.order(**order, term=6)  # type: ignore[arg-type]
-        refused = had.expect("output", stream="supervisor")
+        refused = had.wait_for("output", stream="supervisor")
         assert refused["line"].startswith(f"{order['do']} refused: ")
     had.order("ping")
-    had.expect("pong")
-    assert had.living() == before
+    had.wait_for("pong")
+    assert had.scheduler_pids() == before
 
 
 @pytest.mark.ci
-def test_retitle(had: Had) -> None:
+def test_retitle(had: SupervisorProcess) -> None:
     """The same tree goes on under a higher term, with the same secret; the old one is over."""
-    had.running(term=5)
+    had.configure_and_start(term=5)
     had.order("retitle", term=5, to=9)
     had.order("end", term=9)
-    assert had.expect("ControlleeChanged", state="stopped")["term"] == 9
+    assert had.wait_for("ControlleeChanged", state="stopped")["term"] == 9
     had.order("start", term=5, for_ms=30_000)
-    assert "over" in had.expect("ControlleeChanged")["because"]
+    assert "over" in had.wait_for("ControlleeChanged")["because"]
     had.order("start", term=9, for_ms=30_000)
-    had.expect_up(9)
+    had.wait_for_scheduler(9)
 
 
 @pytest.mark.ci
-def test_extend_moves_the_deadline(had: Had) -> None:
+def test_extend_moves_the_deadline(had: SupervisorProcess) -> None:
     """An extended tree outlives its first deadline; acknowledged, nobody kills it."""
-    had.ready()
+    had.configure_and_wait()
     had.order("start", term=1, for_ms=5_000)
-    had.extended(1, for_ms=FAR_MS)
+    had.extend_and_wait(1, for_ms=FAR_MS)
     extended = boottime_ms()
-    had.expect_up(1)
+    had.wait_for_scheduler(1)
     wait_until(lambda: boottime_ms() > extended + 5_500)
-    assert had.living()
+    assert had.scheduler_pids()
     had.order("extend", term=1, for_ms=300)
-    assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in had.wait_for("ControlleeChanged", state="stopped")["because"]
 
 
 @pytest.mark.ci
-def test_local_restart(had: Had) -> None:
+def test_local_restart(had: SupervisorProcess) -> None:
     """A tree that ended by itself is told with its exit code, and its term may start again."""
-    had.ready("exits")
+    had.configure_and_wait("exits")
     for _ in range(3):
         had.order("start", term=1, for_ms=30_000)
-        had.expect("ControlleeChanged", state="running")
-        ended = had.expect("ControlleeChanged", state="stopped")
+        had.wait_for("ControlleeChanged", state="running")
+        ended = had.wait_for("ControlleeChanged", state="stopped")
         assert "exit code 5" in ended["because"]
         assert (ended["asked"], ended["exec_failed"]) == (False, False)
     had.order("stop", term=1, kill=False)
-    stopped = had.expect("ControlleeChanged", state="stopped")
+    stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert stopped["asked"]
     assert stopped["secret"]
 
 
 @pytest.mark.ci
-def test_stop_asked_twice(had: Had) -> None:
+def test_stop_asked_twice(had: SupervisorProcess) -> None:
     """The second answer is the same secret, not the next one."""
-    had.running()
+    had.configure_and_start()
     had.order("stop", term=1, kill=True)
-    first = had.expect("ControlleeChanged", state="stopped")
+    first = had.wait_for("ControlleeChanged", state="stopped")
     had.order("stop", term=1, kill=True)
-    second = had.expect("ControlleeChanged", state="stopped")
+    second = had.wait_for("ControlleeChanged", state="stopped")
     assert (first["secret"], first["next_secret_hash"]) == (
         second["secret"],
         second["next_secret_hash"],
@@ -148,14 +148,14 @@ def test_stop_asked_twice(had: Had) -> None:
 
 
 @pytest.mark.ci
-def test_stop_of_what_never_started(had: Had) -> None:
+def test_stop_of_what_never_started(had: SupervisorProcess) -> None:
     """A won term that is given up before its start is released like any other."""
-    had.ready()
+    had.configure_and_wait()
     had.order("stop", term=7, kill=False)
-    stopped = had.expect("ControlleeChanged", state="stopped")
+    stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert stopped["secret"]
     had.order("start", term=7, for_ms=30_000)
-    assert "has already ended" in had.expect("ControlleeChanged")["because"]
+    assert "has already ended" in had.wait_for("ControlleeChanged")["because"]
 
 
 JUNK = (
@@ -177,27 +177,27 @@ JUNK = (
 
 
 @pytest.mark.ci
-def test_junk(had: Had) -> None:
+def test_junk(had: SupervisorProcess) -> None:
     """Junk is refused with a reason and touches nothing."""
-    had.running()
-    before = had.living()
+    had.configure_and_start()
+    before = had.scheduler_pids()
     for packet in JUNK:
         had.order("raw", packet=packet)
-        refused = had.expect("output", stream="supervisor")
+        refused = had.wait_for("output", stream="supervisor")
         assert "refused: " in refused["line"], packet
     had.order("extend", term=1, for_ms=30_000)
     had.order("ping")
-    had.expect("pong")
-    assert had.living() == before
+    had.wait_for("pong")
+    assert had.scheduler_pids() == before
 
 
 @pytest.mark.ci
-def test_late_answer_about_an_earlier_term(had: Had) -> None:
+def test_late_answer_about_an_earlier_term(had: SupervisorProcess) -> None:
     """A second answer about a released term does not hide the tree that runs by now."""
-    had.running(term=1)
+    had.configure_and_start(term=1)
     had.order("stop", term=1, kill=True)
-    had.expect("ControlleeChanged", state="stopped")
+    had.wait_for("ControlleeChanged", state="stopped")
     had.order("stop", term=1, kill=True)
     had.order("start", term=2, for_ms=30_000)
-    had.expect("ControlleeChanged", state="stopped", term=1)
-    had.expect("ControlleeChanged", state="running", term=2)
+    had.wait_for("ControlleeChanged", state="stopped", term=1)
+    had.wait_for("ControlleeChanged", state="running", term=2)

@@ -12,7 +12,7 @@ import pytest
 from hadelect.supervisor import death_watch, packets
 from hadelect.supervisor.linux import EventLoop, memory_file
 from hadelect.supervisor.packets import JunkError, Packet
-from tests.supervisor.harness import Had
+from tests.supervisor.harness import SupervisorProcess
 from tests.waiting import wait_until
 
 
@@ -21,29 +21,31 @@ def test_notice_before_the_end(tmp_path: Path) -> None:
     """The tree of a daemon whose main thread is gone is killed and told at once, while its socket
     is still open and its process still there.
     """
-    with Had(tmp_path / "state", "--patient") as had:  # It kills such a daemon after a while.
-        had.running("forks")
+    with SupervisorProcess(
+        tmp_path / "state", "--patient"
+    ) as had:  # It kills such a daemon after a while.
+        had.configure_and_start("forks")
         had.order("half-die")
-        assert had.expect_notice().term == 1
+        assert had.wait_for_notice().term == 1
         assert Path(f"/proc/{had.daemon}").exists(), "seen by its end only"
-        assert not had.living()
+        assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_frozen_is_not_dying(had: Had) -> None:
+def test_frozen_is_not_dying(had: SupervisorProcess) -> None:
     """A daemon that is stopped lives: its tree goes on until the deadline."""
-    had.running()
+    had.configure_and_start()
     had.kill(had.daemon, signal.SIGSTOP)
     had.kill(had.daemon, signal.SIGCONT)
     had.order("ping")
-    had.expect("pong")
-    assert had.living()
+    had.wait_for("pong")
+    assert had.scheduler_pids()
     assert not had.notices()
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("marks", [True, False])
-def test_next_daemon_is_watched_too(had: Had, *, marks: bool) -> None:
+def test_next_daemon_is_watched_too(had: SupervisorProcess, *, marks: bool) -> None:
     """Each daemon has a page and a thread of its own; nothing is left of the one before, not even
     of one that had unmapped its page and so ended without a mark.
     """
@@ -52,16 +54,16 @@ def test_next_daemon_is_watched_too(had: Had, *, marks: bool) -> None:
         threads = Path(f"/proc/{had.process.pid}/task").iterdir()
         return len(list(threads)), descriptors_of(had.process.pid)
 
-    had.ready()
+    had.configure_and_wait()
     had.order("stop", term=1, kill=False)
-    had.expect("ControlleeChanged", state="stopped")  # All that was said before is obeyed by now.
+    had.wait_for("ControlleeChanged", state="stopped")  # All that was said before is obeyed by now.
     threads, descriptors = held()
     assert threads == 2
     if marks:
         had.kill(had.daemon)
     else:
         had.order("exit", code=5, unmarked=True)
-    had.ready()
+    had.configure_and_wait()
     wait_until(lambda: held() == (2, descriptors))
 
 

@@ -23,9 +23,9 @@ from tests.supervisor.harness import (
     NAMESPACE,
     PATIENCE_S,
     TREES,
-    Had,
+    SupervisorProcess,
     is_alive,
-    unread,
+    unread_packets,
 )
 from tests.waiting import wait_until
 
@@ -34,86 +34,88 @@ every_tree = pytest.mark.parametrize("tree", TREES)
 one_tree_first = pytest.mark.parametrize("tree", few_first(TREES, 1))  # See test_whole_tree.py.
 
 
-def raised(had: Had, kind: str, tree: str) -> None:
-    ready = had.ready(tree, fence=kind, allow_unfenced=True)
+def raised(had: SupervisorProcess, kind: str, tree: str) -> None:
+    ready = had.configure_and_wait(tree, fence=kind, allow_unfenced=True)
     assert ready["fence"] == kind
     had.order("start", term=1, for_ms=30_000)
-    had.expect_up(1)
-    wait_until(lambda: len(had.living()) == TREES[tree])
+    had.wait_for_scheduler(1)
+    wait_until(lambda: len(had.scheduler_pids()) == TREES[tree])
 
 
 @pytest.mark.ci
 @fall_backs
 @every_tree
-def test_daemon_killed(had: Had, kind: str, tree: str) -> None:
+def test_daemon_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
     """The tree is dead before the notice is sent."""
     raised(had, kind, tree)
     had.kill(had.daemon)
-    assert had.expect_notice().term == 1
-    assert not had.living()
+    assert had.wait_for_notice().term == 1
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_supervisor_killed(had: Had, kind: str, tree: str) -> None:
+def test_supervisor_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
     """The init sees its supervisor's end and kills; the daemon, too, and says so."""
     raised(had, kind, tree)
     had.kill(had.process.pid)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
-    assert not had.living()
-    had.expect("lost")
+    had.wait_for("ControlleeChanged", state="stopped", asked=True)
+    assert not had.scheduler_pids()
+    had.wait_for("lost")
 
 
 @pytest.mark.full
 @fall_backs
 @one_tree_first
-def test_init_killed(had: Had, kind: str, tree: str) -> None:
+def test_init_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
     """The supervisor kills what the init left."""
     raised(had, kind, tree)
     had.kill(had.init)
-    had.expect("ControlleeChanged", state="stopped", asked=False)
-    assert not had.living()
+    had.wait_for("ControlleeChanged", state="stopped", asked=False)
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_deadline(had: Had, kind: str, tree: str) -> None:
+def test_deadline(had: SupervisorProcess, kind: str, tree: str) -> None:
     """The init kills at the deadline."""
     raised(had, kind, tree)
     had.order("extend", term=1, for_ms=200)
-    ended = had.expect("ControlleeChanged", state="stopped")
-    assert not had.living()
+    ended = had.wait_for("ControlleeChanged", state="stopped")
+    assert not had.scheduler_pids()
     assert "the lease " in ended["because"]
 
 
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_frozen_init(had: Had, kind: str, tree: str) -> None:
+def test_frozen_init(had: SupervisorProcess, kind: str, tree: str) -> None:
     """The daemon kills around a frozen init."""
     raised(had, kind, tree)
     had.kill(had.init, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=30_000)
     had.order("patience", ms=300)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
-    assert not had.living()
+    had.wait_for("ControlleeChanged", state="stopped", asked=True)
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("victim", ["daemon", "init"])
-def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
+def test_the_first_thread_has_ended(had: SupervisorProcess, victim: str) -> None:
     """A process that /proc shows as a zombie runs as long as one of its threads does."""
-    had.ready("goes-on-without-its-first-thread", fence="subreaper", allow_unfenced=True)
+    had.configure_and_wait(
+        "goes-on-without-its-first-thread", fence="subreaper", allow_unfenced=True
+    )
     had.order("start", term=1, for_ms=30_000)
-    pid = had.expect_up(1)["pid"]
+    pid = had.wait_for_scheduler(1)["pid"]
     assert is_alive(pid)
     had.kill(had.daemon if victim == "daemon" else had.init)
     if victim == "daemon":
-        had.expect_notice()
+        had.wait_for_notice()
     else:
-        had.expect("ControlleeChanged", state="stopped")
+        had.wait_for("ControlleeChanged", state="stopped")
     try:
         assert not is_alive(pid)
     finally:
@@ -124,59 +126,59 @@ def test_the_first_thread_has_ended(had: Had, victim: str) -> None:
 @pytest.mark.full
 @needs.PTRACE.mark
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
-def test_frozen_init_had_a_last_word(had: Had, kind: str) -> None:
+def test_frozen_init_had_a_last_word(had: SupervisorProcess, kind: str) -> None:
     """An init that told of the scheduler's background process, and was frozen then, has not
     acknowledged the extend that came after it: the daemon kills all the same.
     """
-    first = had.running("daemonises-when-told", fence=kind, allow_unfenced=True)["pid"]
+    first = had.configure_and_start("daemonises-when-told", fence=kind, allow_unfenced=True)["pid"]
     had.kill(had.process.pid, signal.SIGSTOP)  # Keeps the init's word until we let it.
     had.kill(first, signal.SIGUSR1)
-    wait_until(lambda: any(b"daemonised" in said for said in unread(had.process.pid)))
+    wait_until(lambda: any(b"daemonised" in said for said in unread_packets(had.process.pid)))
     had.kill(had.init, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=FAR_MS)
     had.order("ping")
-    had.expect("pong")
+    had.wait_for("pong")
     had.kill(had.process.pid, signal.SIGCONT)
-    had.expect("ControlleeChanged", state="running", pid=had.living()[0])
+    had.wait_for("ControlleeChanged", state="running", pid=had.scheduler_pids()[0])
     had.order("patience", ms=300)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
-    assert not had.living()
+    had.wait_for("ControlleeChanged", state="stopped", asked=True)
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_stop(had: Had, kind: str, tree: str) -> None:
+def test_stop(had: SupervisorProcess, kind: str, tree: str) -> None:
     """An asked stop ends all of it and gives nothing away before."""
     raised(had, kind, tree)
     had.order("stop", term=1, kill=True)
-    assert had.expect_proof()["secret"]
-    assert not had.living()
+    assert had.wait_for_death_proof()["secret"]
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
 @needs.CGROUP.mark
 def test_cgroup_left_behind(tmp_path: Path) -> None:
     """A later life finds the cgroup of an earlier one and empties it."""
-    with Had(tmp_path) as first:
+    with SupervisorProcess(tmp_path) as first:
         raised(first, "cgroup", "forks")
         for pid in (first.init, first.process.pid):  # Each would kill the tree by itself.
             first.kill(pid, signal.SIGSTOP)
         first.kill(first.daemon)
         first.kill(first.process.pid)
         first.process.wait(PATIENCE_S)  # With it ends its lock.
-        assert first.living()
-        with Had(tmp_path) as second:
+        assert first.scheduler_pids()
+        with SupervisorProcess(tmp_path) as second:
             cgroup = Path(text(previous_run.read(str(tmp_path / previous_run.FILE)), "cgroup"))
             assert cgroup.is_dir()
-            second.ready()
-            assert not first.living()
+            second.configure_and_wait()
+            assert not first.scheduler_pids()
             assert not cgroup.exists()
 
 
 @pytest.mark.full
 @needs.CGROUP.mark
-def test_cgroups_are_removed(had: Had) -> None:
+def test_cgroups_are_removed(had: SupervisorProcess) -> None:
     """Nothing of a cgroup fence stays behind on a clean end."""
     raised(had, "cgroup", "forks")
     cgroup = Path(text(previous_run.read(str(had.state_dir / previous_run.FILE)), "cgroup"))
@@ -187,18 +189,18 @@ def test_cgroups_are_removed(had: Had) -> None:
 
 
 @pytest.mark.full
-def test_majority_needs_a_fence(had: Had) -> None:
+def test_majority_needs_a_fence(had: SupervisorProcess) -> None:
     """In majority a subreaper alone is refused with the remedy; mode none takes it."""
-    had.expect("born")
+    had.wait_for("born")
     had.configure(fence="subreaper", arbitration="majority")
-    assert "HAD_ALLOW_UNFENCED" in had.expect("error")["text"]
+    assert "HAD_ALLOW_UNFENCED" in had.wait_for("error")["text"]
     assert had.process.wait(PATIENCE_S) == 78
 
 
 @pytest.mark.ci
-def test_none_takes_a_subreaper(had: Had) -> None:
+def test_none_takes_a_subreaper(had: SupervisorProcess) -> None:
     """In mode none the fall-back is taken, and told."""
-    assert had.ready(fence="subreaper", arbitration="none")["fence"] == "subreaper"
+    assert had.configure_and_wait(fence="subreaper", arbitration="none")["fence"] == "subreaper"
 
 
 @pytest.mark.full
@@ -213,11 +215,13 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
     script.chmod(0o755)
     stranger = f"env -u HADELECT_HOOK sleep 60 & echo $! > {left[2]}"
     hook = (["/bin/sh", "-c", f"sleep 60 & echo $! > {left[1]}; {stranger}"], 30.0)
-    with Had(tmp_path / "state", "--patient", python=str(script)) as had:
+    with SupervisorProcess(tmp_path / "state", "--patient", python=str(script)) as had:
         actions = {"HAD_PRE_START": hook}
-        pid = had.running("forks", fence="subreaper", arbitration="none", actions=actions)["pid"]
+        pid = had.configure_and_start(
+            "forks", fence="subreaper", arbitration="none", actions=actions
+        )["pid"]
         had.order("run", id=1, action="HAD_PRE_START", term=1)
-        had.expect("ActionFinished", outcome="done")
+        had.wait_for("ActionFinished", outcome="done")
         if asked:
             had.order("stop", term=1, kill=False)
         else:
@@ -225,7 +229,7 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
             os.kill(pid, signal.SIGKILL)
             wait_until(lambda: not children_of(had.init)[had.init])
             had.kill(had.process.pid, signal.SIGCONT)
-        had.expect("ControlleeChanged", state="stopped")
+        had.wait_for("ControlleeChanged", state="stopped")
         pids = [int(path.read_text()) for path in left]
         assert [pid for pid in pids if is_alive(pid)] == pids
         for pid in pids:
@@ -273,9 +277,9 @@ def test_hidden_processes_hide_nothing_of_ours() -> None:
 
 @pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark
-def test_both_are_killed(had: Had) -> None:
+def test_both_are_killed(had: SupervisorProcess) -> None:
     """SIGKILL goes to the init and to the scheduler's first process, by a pidfd of each."""
-    first = had.running()["pid"]
+    first = had.configure_and_start()["pid"]
     held = []
     for path in Path(f"/proc/{had.process.pid}/fdinfo").iterdir():
         with contextlib.suppress(FileNotFoundError):  # Closed meanwhile.
@@ -321,22 +325,22 @@ def test_not_root(tmp_path: Path, victim: str) -> None:
         needs.excuse("a Python and a checkout that another user may read")
     with tempfile.TemporaryDirectory() as directory:  # tmp_path is root's alone.
         os.chown(directory, NOBODY, NOBODY)
-        with Had(Path(directory) / "state", python=python, user=NOBODY) as had:
-            had.expect("born")
+        with SupervisorProcess(Path(directory) / "state", python=python, user=NOBODY) as had:
+            had.wait_for("born")
             had.configure(controllee={"user": "root"})
-            assert "needs hadelect to run as root" in had.expect("error")["text"]
-        with Had(Path(directory) / "state", python=python, user=NOBODY) as had:
+            assert "needs hadelect to run as root" in had.wait_for("error")["text"]
+        with SupervisorProcess(Path(directory) / "state", python=python, user=NOBODY) as had:
             argv = [python, str(HERE / "controllee.py"), "forks"]
-            had.expect("born")
+            had.wait_for("born")
             had.configure(controllee={"argv": argv}, allow_unfenced=True)
-            assert had.expect("SupervisorReady")["fence"] == "namespace"
+            assert had.wait_for("SupervisorReady")["fence"] == "namespace"
             had.order("start", term=1, for_ms=30_000)
-            running = had.expect_up(1)
-            wait_until(lambda: len(had.living()) == TREES["forks"])
-            assert running["pid"] in had.living()
+            running = had.wait_for_scheduler(1)
+            wait_until(lambda: len(had.scheduler_pids()) == TREES["forks"])
+            assert running["pid"] in had.scheduler_pids()
             had.kill(had.daemon if victim == "daemon" else had.process.pid)
             if victim == "daemon":
-                had.expect_notice()
+                had.wait_for_notice()
             else:
-                had.expect("ControlleeChanged", state="stopped")
-            assert not had.living()
+                had.wait_for("ControlleeChanged", state="stopped")
+            assert not had.scheduler_pids()

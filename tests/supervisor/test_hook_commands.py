@@ -11,7 +11,7 @@ from hadelect.supervisor import commands, fence
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop
 from tests.processes import QUOTED_PYTHON
-from tests.supervisor.harness import FAR_MS, Had, Said, is_alive
+from tests.supervisor.harness import FAR_MS, Report, SupervisorProcess, is_alive
 from tests.waiting import wait_until
 
 HOOK = "HAD_PRE_START"
@@ -22,15 +22,15 @@ def shell(script: str, limit: float = 30.0) -> dict[str, object]:
     return {HOOK: (["/bin/sh", "-c", script], limit)}
 
 
-def run(had: Had, script: str, limit: float = 30.0, number: int = 1) -> None:
+def run(had: SupervisorProcess, script: str, limit: float = 30.0, number: int = 1) -> None:
     had.configure(actions=shell(script, limit))
     had.order("run", id=number, action=HOOK, term=65, change=["a:1", "b:1"])
 
 
-def ran(had: Had, script: str, limit: float = 30.0) -> Said:
-    had.expect("born")
+def ran(had: SupervisorProcess, script: str, limit: float = 30.0) -> Report:
+    had.wait_for("born")
     run(had, script, limit)
-    return had.expect("ActionFinished", id=1)
+    return had.wait_for("ActionFinished", id=1)
 
 
 def pids_in(path: Path, count: int) -> list[int]:
@@ -42,9 +42,9 @@ def pids_in(path: Path, count: int) -> list[int]:
 
 
 @pytest.mark.ci
-def test_outcome(had: Had) -> None:
+def test_outcome(had: SupervisorProcess) -> None:
     """How a command ends is told; unknown is not failed."""
-    had.expect("born")
+    had.wait_for("born")
     had.configure(actions=shell("[ $HADELECT_TERM != 9 ] || kill -9 $$; exit $HADELECT_TERM"))
     for term, outcome, because in (
         (0, "done", "exit code 0"),
@@ -54,17 +54,17 @@ def test_outcome(had: Had) -> None:
         (9, "unknown", "signal 9 (Killed)"),
     ):
         had.order("run", id=term, action=HOOK, term=term)
-        told = had.expect("ActionFinished", id=term)
+        told = had.wait_for("ActionFinished", id=term)
         assert (told["outcome"], told["because"]) == (outcome, because)
 
 
 @pytest.mark.ci
-def test_no_such_program(had: Had) -> None:
+def test_no_such_program(had: SupervisorProcess) -> None:
     """What cannot be run is unknown, with the reason."""
-    had.expect("born")
+    had.wait_for("born")
     had.configure(actions={HOOK: (["/nowhere/hook"], 30.0)})
     had.order("run", id=1, action=HOOK)
-    told = had.expect("ActionFinished", id=1)
+    told = had.wait_for("ActionFinished", id=1)
     assert (told["outcome"], told["because"]) == (
         "unknown",
         "cannot run /nowhere/hook: No such file or directory",
@@ -72,12 +72,12 @@ def test_no_such_program(had: Had) -> None:
 
 
 @pytest.mark.ci
-def test_environment(had: Had) -> None:
+def test_environment(had: SupervisorProcess) -> None:
     """A hook is told why it runs, and nothing by which it could speak in our name."""
-    had.expect("born")
+    had.wait_for("born")
     run(had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l")  # 2 KB are kept.
     lines = set()
-    while (said := had.expect("output", stream=HOOK))["line"] != "4":  # 0, 1, 2 and ls's own.
+    while (said := had.wait_for("output", stream=HOOK))["line"] != "4":  # 0, 1, 2 and ls's own.
         lines.add(said["line"])
     expected = {
         "HADELECT_TERM=65",
@@ -94,7 +94,7 @@ def test_environment(had: Had) -> None:
 
 
 @pytest.mark.full
-def test_time_limit(had: Had, tmp_path: Path) -> None:
+def test_time_limit(had: SupervisorProcess, tmp_path: Path) -> None:
     """At the limit nothing is left of it: not what ignores SIGTERM, not what daemonised."""
     pids = tmp_path / "pids"
     stubborn = STUBBORN.format(pids=pids)
@@ -106,7 +106,7 @@ def test_time_limit(had: Had, tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_what_is_left_in_the_background_is_left(had: Had, tmp_path: Path) -> None:
+def test_what_is_left_in_the_background_is_left(had: SupervisorProcess, tmp_path: Path) -> None:
     """A command whose first process ended is over, whatever it started goes on."""
     pids = tmp_path / "pids"
     told = ran(had, f"sleep 60 & echo $! > {pids}")
@@ -117,7 +117,7 @@ def test_what_is_left_in_the_background_is_left(had: Had, tmp_path: Path) -> Non
 
 
 @pytest.mark.ci
-def test_what_is_left_in_the_background_may_speak(had: Had, tmp_path: Path) -> None:
+def test_what_is_left_in_the_background_may_speak(had: SupervisorProcess, tmp_path: Path) -> None:
     """Nobody hears it, and it goes on."""
     spoke = tmp_path / "spoke"
     told = ran(had, f"(sleep 0.2; echo a word; echo another > {spoke}) & exit 0")
@@ -126,65 +126,65 @@ def test_what_is_left_in_the_background_may_speak(had: Had, tmp_path: Path) -> N
 
 
 @pytest.mark.ci
-def test_flood(had: Had) -> None:
+def test_flood(had: SupervisorProcess) -> None:
     """Any amount of output is read; the last words of it are told."""
-    had.expect("born")
+    had.wait_for("born")
     run(had, "head -c 20000000 /dev/zero | tr '\\0' x; echo; echo the end")
-    had.expect("output", line="the end")
-    assert had.expect("ActionFinished")["outcome"] == "done"
+    had.wait_for("output", line="the end")
+    assert had.wait_for("ActionFinished")["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_output_that_is_no_text(had: Had) -> None:
+def test_output_that_is_no_text(had: SupervisorProcess) -> None:
     """Whatever a command prints, the daemon lives on and shows it."""
-    had.expect("born")
+    had.wait_for("born")
     run(had, "printf 'a \\0 and \\377\\n'")
-    had.expect("output", line="a \ufffd and \ufffd")
-    assert had.expect("ActionFinished")["outcome"] == "done"
+    had.wait_for("output", line="a \ufffd and \ufffd")
+    assert had.wait_for("ActionFinished")["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_last_words(had: Had) -> None:
+def test_last_words(had: SupervisorProcess) -> None:
     """What a hook says comes to the log, under its name."""
-    had.expect("born")
+    had.wait_for("born")
     run(had, "echo one; echo two >&2; exit 1")
-    assert had.expect("output", stream=HOOK)["line"] == "one"
-    assert had.expect("output", stream=HOOK)["line"] == "two"
-    had.expect("ActionFinished", outcome="failed")
+    assert had.wait_for("output", stream=HOOK)["line"] == "one"
+    assert had.wait_for("output", stream=HOOK)["line"] == "two"
+    had.wait_for("ActionFinished", outcome="failed")
 
 
 @pytest.mark.ci
-def test_cancel(had: Had, tmp_path: Path) -> None:
+def test_cancel(had: SupervisorProcess, tmp_path: Path) -> None:
     """What nobody wants any more is killed, and its end is told."""
     pids = tmp_path / "pids"
-    had.expect("born")
+    had.wait_for("born")
     run(had, STUBBORN.format(pids=pids))
     (pid,) = pids_in(pids, 1)
     had.order("cancel", id=1)
-    assert had.expect("ActionFinished")["outcome"] == "unknown"
+    assert had.wait_for("ActionFinished")["outcome"] == "unknown"
     assert not is_alive(pid)
 
 
 @pytest.mark.ci
-def test_daemon_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
+def test_daemon_killed_during_a_hook(had: SupervisorProcess, tmp_path: Path) -> None:
     """The hook of a dead leader is dead before its death notice goes out, and before the next
     daemon may run one.
     """
     pids = tmp_path / "pids"
-    had.running(term=65, actions=shell(f"({STUBBORN.format(pids=pids)}) & wait"))
+    had.configure_and_start(term=65, actions=shell(f"({STUBBORN.format(pids=pids)}) & wait"))
     had.order("run", id=1, action=HOOK, term=65)
     (pid,) = pids_in(pids, 1)
     had.kill(had.daemon)
-    assert had.expect_notice().term == 65
+    assert had.wait_for_notice().term == 65
     assert not is_alive(pid)
-    assert not had.living()
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_supervisor_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
+def test_supervisor_killed_during_a_hook(had: SupervisorProcess, tmp_path: Path) -> None:
     """Nothing of a hook outlives the supervisor."""
     pids = tmp_path / "pids"
-    had.expect("born")
+    had.wait_for("born")
     run(had, f"({STUBBORN.format(pids=pids)}) & wait")
     (pid,) = pids_in(pids, 1)
     had.kill(had.process.pid)
@@ -192,74 +192,76 @@ def test_supervisor_killed_during_a_hook(had: Had, tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_attendant_killed(had: Had, tmp_path: Path) -> None:
+def test_attendant_killed(had: SupervisorProcess, tmp_path: Path) -> None:
     """Somebody kills our own process beside the hook: unknown, at once."""
     pids = tmp_path / "pids"
-    had.expect("born")
+    had.wait_for("born")
     run(had, f"echo $PPID > {pids}; exec sleep 60")
     (attendant,) = pids_in(pids, 1)
     os.kill(attendant, signal.SIGKILL)
-    assert had.expect("ActionFinished")["because"] == "the process that watched over it was killed"
+    assert (
+        had.wait_for("ActionFinished")["because"] == "the process that watched over it was killed"
+    )
 
 
 @pytest.mark.ci
-def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
+def test_attendant_frozen(had: SupervisorProcess, tmp_path: Path) -> None:
     """An attendant that does not keep the limit is killed by the supervisor, with all below it."""
     pids = tmp_path / "pids"
-    had.expect("born")
+    had.wait_for("born")
     run(had, f"echo $PPID $$ > {pids}; kill -STOP $PPID; exec sleep 60", 4.0)
-    assert had.expect("ActionFinished")["outcome"] == "unknown"
+    assert had.wait_for("ActionFinished")["outcome"] == "unknown"
     attendant, pid = pids_in(pids, 2)
     assert not is_alive(attendant)
     assert not is_alive(pid)
 
 
 @pytest.mark.ci
-def test_at_most_eight_at_once(had: Had) -> None:
+def test_at_most_eight_at_once(had: SupervisorProcess) -> None:
     """A ninth command is not run, and that is told."""
-    had.expect("born")
+    had.wait_for("born")
     had.configure(actions=shell("sleep 60"))
     for number in range(1, 10):
         had.order("run", id=number, action=HOOK)
-    told = had.expect("ActionFinished", id=9)
+    told = had.wait_for("ActionFinished", id=9)
     assert (told["outcome"], told["because"]) == ("unknown", "8 commands run already")
 
 
 @pytest.mark.ci
-def test_deadline_during_a_hook(had: Had) -> None:
+def test_deadline_during_a_hook(had: SupervisorProcess) -> None:
     """A hook that hangs holds up neither the deadline nor its report."""
-    had.ready(actions=shell(f"exec {QUOTED_PYTHON} -c 'while True: pass'"))
+    had.configure_and_wait(actions=shell(f"exec {QUOTED_PYTHON} -c 'while True: pass'"))
     had.order("run", id=1, action=HOOK)
     had.order("start", term=1, for_ms=FAR_MS)
-    had.expect("ControlleeChanged", state="running")
+    had.wait_for("ControlleeChanged", state="running")
     had.order("extend", term=1, for_ms=1_000)
-    assert "the lease " in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "the lease " in had.wait_for("ControlleeChanged", state="stopped")["because"]
     had.order("cancel", id=1)
-    had.expect("ActionFinished")
-    assert not had.living()
+    had.wait_for("ActionFinished")
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_end_keeps_the_leadership(had: Had) -> None:
+def test_end_keeps_the_leadership(had: SupervisorProcess) -> None:
     """A tree that is ended because it hangs reveals no secret: its term may start again."""
-    had.running(term=1)
+    had.configure_and_start(term=1)
     had.order("end", term=1)
-    stopped = had.expect("ControlleeChanged", state="stopped")
+    stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert (stopped["asked"], stopped["secret"]) == (False, "")
     had.order("start", term=1, for_ms=30_000)
-    had.expect_up(1)
+    had.wait_for_scheduler(1)
     had.order("end", term=2)
-    assert had.expect("output", stream="supervisor")["line"].startswith("end refused: ")
+    assert had.wait_for("output", stream="supervisor")["line"].startswith("end refused: ")
 
 
 @pytest.mark.ci
-def test_end_of_a_frozen_tree(had: Had) -> None:
+def test_end_of_a_frozen_tree(had: SupervisorProcess) -> None:
     """SIGKILL follows when a hung tree ignores its stop signal."""
-    had.running("ignores-sigterm", term=1, controllee={"stop_timeout": 0.3})
+    had.configure_and_start("ignores-sigterm", term=1, controllee={"stop_timeout": 0.3})
     had.order("end", term=1)
-    stopped = had.expect("ControlleeChanged", state="stopped")
+    stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert not stopped["asked"]
-    assert not had.living()
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci

@@ -6,20 +6,20 @@ import pytest
 
 from hadelect.supervisor.linux import boottime_ms
 from tests.processes import frozen
-from tests.supervisor.harness import CGROUP, NAMESPACE, Had, is_alive
+from tests.supervisor.harness import CGROUP, NAMESPACE, SupervisorProcess, is_alive
 from tests.waiting import wait_until
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
-def test_the_first_kill_counts(had: Had, kind: str) -> None:
+def test_the_first_kill_counts(had: SupervisorProcess, kind: str) -> None:
     """The init kills alone. The daemon wakes next, and must not take its own kill for the first."""
-    init = had.running(fence=kind, allow_unfenced=True)["init"]
+    init = had.configure_and_start(fence=kind, allow_unfenced=True)["init"]
     before = boottime_ms()
-    had.extended(1, 2000)
+    had.extend_and_wait(1, 2000)
     with frozen(had.process.pid, had.daemon):
         wait_until(lambda: not is_alive(init))
         after = boottime_ms()
         had.kill(had.daemon, signal.SIGCONT)
-        assert had.expect("ControlleeChanged", state="stopped")["killed_at"] == 0
-    assert before + 2000 <= had.expect_proof()["killed_at"] <= after
+        assert had.wait_for("ControlleeChanged", state="stopped")["killed_at"] == 0
+    assert before + 2000 <= had.wait_for_death_proof()["killed_at"] <= after

@@ -17,7 +17,7 @@ from hadelect.supervisor.child_process import SimpleReaper
 from hadelect.supervisor.linux import boot_id, start_time
 from hadelect.supervisor.previous_run import FILE, lock_state_dir, read, recorded_leftover
 from hadelect.supervisor.spec import ConfigurationError
-from tests.supervisor.harness import PATIENCE_S, Had, is_alive
+from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
 from tests.waiting import wait_until
 
 
@@ -51,9 +51,9 @@ def record(state_dir: Path, **fields: object) -> None:
 
 
 @pytest.mark.ci
-def test_recorded_before_it_may_start(had: Had) -> None:
+def test_recorded_before_it_may_start(had: SupervisorProcess) -> None:
     """The init is on record as soon as it is ready to start something."""
-    ready = had.ready()
+    ready = had.configure_and_wait()
     written = read(str(had.state_dir / FILE))
     assert written["pid"] == ready["init"]
     assert written["start_time"] == start_time(ready["init"])
@@ -64,8 +64,8 @@ def test_recorded_before_it_may_start(had: Had) -> None:
 def test_killed(tmp_path: Path, bystander: int) -> None:
     """What the record names is killed before this life is ready."""
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
-    with Had(tmp_path) as had:
-        had.ready()
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait()
         assert not is_alive(bystander)
 
 
@@ -76,8 +76,8 @@ def test_torn(tmp_path: Path, bystander: int) -> None:
     with (tmp_path / FILE).open("r+b") as file:
         double_slot_file.put(file.fileno(), double_slot_file.Slot(1, b"{}"))
         os.pwrite(file.fileno(), b"torn", double_slot_file.SLOT_BYTES + 10)
-    with Had(tmp_path) as had:
-        had.ready()
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait()
         assert not is_alive(bystander)
 
 
@@ -87,37 +87,37 @@ def test_of_the_first_release(tmp_path: Path, bystander: int) -> None:
     whole = {"boot_id": boot_id(), "pid": bystander, "start_time": start_time(bystander)}
     line = json.dumps({**whole, "fence": "namespace", "cgroup": ""})
     (tmp_path / FILE).write_text(f"{line}\n")
-    with Had(tmp_path) as had:
-        had.ready()
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait()
         assert not is_alive(bystander)
 
 
 @pytest.mark.ci
-def test_removed(had: Had) -> None:
+def test_removed(had: SupervisorProcess) -> None:
     """A record that was removed is made again for the next init."""
-    had.running(term=1)
+    had.configure_and_start(term=1)
     (had.state_dir / FILE).unlink()
     had.order("stop", term=1, because="asked", kill=True)
-    had.expect("ControlleeChanged", state="stopped")
+    had.wait_for("ControlleeChanged", state="stopped")
     wait_until((had.state_dir / FILE).exists)
 
 
 @pytest.mark.ci
-def test_cannot_be_made(had: Had) -> None:
+def test_cannot_be_made(had: SupervisorProcess) -> None:
     """An init that cannot be recorded starts nothing, and the daemon hears why; once it can be,
     the daemon hears that, too.
     """
-    had.running(term=1)
+    had.configure_and_start(term=1)
     (had.state_dir / FILE).unlink()
     (had.state_dir / FILE).mkdir()
     had.kill(had.init)
-    assert FILE in had.expect("OrphanStillRunning")["because"]
+    assert FILE in had.wait_for("OrphanStillRunning")["because"]
     had.order("start", term=1, for_ms=30_000)
-    assert "no child process" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "no child process" in had.wait_for("ControlleeChanged", state="stopped")["because"]
     (had.state_dir / FILE).rmdir()
-    had.expect("SupervisorReady")
+    had.wait_for("SupervisorReady")
     had.order("start", term=1, for_ms=30_000)
-    had.expect_up(1)
+    had.wait_for_scheduler(1)
 
 
 @pytest.mark.ci
@@ -125,8 +125,8 @@ def test_frozen_one_killed(tmp_path: Path, bystander: int) -> None:
     """Though it is frozen."""
     os.kill(bystander, signal.SIGSTOP)
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
-    with Had(tmp_path) as had:
-        had.ready()
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait()
         assert not is_alive(bystander)
 
 
@@ -144,8 +144,8 @@ def test_pid_in_use_again(tmp_path: Path, bystander: int, wrong: dict[str, objec
 def test_pid_is_a_threads_now(tmp_path: Path, thread: int) -> None:
     """The recorded number belongs to a thread of another process: what had it has ended."""
     record(tmp_path, pid=thread, start_time=start_time(thread))
-    with Had(tmp_path) as had:
-        had.ready()
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait()
 
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EINVAL, errno.ESRCH])
@@ -164,14 +164,14 @@ def test_a_child_whose_number_is_a_threads(monkeypatch: pytest.MonkeyPatch, thre
 @pytest.mark.ci
 def test_real_one(tmp_path: Path) -> None:
     """A second life on the same state directory begins when nothing of the first is left."""
-    with Had(tmp_path) as first:
-        first.running("forks")
+    with SupervisorProcess(tmp_path) as first:
+        first.configure_and_start("forks")
         first.kill(first.daemon, signal.SIGSTOP)  # It would kill the tree by itself.
         first.kill(first.process.pid)
         first.process.wait(PATIENCE_S)  # With it ends its lock.
-        with Had(tmp_path) as second:
-            second.ready()
-            assert not first.living()
+        with SupervisorProcess(tmp_path) as second:
+            second.configure_and_wait()
+            assert not first.scheduler_pids()
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -185,16 +185,16 @@ def test_no_other_user_can_take_the_lock(tmp_path: Path, is_old: bool) -> None:
 @pytest.mark.full
 def test_locked(tmp_path: Path) -> None:
     """A second HAD on the same state directory says who holds it, and ends with 78."""
-    with Had(tmp_path) as first:
-        first.running()
-        with Had(tmp_path) as second:
-            second.expect("born")
+    with SupervisorProcess(tmp_path) as first:
+        first.configure_and_start()
+        with SupervisorProcess(tmp_path) as second:
+            second.wait_for("born")
             second.configure()
-            error = second.expect("error")
+            error = second.wait_for("error")
             assert f"pid {first.process.pid}" in error["text"]
             assert str(tmp_path) in error["text"]
             assert second.process.wait(PATIENCE_S) == 78
-        assert first.living()
+        assert first.scheduler_pids()
 
 
 @pytest.mark.full
@@ -204,10 +204,10 @@ def test_record_that_is_none(tmp_path: Path) -> None:
         (tmp_path / FILE).write_text(content)
         with pytest.raises(ConfigurationError, match="then remove the file"):
             recorded_leftover(str(tmp_path), SimpleReaper())
-    with Had(tmp_path) as had:
-        had.expect("born")
+    with SupervisorProcess(tmp_path) as had:
+        had.wait_for("born")
         had.configure()
-        assert "then remove the file" in had.expect("error")["text"]
+        assert "then remove the file" in had.wait_for("error")["text"]
         assert had.process.wait(PATIENCE_S) == 78
 
 
@@ -215,17 +215,17 @@ def test_record_that_is_none(tmp_path: Path) -> None:
 def test_state_dir_that_cannot_be(tmp_path: Path) -> None:
     """A state directory that cannot be made is the operator's to put right."""
     (tmp_path / "file").write_text("")
-    with Had(tmp_path / "file" / "state") as had:
-        had.expect("born")
+    with SupervisorProcess(tmp_path / "file" / "state") as had:
+        had.wait_for("born")
         had.configure()
-        assert "HAD_STATE_DIR" in had.expect("error")["text"]
+        assert "HAD_STATE_DIR" in had.wait_for("error")["text"]
         assert had.process.wait(PATIENCE_S) == 78
 
 
 @pytest.mark.ci
-def test_witness(had: Had) -> None:
+def test_witness(had: SupervisorProcess) -> None:
     """A witness runs nothing: it is ready without an init."""
-    ready = had.ready(witness=True)
+    ready = had.configure_and_wait(witness=True)
     assert (ready["fence"], ready["init"]) == ("none", 0)
     had.order("start", term=1, for_ms=30_000)
-    assert "no child process" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "no child process" in had.wait_for("ControlleeChanged", state="stopped")["because"]

@@ -10,7 +10,7 @@ import pytest
 
 from tests import needs
 from tests.seeds import few_first
-from tests.supervisor.harness import FAR_MS, Had, is_alive
+from tests.supervisor.harness import FAR_MS, SupervisorProcess, is_alive
 from tests.waiting import wait_until
 
 ROUNDS = 6
@@ -20,7 +20,7 @@ KINDS = ("runs", "forks", "daemonises", "stops-itself")
 class Day:
     """A judge beside the process: what it says is compared with what the host shows."""
 
-    def __init__(self, had: Had, seed: int) -> None:
+    def __init__(self, had: SupervisorProcess, seed: int) -> None:
         self.had = had
         self.dice = random.Random(seed)
         self.term = 0
@@ -29,14 +29,14 @@ class Day:
     def round(self) -> None:
         had = self.had
         if not is_alive(had.daemon):
-            had.expect("born")
+            had.wait_for("born")
             had.configure(self.dice.choice(KINDS))
-            had.expect("SupervisorReady")
+            had.wait_for("SupervisorReady")
         self.term += 1
         had.order("patience", ms=30_000)
         had.order("start", term=self.term, for_ms=FAR_MS)
-        had.expect("ControlleeChanged", state="running", term=self.term)
-        had.extended(self.term, for_ms=1500)
+        had.wait_for("ControlleeChanged", state="running", term=self.term)
+        had.extend_and_wait(self.term, for_ms=1500)
         had.order("patience", ms=300)
         victims = self.dice.sample([had.init, had.daemon, had.process.pid], self.dice.randint(1, 2))
         killed = []
@@ -47,7 +47,7 @@ class Day:
                 os.kill(pid, signal.SIGSTOP if frozen else signal.SIGKILL)
         if self.dice.random() < 0.5:
             had.order("extend", term=self.term, for_ms=500)
-        wait_until(lambda: not had.living())
+        wait_until(lambda: not had.scheduler_pids())
         for pid in victims:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
@@ -62,12 +62,12 @@ class Day:
             had.order("stop", term=self.term, kill=True)
 
         def is_over() -> bool:
-            had._read()
-            told = any(said.get("term") == self.term and said.get("secret") for said in had.said)
+            had.read_reports()
+            told = any(said.get("term") == self.term and said.get("secret") for said in had.reports)
             return told or any(notice.term == self.term for notice in had.notices())
 
         wait_until(is_over)
-        assert not had.living()
+        assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
@@ -77,8 +77,8 @@ def test_bad_day(tmp_path: Path, seed: int) -> None:
     """No tree outlives its deadline, no secret its tree, and no term starts twice; afterwards the
     next term starts as ever.
     """
-    with Had(tmp_path) as had:
-        had.ready("forks")
+    with SupervisorProcess(tmp_path) as had:
+        had.configure_and_wait("forks")
         day = Day(had, seed)
         for _ in range(ROUNDS):
             day.round()

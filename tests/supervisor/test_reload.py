@@ -6,10 +6,12 @@ import sys
 
 import pytest
 
-from tests.supervisor.harness import HERE, Had
+from tests.supervisor.harness import HERE, SupervisorProcess
 
 
-def adjust(had: Had, kind: str = "runs", *, program: bool = False, **changed: object) -> None:
+def adjust(
+    had: SupervisorProcess, kind: str = "runs", *, program: bool = False, **changed: object
+) -> None:
     controllee = {"argv": [sys.executable, str(HERE / "controllee.py"), kind], **changed}
     names = {"state_dir": str(had.state_dir), "member": had.member}
     had.order("adjust", controllee=controllee, program=program, **names)
@@ -17,94 +19,96 @@ def adjust(had: Had, kind: str = "runs", *, program: bool = False, **changed: ob
 
 @pytest.mark.full
 @pytest.mark.parametrize("when", ["warm", "running"])
-def test_a_shorter_stop_timeout(had: Had, when: str) -> None:
+def test_a_shorter_stop_timeout(had: SupervisorProcess, when: str) -> None:
     """A scheduler that ignores SIGTERM gets SIGKILL after the new time, not the old one."""
     kind = "ignores-sigterm"
-    had.ready(kind, controllee={"stop_timeout": 600.0})
+    had.configure_and_wait(kind, controllee={"stop_timeout": 600.0})
     if when == "warm":
         adjust(had, kind, stop_timeout=0.3)
     had.order("start", term=1, for_ms=30_000)
-    running = had.expect_up(1)
+    running = had.wait_for_scheduler(1)
     if when == "running":
         adjust(had, kind, stop_timeout=0.3)
     had.order("ping")
-    had.expect("pong")
-    assert running["pid"] in had.living()
+    had.wait_for("pong")
+    assert running["pid"] in had.scheduler_pids()
     had.order("stop", term=1, kill=False)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
-    assert not had.living()
+    had.wait_for("ControlleeChanged", state="stopped", asked=True)
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_another_stop_signal(had: Had) -> None:
+def test_another_stop_signal(had: SupervisorProcess) -> None:
     """Who ignores SIGTERM hears the signal that was configured since."""
-    had.running("ignores-sigterm")
+    had.configure_and_start("ignores-sigterm")
     adjust(had, "ignores-sigterm", stop_signal=int(signal.SIGQUIT), stop_timeout=600.0)
     had.order("stop", term=1, kill=False)
-    ended = had.expect("ControlleeChanged", state="stopped", asked=True)
+    ended = had.wait_for("ControlleeChanged", state="stopped", asked=True)
     assert ended["term"] == 1
-    assert not had.living()
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("when", ["warm", "running"])
-def test_another_program(had: Had, when: str) -> None:
+def test_another_program(had: SupervisorProcess, when: str) -> None:
     """The next start runs it, with its environment and its user. What runs already is not touched,
     even if another leadership begins there.
     """
-    had.ready("runs") if when == "warm" else had.running("runs")
-    before = had.living()
+    had.configure_and_wait("runs") if when == "warm" else had.configure_and_start("runs")
+    before = had.scheduler_pids()
     words = 'echo "$(id -un) $WORD"; exec sleep 60'
     changed = {"argv": ["/bin/sh", "-c", words], "environment": [["WORD", "new"]]}
     adjust(had, program=True, user="nobody", **changed)
     had.order("ping")
-    had.expect("pong")
+    had.wait_for("pong")
     if when == "running":
-        assert had.living() == before
+        assert had.scheduler_pids() == before
         had.order("end", term=1)
-        had.expect("ControlleeChanged", state="stopped", asked=False)
-        assert not had.living()
+        had.wait_for("ControlleeChanged", state="stopped", asked=False)
+        assert not had.scheduler_pids()
     had.order("start", term=1, for_ms=30_000)
-    had.expect("ControlleeChanged", state="running")
-    assert had.expect("output", stream="stdout")["line"] == "nobody new"
+    had.wait_for("ControlleeChanged", state="running")
+    assert had.wait_for("output", stream="stdout")["line"] == "nobody new"
 
 
 @pytest.mark.ci
-def test_the_defaults_of_one_start_yield_to_the_environment_and_do_not_stay(had: Had) -> None:
-    had.ready("runs")
+def test_the_defaults_of_one_start_yield_to_the_environment_and_do_not_stay(
+    had: SupervisorProcess,
+) -> None:
+    had.configure_and_wait("runs")
     argv = ["/bin/sh", "-c", 'echo "$OWN ${MORE-unset}"; exec sleep 60']
     adjust(had, program=True, argv=argv, environment=[["OWN", "own"]])
     for defaults, line in [({"OWN": "ours", "MORE": "more"}, "own more"), ({}, "own unset")]:
         had.order("start", term=1, for_ms=30_000, defaults=defaults)
-        assert had.expect("output", stream="stdout")["line"] == line
+        assert had.wait_for("output", stream="stdout")["line"] == line
         had.order("end", term=1)
-        had.expect("ControlleeChanged", state="stopped", asked=False)
+        had.wait_for("ControlleeChanged", state="stopped", asked=False)
 
 
 @pytest.mark.ci
-def test_an_adjustment_that_makes_no_sense_changes_nothing(had: Had) -> None:
+def test_an_adjustment_that_makes_no_sense_changes_nothing(had: SupervisorProcess) -> None:
     """It is refused with the reason; the scheduler runs on and stops as before."""
-    had.running(controllee={"stop_timeout": 600.0})
+    had.configure_and_start(controllee={"stop_timeout": 600.0})
     body = {"do": "adjust", "stop_signal": 4711, "stop_timeout_ms": 1, "start_grace_ms": 1}
     had.order("raw", packet=json.dumps(body))
-    refused = had.expect("output", stream="supervisor")
+    refused = had.wait_for("output", stream="supervisor")
     assert "no such signal" in refused["line"]
-    assert had.living()
+    assert had.scheduler_pids()
     had.order("stop", term=1, kill=False)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
+    had.wait_for("ControlleeChanged", state="stopped", asked=True)
 
 
-def test_an_adjustment_before_configure_is_refused(had: Had) -> None:
+def test_an_adjustment_before_configure_is_refused(had: SupervisorProcess) -> None:
     """There is nothing to adjust."""
-    had.expect("born")
+    had.wait_for("born")
     adjust(had)
-    assert "not configured yet" in had.expect("output", stream="supervisor")["line"]
+    assert "not configured yet" in had.wait_for("output", stream="supervisor")["line"]
 
 
 # --- hooks and probes ---
 
 
-def commands(had: Had, limit: float | None, script: str = "exit 0") -> None:
+def commands(had: SupervisorProcess, limit: float | None, script: str = "exit 0") -> None:
     """A reload after which HAD_PRE_START is this script, or none."""
     actions = {} if limit is None else {"HAD_PRE_START": (["/bin/sh", "-c", script], limit)}
     controllee = {"argv": [sys.executable, str(HERE / "controllee.py"), "runs"]}
@@ -113,35 +117,35 @@ def commands(had: Had, limit: float | None, script: str = "exit 0") -> None:
 
 
 @pytest.mark.ci
-def test_a_running_hook_ends_by_its_old_limit(had: Had) -> None:
+def test_a_running_hook_ends_by_its_old_limit(had: SupervisorProcess) -> None:
     """The reload is for the next one: another command, another limit."""
-    had.ready(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
+    had.configure_and_wait(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
     had.order("run", id=1, action="HAD_PRE_START")
     commands(had, 30.0)
-    assert "not ended after 0.5 s" in had.expect("ActionFinished", id=1)["because"]
+    assert "not ended after 0.5 s" in had.wait_for("ActionFinished", id=1)["because"]
     had.order("run", id=2, action="HAD_PRE_START")
-    assert had.expect("ActionFinished", id=2)["outcome"] == "done"
+    assert had.wait_for("ActionFinished", id=2)["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
+def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: SupervisorProcess) -> None:
     """Nothing is to be done: done."""
-    had.ready(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
+    had.configure_and_wait(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
     commands(had, None)
     had.order("run", id=1, action="HAD_PRE_START")
-    told = had.expect("ActionFinished", id=1)
+    told = had.wait_for("ActionFinished", id=1)
     assert (told["outcome"], told["because"]) == ("done", "no command is configured")
 
 
 @pytest.mark.ci
-def test_a_reload_asks_no_directory_of_users(had: Had) -> None:
+def test_a_reload_asks_no_directory_of_users(had: SupervisorProcess) -> None:
     """The probe's user is that of the start, as <X>_USER says: a directory service that does not
     answer must not hold up the daemon.
     """
-    had.ready(controllee={"user": "nobody"})
+    had.configure_and_wait(controllee={"user": "nobody"})
     controllee = {"argv": ["/bin/true"], "user": "daemon"}
     actions = {"CHECK": (["/bin/sh", "-c", "id -un"], 30.0)}
     names = {"state_dir": str(had.state_dir), "member": had.member}
     had.order("adjust", controllee=controllee, actions=actions, **names)
     had.order("run", id=1, action="CHECK")
-    assert had.expect("output", stream="CHECK")["line"] == "nobody"
+    assert had.wait_for("output", stream="CHECK")["line"] == "nobody"

@@ -24,7 +24,7 @@ from hadelect.supervisor.child_process import ChildReaper, Command, SimpleReaper
 from hadelect.supervisor.fence import KillLoop, kill_each
 from tests import needs
 from tests.processes import children, name_of
-from tests.supervisor.harness import PATIENCE_S, Had, is_alive
+from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
 from tests.supervisor.stand_in_daemon import config_of
 from tests.waiting import wait_until
 
@@ -39,51 +39,51 @@ def no_descriptors(pid: int) -> Iterator[None]:
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def end_controllee(had: Had) -> None:
-    for pid in had.living():
+def end_controllee(had: SupervisorProcess) -> None:
+    for pid in had.scheduler_pids():
         had.kill(pid)
-    had.expect("ControlleeChanged", state="stopped")
+    had.wait_for("ControlleeChanged", state="stopped")
 
 
 @pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark  # The other fences need a descriptor to verify the end.
-def test_no_tree_can_be_raised_for_a_moment(had: Had) -> None:
+def test_no_tree_can_be_raised_for_a_moment(had: SupervisorProcess) -> None:
     """The leader hears why, the supervisor lives on; afterwards the same fence as before is there,
     not a lesser one.
     """
-    fence = had.running(arbitration="none")["fence"]
+    fence = had.configure_and_start(arbitration="none")["fence"]
     with no_descriptors(had.process.pid):
         end_controllee(had)
-        assert "Too many open files" in had.expect("OrphanStillRunning")["because"]
-    had.expect("SupervisorReady")
+        assert "Too many open files" in had.wait_for("OrphanStillRunning")["because"]
+    had.wait_for("SupervisorReady")
     had.order("start", term=1, for_ms=30_000)
-    assert had.expect_up(1)["fence"] == fence
+    assert had.wait_for_scheduler(1)["fence"] == fence
 
 
 @pytest.mark.full
-def test_a_daemon_that_does_not_know_its_tree(had: Had) -> None:
+def test_a_daemon_that_does_not_know_its_tree(had: SupervisorProcess) -> None:
     """It had no descriptor for the new init. It ends, and so does what it leads: never does it say
     that one is dead which it cannot see.
     """
-    had.running()
+    had.configure_and_start()
     with no_descriptors(had.daemon):
         end_controllee(had)
         wait_until(lambda: not is_alive(had.daemon))
-    had._read()
-    assert not [said for said in had.said if said["event"] == "ControlleeChanged"]
-    had.expect("born")
-    assert had.expect_notices() == [1] * 3
-    assert not had.living()
+    had.read_reports()
+    assert not [said for said in had.reports if said["event"] == "ControlleeChanged"]
+    had.wait_for("born")
+    assert had.wait_for_three_notices() == [1] * 3
+    assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_no_descriptor_at_the_start(had: Had) -> None:
+def test_no_descriptor_at_the_start(had: SupervisorProcess) -> None:
     """Nothing is wrong with the configuration: the member waits until there is one."""
-    had.expect("born")
+    had.wait_for("born")
     with no_descriptors(had.process.pid):
         had.configure()
-        assert "Too many open files" in had.expect("OrphanStillRunning")["because"]
-    had.expect("SupervisorReady")
+        assert "Too many open files" in had.wait_for("OrphanStillRunning")["because"]
+    had.wait_for("SupervisorReady")
 
 
 def test_a_configuration_is_tried_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -142,13 +142,13 @@ def test_a_full_disk_takes_no_name_of_who_holds_the_lock(tmp_path: Path) -> None
 
 
 @pytest.mark.full
-def test_a_program_that_is_never_executed(had: Had) -> None:
+def test_a_program_that_is_never_executed(had: SupervisorProcess) -> None:
     """Its file server does not answer, say: the leader hears of it, as of one that is not there."""
-    had.ready()
+    had.configure_and_wait()
     (warm,) = wait_until(lambda: [p for p in children(had.init) if name_of(p) == "hadelect-warm"])
     had.kill(warm, signal.SIGSTOP)
     had.order("start", term=1, for_ms=30_000)
-    stopped = had.expect("ControlleeChanged", PATIENCE_S + 10, state="stopped")
+    stopped = had.wait_for("ControlleeChanged", PATIENCE_S + 10, state="stopped")
     assert stopped["exec_failed"]
     assert "was not executed within 10 s" in stopped["because"]
     assert not is_alive(warm)
@@ -160,11 +160,11 @@ def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
     """By all that runs, the scheduler too (systemd's Nice=)."""
     os.setpriority(os.PRIO_PROCESS, 0, 1)  # More would starve it on a busy machine.
     try:
-        had = Had(tmp_path / "state")
+        had = SupervisorProcess(tmp_path / "state")
     finally:
         os.setpriority(os.PRIO_PROCESS, 0, 0)
     with had:
-        everybody = (had.running()["pid"], had.process.pid, had.daemon, had.init)
+        everybody = (had.configure_and_start()["pid"], had.process.pid, had.daemon, had.init)
         assert [os.getpriority(os.PRIO_PROCESS, pid) for pid in everybody] == [1] * 4
 
 

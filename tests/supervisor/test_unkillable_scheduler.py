@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from hadelect.supervisor import commands, fence, init
-from tests.supervisor.harness import PATIENCE_S, Had
+from tests.supervisor.harness import PATIENCE_S, SupervisorProcess
 
 pytestmark = pytest.mark.ci
 
@@ -17,64 +17,64 @@ MOST_TOLD = 2  # Once, and once more if a refusal comes back after the next star
 
 
 @pytest.fixture
-def stuck(tmp_path: Path) -> Iterator[Had]:
+def stuck(tmp_path: Path) -> Iterator[SupervisorProcess]:
     """Its fence says that the tree lives until the file `gone` is there."""
-    with Had(tmp_path / "state", "--stuck", str(tmp_path / "gone")) as started:
+    with SupervisorProcess(tmp_path / "state", "--stuck", str(tmp_path / "gone")) as started:
         yield started
         (tmp_path / "gone").touch()
 
 
-def test_asked_stop(stuck: Had, tmp_path: Path) -> None:
+def test_asked_stop(stuck: SupervisorProcess, tmp_path: Path) -> None:
     """stop_failed first, nothing starts beside it, and STOPPED with the secret once it is gone."""
-    stuck.running()
+    stuck.configure_and_start()
     stuck.order("stop", term=1, kill=True)
-    while (said := stuck.expect("ControlleeChanged"))["state"] != "stop_failed":
+    while (said := stuck.wait_for("ControlleeChanged"))["state"] != "stop_failed":
         assert not said["secret"]  # The daemon's own fence may see the end of the init.
     assert said["term"] == 1
     stuck.order("start", term=65, for_ms=30_000)
-    refused = stuck.expect("ControlleeChanged", state="stopped", term=65)
+    refused = stuck.wait_for("ControlleeChanged", state="stopped", term=65)
     assert "has not ended yet" in refused["because"]
     (tmp_path / "gone").touch()
-    stopped = stuck.expect("ControlleeChanged", state="stopped", term=1)
+    stopped = stuck.wait_for("ControlleeChanged", state="stopped", term=1)
     assert stopped["secret"]
 
 
-def test_said_once(stuck: Had) -> None:
+def test_said_once(stuck: SupervisorProcess) -> None:
     """That a dying tree is not extended is told once, not at every heartbeat for days."""
-    stuck.running()
+    stuck.configure_and_start()
     stuck.order("stop", term=1, kill=True)
-    stuck.expect("ControlleeChanged", state="stop_failed")
+    stuck.wait_for("ControlleeChanged", state="stop_failed")
     for _ in range(20):
         stuck.order("extend", term=1, for_ms=30_000)
     told = 1
-    stuck.expect("output", line="extend refused: it is being killed")
+    stuck.wait_for("output", line="extend refused: it is being killed")
     stuck.order("start", term=65, for_ms=30_000)
-    while (line := stuck.expect("output")["line"]).startswith("extend refused: "):
+    while (line := stuck.wait_for("output")["line"]).startswith("extend refused: "):
         told += 1
     assert line.startswith("start refused: ")
     assert told <= MOST_TOLD
 
 
-def test_daemon_killed(stuck: Had, tmp_path: Path) -> None:
+def test_daemon_killed(stuck: SupervisorProcess, tmp_path: Path) -> None:
     """No notice while it lives; the next daemon is told that it must wait, again and again; when it
     is gone the notice goes out, and the daemon becomes ready.
     """
-    stuck.running()
+    stuck.configure_and_start()
     stuck.kill(stuck.daemon)
-    stuck.expect("born")
+    stuck.wait_for("born")
     stuck.configure()
     for _ in range(2):
-        stuck.expect("OrphanStillRunning")
+        stuck.wait_for("OrphanStillRunning")
     assert not stuck.notices()
     (tmp_path / "gone").touch()
-    assert stuck.expect_notice().term == 1
-    stuck.expect("SupervisorReady")
+    assert stuck.wait_for_notice().term == 1
+    stuck.wait_for("SupervisorReady")
 
 
 @pytest.mark.full
-def test_daemon_ends_on_purpose(stuck: Had) -> None:
+def test_daemon_ends_on_purpose(stuck: SupervisorProcess) -> None:
     """The supervisor ends, after a while, without a notice; the record stays for the next life."""
-    stuck.running()
+    stuck.configure_and_start()
     stuck.order("exit", code=0)
     assert stuck.process.wait(PATIENCE_S) == 0
     assert not stuck.notices()

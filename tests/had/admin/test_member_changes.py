@@ -11,32 +11,40 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.had.admin import commands
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.had.members import LONG, Running, addresses, agreed, led, pool_of, unix
+from tests.had.members import (
+    LONG_LEASE,
+    RunningMember,
+    addresses,
+    pool_of,
+    unix_channel,
+    wait_for_leader,
+    wait_for_stable_leader,
+)
 from tests.test_reload import asked, written
 from tests.waiting import async_wait_until
 
 
-async def send(running: Running, request: ChangeMembersRequest) -> CommandReply:
+async def send(running: RunningMember, request: ChangeMembersRequest) -> CommandReply:
     now = running.member.status().agreed
     request.seen_term, request.seen_number = now.term, now.number
-    async with unix(running) as channel:
+    async with unix_channel(running) as channel:
         reply: CommandReply = await ControlStub(channel).ChangeMembers(request)
     return reply
 
 
-async def settled(pool: list[Running]) -> tuple[Running, list[Running]]:
+async def settled(pool: list[RunningMember]) -> tuple[RunningMember, list[RunningMember]]:
     """The leader and the standbys, once all have the long lease."""
-    leader = await led(pool)
+    leader = await wait_for_stable_leader(pool)
 
-    def is_over(running: Running) -> bool:
+    def is_over(running: RunningMember) -> bool:
         known = running.member.status().agreed
-        return known.now.lease_seconds == LONG and not known.changing
+        return known.now.lease_seconds == LONG_LEASE and not known.changing
 
     await async_wait_until(lambda: all(map(is_over, pool)))
     return leader, [one for one in pool if one is not leader]
 
 
-def warnings(running: Running) -> list[str]:
+def warnings(running: RunningMember) -> list[str]:
     return list(running.member.status().warnings)
 
 
@@ -76,7 +84,7 @@ async def test_a_reload_tells_the_lease_of_the_pool(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """From the pool's lease to the one that is used. An unchanged file proposes nothing."""
-    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
     async with pool_of(tmp_path, 2, written) as pool:
         leader, (standby,) = await settled(pool)
         leader.file = lambda: replace(written(leader.config, HAD_LEASE_DURATION="20"), lease=15)
@@ -145,14 +153,14 @@ async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
 async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
     """It is refused as the real command is, until the lost ones have been silent for 15 s."""
     async with pool_of(tmp_path, 3, lambda one: replace(one, arbitration="majority")) as pool:
-        await agreed(pool)
+        await wait_for_leader(pool)
         await async_wait_until(lambda: all(one.member.status().HasField("agreed") for one in pool))
         survivor, *lost = pool
         request = ChangeMembersRequest(lost=[one.name for one in lost], dry_run=True)
         assert not (await send(survivor, request)).ok
         for one in lost:
             await one.vanish()
-        async with asyncio.timeout(LONG):
+        async with asyncio.timeout(LONG_LEASE):
             while not (reply := await send(survivor, request)).ok:
                 await asyncio.sleep(0.5)
         assert reply.text == f"would go on without {lost[0].name} {lost[1].name}"

@@ -18,7 +18,7 @@ from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.system.clock import stamp, stamp_at
 from tests.certificates import certify
-from tests.had.members import get, led, pool_of, unix
+from tests.had.members import http_get, pool_of, unix_channel, wait_for_stable_leader
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 from tests.simulator.world import World
@@ -195,19 +195,19 @@ async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
     """
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         standby, to = (running for running in pool if running is not leader)
         long_day = entry(time.time() - BEGIN, "x", Emit(Role.PASSIVE, 0, logged(Kind.DISK_WORKS)))
         with (leader.config.state_dir / "history").open("a") as history:
             history.write(f"{long_day}\n" * 600)  # More than a message between members may hold.
-        async with unix(leader) as channel:
+        async with unix_channel(leader) as channel:
             request = HandoverRequest(to=to.name, reason="<b>kernel</b>", operator="ann")
             assert (await ControlStub(channel).Handover(request)).ok
-        await led(pool)
+        await wait_for_stable_leader(pool)
 
         async def last() -> dict[str, Any]:
             standby.member._pool_history._read_at = float("-inf")
-            return json.loads((await get(standby, "/timeline.json"))[1])
+            return json.loads((await http_get(standby, "/timeline.json"))[1])
 
         found = await last()
         while len(found["leaders"]) < 2 or not found["leaders"][-1]["operator"]:

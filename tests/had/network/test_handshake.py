@@ -17,7 +17,7 @@ from hadelect.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
 from hadelect.net.wire import PROTOCOL, Opened, ProtocolError, Wire
 from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
-from tests.had.members import Running, led, pool_of
+from tests.had.members import RunningMember, pool_of, wait_for_stable_leader
 from tests.had.network.local_member import first_member
 
 A, B, STRANGER = Name("a:1"), Name("b:1"), Name("x:1")
@@ -75,7 +75,9 @@ async def test_only_who_calls_us_is_a_peer_by_another_name() -> None:
     assert heard[1:] == [PeerRefused(B, "HAD_LIST differs", HELLO)]
 
 
-async def operate(running: Running, request: OperateRequest, unix: bool = False) -> CommandReply:
+async def operate(
+    running: RunningMember, request: OperateRequest, unix: bool = False
+) -> CommandReply:
     target = f"unix:{running.config.control_socket}" if unix else running.name
     options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
     async with grpc.aio.insecure_channel(target, options=options) as channel:
@@ -92,7 +94,7 @@ async def operate(running: Running, request: OperateRequest, unix: bool = False)
 async def test_only_members_forward_commands(tmp_path: Path) -> None:
     """Strangers, another pool, the Unix socket: denied. Nothing is forwarded twice."""
     async with pool_of(tmp_path) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         peer, third = (r for r in pool if r is not leader)
 
         def request(sender: str = peer.name, pool: str = "test") -> OperateRequest:

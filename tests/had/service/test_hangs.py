@@ -19,7 +19,7 @@ from hadelect.had.service.hangs import Remedy, remedy_for
 from hadelect.had.service.stuck import SAMPLES, Sign
 from hadelect.had.service.watch import WatchDeps
 from hadelect.schedulers.service import QueryResult
-from tests.had.members import StandInSupervisor, led, pool_of
+from tests.had.members import StandInSupervisor, pool_of, wait_for_stable_leader
 from tests.had.service.hanging_scheduler import running, tell
 from tests.had.service.stand_in_service import Module, report
 from tests.waiting import async_wait_until
@@ -66,7 +66,7 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
         return replace(config, scheduler="slurm", controllee=spec, check=check)
 
     async with pool_of(home, count, with_module) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         # The sample for the last answer may already show the hang, so others must outweigh it.
         await async_wait_until(lambda: len(leader.member._service._hangs._threads._healthy) > 2)
         starts.clear()

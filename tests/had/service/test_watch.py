@@ -21,7 +21,7 @@ from hadelect.schedulers.service import (
     Severity,
 )
 from hadelect.startup import start_needs
-from tests.had.members import led, pool_of, slower, unix
+from tests.had.members import pool_of, unix_channel, wait_for_stable_leader, with_slow_timing
 from tests.had.service.stand_in_service import Module, report
 from tests.waiting import async_wait_until
 
@@ -39,7 +39,7 @@ def module(monkeypatch):
 @pytest.fixture
 async def leader(module, tmp_path):
     async with pool_of(tmp_path, 1) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         await async_wait_until(lambda: report(running).ids.next_id == 100)
         yield running
 
@@ -88,8 +88,8 @@ async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_pa
     async def examine(_):
         return "", ""
 
-    async with pool_of(tmp_path, 2, slower) as pool:
-        first = await led(pool)
+    async with pool_of(tmp_path, 2, with_slow_timing) as pool:
+        first = await wait_for_stable_leader(pool)
         (second,) = (one for one in pool if one is not first)
         await async_wait_until(
             lambda: first.member.driver.state.peer(second.name).peer_state.service
@@ -115,7 +115,7 @@ async def test_a_restart_that_would_end_the_service_needs_force(module, leader, 
         case _:
             monkeypatch.setattr(start_needs, "why_not_runnable", lambda _: cause)
     pid = leader.member.driver.state.controllee.pid
-    async with unix(leader) as channel:
+    async with unix_channel(leader) as channel:
         refused = await ControlStub(channel).Restart(RestartRequest())
         assert (refused.ok, cause in refused.text) == (False, True)
         assert leader.member.driver.state.controllee.pid == pid
@@ -137,7 +137,7 @@ async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(mo
 async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, leader):
     is_over = threading.Event()
     module.harm_of_move = is_over.wait
-    async with unix(leader) as channel:
+    async with unix_channel(leader) as channel:
         reply = await ControlStub(channel).Restart(RestartRequest(wait_seconds=0.1))
     is_over.set()
     assert (reply.ok, reply.late) == (False, False)
@@ -147,7 +147,7 @@ async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, l
 @pytest.mark.parametrize("error", [None, KeyError("a bug")])
 async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
     module.error = error
-    async with unix(leader) as channel:
+    async with unix_channel(leader) as channel:
         assert (await ControlStub(channel).Restart(RestartRequest())).ok
 
 
@@ -207,8 +207,8 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
 @pytest.mark.ci
 async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
     """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
-    async with pool_of(tmp_path, 2, slower) as pool:
-        first = await led(pool)
+    async with pool_of(tmp_path, 2, with_slow_timing) as pool:
+        first = await wait_for_stable_leader(pool)
         (second,) = (one for one in pool if one is not first)
         second.member._service._service = newer = Module()
         newer.release, newer.conversion = "new", lambda *_: ""
@@ -227,7 +227,7 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
         assert driver.state.leading is not None
         assert driver.state.leaving is None
         assert await watch.harm_at(second.name, examine) == ""
-        async with unix(first) as channel:
+        async with unix_channel(first) as channel:
             refusal = await ControlStub(channel).Drain(DrainRequest())
             assert (refusal.ok, "cannot be undone" in refusal.text) == (False, True)
             assert (await ControlStub(channel).Drain(DrainRequest(force=True))).ok
@@ -241,8 +241,8 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
         Obstacle(Severity.UNABLE, "too old", FaultName.SCHEDULER_OLDER),
     ]
     module.obstacles = lambda *, leads, **_: [] if leads else found
-    async with pool_of(tmp_path, 2, slower) as pool:
-        leader = await led(pool)
+    async with pool_of(tmp_path, 2, with_slow_timing) as pool:
+        leader = await wait_for_stable_leader(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
         await async_wait_until(
             lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER

@@ -19,7 +19,7 @@ from tests.waiting import wait_until
 RULES = Rules(Name("a:1"), Identity("p", (Name("a:1"),), (), Arbitration.MAJORITY, "X"))
 
 
-class Life:
+class RecordedCore:
     """One member's core, watched by a recorder."""
 
     def __init__(self, directory: Path, max_bytes: int = 1_000_000, core: object = member) -> None:

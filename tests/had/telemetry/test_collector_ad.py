@@ -26,7 +26,7 @@ from hadelect.schedulers.htcondor.collector_ad import (
 from tests import needs
 from tests.configs import config_in
 from tests.core.member import rules_of
-from tests.had.members import addresses, led, pool_of
+from tests.had.members import addresses, pool_of, wait_for_stable_leader
 from tests.schedulers.condor_tools import install
 from tests.waiting import async_wait_until
 
@@ -90,7 +90,7 @@ async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> N
     leader's says so.
     """
     async with pool_of(tmp_path, 3, collector.used) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         await async_wait_until(
             lambda: collector.active() == [running is leader for running in pool]
         )
@@ -115,7 +115,7 @@ async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collect
     """The program hangs: the pool leads, hands over and ends as ever."""
     (collector.home / "hangs").touch()
     async with pool_of(tmp_path, 2, collector.used) as pool:
-        leader = await led(pool)
+        leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: len((collector.home / "hung").read_text().split()) == 2)
         extends = leader.supervisor.extends
         await async_wait_until(lambda: leader.supervisor.extends > extends + 3)
@@ -135,7 +135,7 @@ async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed
         return replace(collector.used(config), log=replace(config.log, update_interval=0.05))
 
     async with pool_of(tmp_path, 1, often) as (running,):
-        await led([running])
+        await wait_for_stable_leader([running])
         log = running.config.log.path
         assert log is not None
         if installed:

@@ -17,7 +17,7 @@ from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, 
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.replication.metrics import Metrics as ReplicationMetrics
 from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
-from tests.had.members import get, led, pool_of
+from tests.had.members import http_get, pool_of, wait_for_stable_leader
 from tests.interface.declared import families
 from tests.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
 
@@ -84,7 +84,7 @@ def test_every_name_of_the_contract_is_exposed(name: str) -> None:
 async def test_a_running_member_has_a_value_for_every_metric(tmp_path) -> None:
     """Except those that need a pause, a fault or replication."""
     async with pool_of(tmp_path, 2) as pool:
-        text = (await get(await led(pool), "/metrics"))[1]
+        text = (await http_get(await wait_for_stable_leader(pool), "/metrics"))[1]
     empty = [one.name for one in text_string_to_metric_families(text) if not one.samples]
     later = "hadelect_(paused_until|fault|peer_replica|replica_refused)"
     assert [name for name in empty if not re.match(later, name)] == []

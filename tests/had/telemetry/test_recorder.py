@@ -20,7 +20,7 @@ from hadelect.had.telemetry.recorder import (
     Unreadable,
     files_in,
 )
-from tests.had.telemetry.recorded_core import RULES, Life
+from tests.had.telemetry.recorded_core import RULES, RecordedCore
 from tests.waiting import wait_until
 
 
@@ -40,7 +40,7 @@ def replayed(lines: list[RecordLine]) -> int:
 
 def test_what_was_recorded_decides_the_same(tmp_path: Path) -> None:
     """A life, closed: every event is there, and `zcat` shows JSON lines."""
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     life.run(40)
     assert life.state.leading is not None
     life.recorder.close()
@@ -52,7 +52,7 @@ def test_what_was_recorded_decides_the_same(tmp_path: Path) -> None:
 
 def test_blocks_come_by_themselves_and_soon_after_a_change(tmp_path: Path) -> None:
     """Nobody closes anything: ten seconds' events are on disk, a role change in half a second."""
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     life.run(3)  # It becomes leader in the first; 1.5 s of its time go by.
     life.written(6)
     life.run(19)
@@ -64,7 +64,7 @@ def test_blocks_come_by_themselves_and_soon_after_a_change(tmp_path: Path) -> No
 
 def test_the_ring_is_bounded_and_each_file_stands_alone(tmp_path: Path) -> None:
     """The oldest go; what is left is replayed from any file on, and joins."""
-    life = Life(tmp_path / "flight", max_bytes=10_000)
+    life = RecordedCore(tmp_path / "flight", max_bytes=10_000)
     for _ in range(12):
         life.run(25)
         wait_until(life.recorder._ring._waiting.empty)
@@ -81,7 +81,7 @@ def test_the_ring_is_bounded_and_each_file_stands_alone(tmp_path: Path) -> None:
 def test_many_short_lives_make_no_more_than_so_many_files(tmp_path: Path) -> None:
     """A daemon that crashes again and again fills no directory."""
     for _ in range(recorder.MOST_FILES + 2):
-        Life(tmp_path / "flight").recorder.close()
+        RecordedCore(tmp_path / "flight").recorder.close()
     assert len(files_in(tmp_path / "flight")) == recorder.MOST_FILES
 
 
@@ -89,7 +89,7 @@ def test_a_full_disk_costs_blocks_and_the_next_file_tells_all(tmp_path: Path) ->
     """Dropped, counted, and gone on with a snapshot; the core is not held up."""
     directory = tmp_path / "flight"
     directory.write_text("in the way")  # No directory can be made here.
-    life = Life(directory)
+    life = RecordedCore(directory)
     life.run(30)
     wait_until(lambda: life.recorder.dropped > 0)
     directory.unlink()
@@ -103,7 +103,7 @@ def test_a_full_disk_costs_blocks_and_the_next_file_tells_all(tmp_path: Path) ->
 def test_a_hung_disk_costs_blocks_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The queue is bounded; what comes after it begins anew."""
     monkeypatch.setattr(recorder, "WAITING", 1)
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     ring = life.recorder._ring
     pack, reached, disk = ring._compressed, threading.Event(), threading.Event()
 
@@ -131,7 +131,7 @@ def test_a_hung_disk_costs_blocks_too(tmp_path: Path, monkeypatch: pytest.Monkey
 def test_a_full_queue_is_no_hung_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever waits at the end is written, if the disk takes it in time."""
     monkeypatch.setattr(recorder, "WAITING", 1)
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     ring = life.recorder._ring
     write, reached, disk = ring._write, threading.Event(), threading.Event()
 
@@ -157,7 +157,7 @@ def test_a_full_queue_is_no_hung_disk(tmp_path: Path, monkeypatch: pytest.Monkey
 
 def test_a_flight_comes_through_a_pipe(tmp_path: Path) -> None:
     """The beginning is read once: what it was when asked, and what is read, are the same."""
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     life.run(4)
     life.recorder.close()
     (path,) = files_in(life.directory)
@@ -172,7 +172,7 @@ def test_a_flight_comes_through_a_pipe(tmp_path: Path) -> None:
 
 def test_reloaded_rules_are_an_input(tmp_path: Path) -> None:
     """A step with other rules writes them down first."""
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     life.run(5)
     life.rules = replace(RULES, lease_ms=Millis(9000))
     life.run(5)
@@ -191,7 +191,7 @@ def test_the_event_that_crashed_the_core_is_the_last_one(tmp_path: Path) -> None
                 raise ZeroDivisionError
             return member.step(rules, state, event, now)
 
-    life = Life(tmp_path / "flight", core=Broken)
+    life = RecordedCore(tmp_path / "flight", core=Broken)
     with pytest.raises(ZeroDivisionError):
         life.run(5)
     life.recorder.close()
@@ -211,7 +211,7 @@ def ends_a_part(packed: bytes) -> bool:
 
 def test_a_torn_tail_is_fine(tmp_path: Path) -> None:
     """Cut anywhere: what is whole is read, the rest is named; never an exception."""
-    life = Life(tmp_path / "flight")
+    life = RecordedCore(tmp_path / "flight")
     life.run(30)
     life.recorder.close()
     (path,) = files_in(life.directory)
