@@ -113,8 +113,9 @@ def is_cloned(rules: ReplicationRules, lag: LagRecord, term: Term) -> bool:
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
     """Return `lag`, making sure that it counts the writes that a power cut may have lost."""
     # The two records are stored separately, so a full disk or a second power cut may have lost the
-    # newer `lag`.
-    is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
+    # newer `lag`. The older one has no figure, or that of a power cut in an earlier term.
+    is_outdated = not lag.cut_ms or lag.confirmed.term < record.term
+    is_forgotten = record.phase is Phase.CRASHED and is_outdated
     return replace(lag, cut_ms=Millis(RECENT_MS)) if is_forgotten else lag
 
 

@@ -500,6 +500,27 @@ def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
     assert pool.daemons[A].replica.lag_ms >= 2_000
 
 
+def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_one() -> None:
+    """A full disk takes no note during the whole leadership between the two power cuts."""
+    pool = cut_after(100, frozenset({2}))
+    pool.start(A)
+    pool.wait(500)
+    note = pool.disks[A].note
+    pool.daemons[A].fails |= {OpenTerm: Failure.UNSTABLE, Snapshot: Failure.UNSTABLE}
+    pool.lead(A, AGAIN)
+    pool.write(A, 3)
+    pool.wait(7_000)
+    pool.disks[A].put(frozenset({3}), pool.now)
+    pool.reboot(A)
+    pool.start(A, connect=False)
+    pool.stop(A)
+    pool.disks[A].note = note
+    pool.start(A)
+    pool.wait(6_000)
+    assert all_have(pool, 1)
+    assert pool.daemons[A].replica.lag_ms >= 7_000
+
+
 def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() -> None:
     pool = cut_after(20_000, frozenset({2}))
     pool.start(A)
