@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication.orders import Outlook
+from hadelect.core.replication.room import Amount
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.files.catalog import PendingVersion
 from hadelect.replication.files.disk import StoreError
@@ -260,6 +262,37 @@ def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
         remove(directory)
         copy(leader, standby)
         assert same(leader, standby)
+
+
+@needs.OTHER_USERS.mark
+@pytest.mark.parametrize("remedy", ["chmod", "--accept-unsaved"])
+def test_an_unreadable_file_refuses_a_restore_before_the_stop(pair: Pair, remedy: str) -> None:
+    leader, _ = pair
+    version, check = leader.snap().version, leader.store.restore_check
+    (leader.spool / "secret").write_bytes(b"new")
+    (leader.spool / "secret").chmod(0)
+    with without_privileges():
+        leader.snap()
+        with pytest.raises(StoreError, match=r"secret.*--accept-unsaved"):
+            check.run(version, Amount(), Outlook(is_written=True), claims=False)
+        if remedy == "chmod":
+            (leader.spool / "secret").chmod(0o600)
+            leader.snap()
+        outlook = Outlook(is_written=True, unsaved=remedy != "chmod")
+        check.run(version, Amount(), outlook, claims=True)
+        leader.queue.write_bytes(b"written at the stop")
+        leader.store.restore(version, leader.lineage_of(2))
+    assert leader.queue.read_bytes() == b"queue"
+    assert not (leader.spool / "secret").exists()
+
+
+@needs.OTHER_USERS.mark
+def test_an_unwritable_directory_refuses_a_restore_before_the_stop(pair: Pair) -> None:
+    leader, _ = pair
+    version = leader.snap().version
+    leader.store.copies.path.chmod(0o500)
+    with without_privileges(), pytest.raises(StoreError, match="cannot be written"):
+        leader.store.restore_check.run(version, Amount(), Outlook(), claims=False)
 
 
 @needs.OTHER_USERS.mark

@@ -6,7 +6,8 @@ import shutil
 
 import pytest
 
-from hadelect.core.replication.room import LARGE_BYTES, MIB
+from hadelect.core.replication.orders import Outlook
+from hadelect.core.replication.room import LARGE_BYTES, MIB, Amount
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
 from tests import needs
@@ -57,6 +58,9 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
             assert not shadow_of(leader).exists()
             assert "second copy" in leader.store.check_room().warnings[-1]
             assert names(leader) == [str(leader.store.held.version)]
+            version, outlook = leader.store.held.version, Outlook(is_written=True)
+            with pytest.raises(StoreError, match="cannot restore recent versions"):
+                leader.store.restore_check.run(version, Amount(), outlook, claims=False)
             for number in sorted(slurm.queue)[50:]:
                 slurm.purge(number)
             follow(leader, standby)

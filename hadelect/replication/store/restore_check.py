@@ -32,6 +32,7 @@ DELETES = (
     " copies without an alarm"
 )
 UNSAVED = "warning: room is short, so the leader may keep no saved copy of the replaced state"
+OR_UNSAVED = ", or add --accept-unsaved to lose the present state without a saved copy"
 
 Source = Version | SavedCopy
 
@@ -58,8 +59,14 @@ class Need:
 class RestoreCheck:
     """Its methods raise StoreError with the remedy. Call them in the store's thread."""
 
-    def __init__(self, parts: StoreParts, why_unsafe: Callable[[], str]) -> None:
-        self._parts, self._room, self._why_unsafe = parts, parts.room, why_unsafe
+    def __init__(
+        self,
+        parts: StoreParts,
+        why_unsafe: Callable[[], str],
+        not_copied: Callable[[], tuple[str, ...]],
+    ) -> None:
+        self._parts, self._room = parts, parts.room
+        self._why_unsafe, self._not_copied = why_unsafe, not_copied
         self._home = os.fstat(parts.packs.directory).st_dev
         self._devices = [os.fstat(root.parent).st_dev for root in parts.roots]
 
@@ -104,6 +111,8 @@ class RestoreCheck:
         """
         with store_errors("STATE_FILE or its second copy"):
             self._require_writable()
+            if outlook.is_written and not outlook.unsaved:
+                self._require_readable()
             claim, warning = self._claim_for(source, outlook), ""
             if source is None:
                 self.admit(most)
@@ -127,6 +136,13 @@ class RestoreCheck:
                     f"{disk.printable(path)} cannot be written: mount its disk read-write, and let"
                     " the replication daemon write there"
                 )
+
+    def _require_readable(self) -> None:
+        if warnings := self._not_copied():
+            raise StoreError(
+                f"{warnings[0]}. So the restore may be unable to save the present state: repair"
+                f" that{OR_UNSAVED}"
+            )
 
     def _claim_for(self, source: Source | None, outlook: Outlook) -> Claim:
         claim = Claim(unsaved=outlook.unsaved)
@@ -152,10 +168,9 @@ class RestoreCheck:
             if least if claim.unsaved else lacking:
                 # The amount is enough without deletions, so that the advice costs no version.
                 need = replace(need, saved=Amount()) if claim.unsaved else need
-                way = ", or add --accept-unsaved to lose the present state without a saved copy"
                 raise NoRoomToSaveError(
                     f"{need.lacking(found)} more must be free on the disk of {path} for this"
-                    f" restore: make room there{'' if least else way}"
+                    f" restore: make room there{'' if least else OR_UNSAVED}"
                 )
             warning = UNSAVED if lacking else DELETES
         return warning

@@ -291,7 +291,9 @@ class Store:
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
         self._saver = Saver(parts)
-        self.restore_check = RestoreCheck(parts, lambda: self.why_unsafe(True))
+        self.restore_check = RestoreCheck(
+            parts, lambda: self.why_unsafe(True), lambda: self.not_copied
+        )
         self.watches = parts.watches
         self._last_writes = LastWrites(parts, JobFiles(options.habits).directories)
         self.read_only = ReadOnlyStore(
