@@ -7,7 +7,7 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
 from tests.core.member import A, B, D, Member, leader_of, peer_state, rules_of
-from tests.core.test_replica_gate import RULES, copy_of, elected, running, standby
+from tests.core.test_start_gate import RULES, copy_of, elected, running, standby
 
 
 def lines(member: Member) -> list[str]:

@@ -12,7 +12,7 @@ from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import B, C, Member, peer_state, sent
 from tests.core.replication.test_saving import stopped
-from tests.core.test_replica_gate import RULES, copy_of, refusal, running, standby
+from tests.core.test_start_gate import RULES, copy_of, refusal, running, standby
 
 WHY = "/jail is a bind mount"
 HINDERED = copy_of(5, warnings=(WHY,), hindrance=WHY)

@@ -12,7 +12,7 @@ from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import explained, happening
 from hadelect.core.vocabulary import MAX_TERM, ControlleeState, Term
 from tests.core.member import SECRETS, A, B, C, Member, of, peer_state, proof_of, rules_of, sent
-from tests.core.test_commands import running_with, tree
+from tests.core.test_hooks_and_probes import running_with, tree
 
 STOP = KilledStop(B, Term(65), "T1", "SIGKILL", resigns=True)
 

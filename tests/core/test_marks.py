@@ -27,7 +27,7 @@ from tests.core.member import (
     sent,
 )
 from tests.core.test_lock import MARK, Files, vote_for
-from tests.core.test_replica_gate import (
+from tests.core.test_start_gate import (
     DONE,
     PREPARE,
     RULES,

@@ -20,7 +20,7 @@ from hadelect.core.queries.fitness import declines
 from hadelect.core.queries.ranking import best_successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
-from tests.core import test_replica_gate as gate
+from tests.core import test_start_gate as gate
 from tests.core.member import (
     A,
     B,

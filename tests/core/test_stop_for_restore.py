@@ -8,9 +8,9 @@ from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, ControlleeState
 from tests.core.member import B, Member, leader_of, of, rules_of
-from tests.core.test_commands import DONE, begins, ended, running_with, tree
 from tests.core.test_hold import PAUSE, holding, resume
-from tests.core.test_replica_gate import PREPARE, RULES, asked, copy_of, elected, running
+from tests.core.test_hooks_and_probes import DONE, begins, ended, running_with, tree
+from tests.core.test_start_gate import PREPARE, RULES, asked, copy_of, elected, running
 
 
 def stop(member: Member) -> tuple[Effect, ...]:

@@ -141,7 +141,7 @@ PROMISES = (
         "    return bool(secret) and hashlib",
         "    return bool(secret) or hashlib",
         "a forged or mixed-up notice voids the promises to a living leader",
-        test("core/test_guards.py::test_a_death_notice_without_the_secret_moves_nobody"),
+        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_moves_nobody"),
     ),
     Mutant(
         "no allowance for drift",
@@ -187,7 +187,7 @@ RESTARTS = (
         "    exact = found.clean and same_boot\n",
         "    exact = found.clean\n",
         "after a reboot the clock starts anew: the promise seems over, or never ends",
-        test("core/test_guards.py::test_an_instant_of_another_boot_says_nothing"),
+        test("core/test_promise_checks.py::test_an_instant_of_another_boot_says_nothing"),
     ),
     Mutant(
         "the end of a promise of a crashed life is guessed short",
@@ -211,7 +211,7 @@ RESTARTS = (
         "        embargo_until=Millis(max(0, state.embargo_until)),\n",
         "        embargo_until=Millis(0),\n",
         "two restarts after a wipe, and it speaks too early",
-        test("core/test_guards.py::test_a_mute_member_that_stops_writes_down_until_when"),
+        test("core/test_promise_checks.py::test_a_mute_member_that_stops_writes_down_until_when"),
     ),
     Mutant(
         "something is promised after the last record",
@@ -238,7 +238,9 @@ AUTHORITY = (
         "    until = Millis(ack.sent_at + lease_ms)\n",
         "    until = Millis(leading.alive_due + lease_ms)\n",
         "a message that was under way for long makes a lease longer than the silence",
-        test("core/test_guards.py::test_an_ack_that_was_under_way_for_long_is_worth_as_much_less"),
+        test(
+            "core/test_promise_checks.py::test_an_ack_that_was_under_way_for_long_is_worth_as_much_less"
+        ),
     ),
     Mutant(
         "authority with one ack too few",
@@ -344,7 +346,7 @@ AUTHORITY = (
         "an echo of the past moves the leader",
         test(
             "core/test_leader.py::test_mode_majority_a_later_leadership_ends_an_earlier_one",
-            "core/test_anything.py",
+            "core/test_random_events.py",
         ),
     ),
 )
@@ -417,7 +419,7 @@ CANDIDATES = (
         "    if promise and promise.leader != rules.me:\n",
         "    if promise and not promise.leader:\n",
         "its own vote counts twice",
-        test("core/test_guards.py::test_who_promised_silence_does_not_stand"),
+        test("core/test_promise_checks.py::test_who_promised_silence_does_not_stand"),
     ),
     Mutant(
         "stands while mute",
@@ -522,7 +524,7 @@ ENDINGS = (
         "    if proof.leader != sender and not proves(state, proof):\n",
         "    if proof.leader == '':\n",
         "whoever is mistaken frees the voters of a living leader",
-        test("core/test_guards.py::test_a_third_members_resignation_moves_nobody"),
+        test("core/test_promise_checks.py::test_a_third_members_resignation_moves_nobody"),
     ),
     Mutant(
         "a notice needs no secret",
@@ -530,7 +532,7 @@ ENDINGS = (
         "    if not proves(state, proof) or Leadership",
         "    if Leadership",
         "any datagram frees the voters of a living leader",
-        test("core/test_guards.py::test_a_death_notice_without_the_secret_moves_nobody"),
+        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_moves_nobody"),
     ),
     Mutant(
         "an echo of a dead leader is followed",
@@ -597,7 +599,7 @@ ENDINGS = (
         "    if promise is None or (promise.term, promise.leader) != (withdrawn.term, sender):\n",
         "    if promise is None:\n",
         "the loser's word voids the promise to the winner",
-        test("core/test_voter.py::test_withdraw_frees_the_voter", "core/test_anything.py"),
+        test("core/test_voter.py::test_withdraw_frees_the_voter", "core/test_random_events.py"),
     ),
     Mutant(
         "HAD_POST_STOP gets the term of whoever leads by now",
@@ -605,7 +607,7 @@ ENDINGS = (
         "term = of or state.term",
         "term = state.term",
         "with another's fencing token it takes down what that one has put up",
-        test("core/test_commands.py::test_post_stop_speaks_of_its_own_tree"),
+        test("core/test_hooks_and_probes.py::test_post_stop_speaks_of_its_own_tree"),
     ),
     Mutant(
         "two lists that spell the names differently: both stay",
@@ -613,7 +615,7 @@ ENDINGS = (
         "        return theirs.members < rules.identity.members\n",
         "        return False\n",
         "two controllees for ever",
-        test("core/test_misfits.py::test_lists_that_spell_the_names_differently"),
+        test("core/test_incompatible_members.py::test_lists_that_spell_the_names_differently"),
     ),
     Mutant(
         "a restart overtakes HAD_POST_STOP",
@@ -621,7 +623,7 @@ ENDINGS = (
         "None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at\n",
         "state.restart_at\n",
         "the hook takes down what the running controllee needs",
-        test("core/test_commands.py::test_a_restart_waits_for_post_stop"),
+        test("core/test_hooks_and_probes.py::test_a_restart_waits_for_post_stop"),
     ),
     Mutant(
         "a start without a tree is tried again and again",
@@ -708,7 +710,7 @@ MEMBERS = (
         "if is_done and change and change.settings == config.now else None",
         "if is_done and change else None",
         "an expired pause stays in the agreed configuration",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
         "who was off while all others were replaced stays alone",
@@ -920,7 +922,7 @@ MISTAKES = (
         "peer.misfit.double and is_recent",
         "is_recent and False",
         "it needs no votes",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
         "a clone learns that it needs no votes",
@@ -928,7 +930,7 @@ MISTAKES = (
         "state.was_double = state.was_double or hello.double",
         "state.was_double = hello.double and bool(hello.config)",
         "it leads as soon as nobody refuses it",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
         "a restored holder does not wait for the others",
@@ -944,7 +946,7 @@ MISTAKES = (
         'voters) if rules.elects_itself else ""',
         'voters) if False else ""',
         "a disable that has ended wins against its end",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
         "a disable without a leader begins beside a scheduler",
@@ -952,7 +954,7 @@ MISTAKES = (
         "    return peer_state.controllee.state is ControlleeState.STOPPED\n",
         "    return True\n",
         "the last leader's scheduler cannot be killed",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
         "both halves may disable",
@@ -960,7 +962,7 @@ MISTAKES = (
         "    if rules.voters[0] in absent:",
         "    if False:",
         "each side of a split runs a scheduler",
-        test("core/test_hold_in_trouble.py"),
+        test("core/test_hold_with_lost_members.py"),
     ),
 )
 

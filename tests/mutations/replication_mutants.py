@@ -143,7 +143,9 @@ REPLICATION = (
         " or is_elsewhere(rules, state, wanted):",
         " or state.held:",
         "the successor starts without what the old leader wrote last",
-        test("core/replication/test_preparing.py::test_a_flush_waits_for_its_successor"),
+        test(
+            "core/replication/test_prepare_flush_restore.py::test_a_flush_waits_for_its_successor"
+        ),
     ),
     Mutant(
         "a planned move goes to who cannot have the last changes",
@@ -187,7 +189,7 @@ REPLICATION = (
         "",
         "all that was written in that leadership is taken back",
         test(
-            "core/replication/test_preparing.py::test_restore_that_waited_when_a_controllee_started"
+            "core/replication/test_prepare_flush_restore.py::test_restore_that_waited_when_a_controllee_started"
         ),
     ),
     Mutant(
@@ -196,7 +198,9 @@ REPLICATION = (
         "    if state.now >= preparing.until:\n        return False\n",
         "    return False\n",
         "more is lost than was said: who still looks at its files has the newest",
-        test("core/replication/test_preparing.py::test_a_winner_waits_for_who_is_still_looking"),
+        test(
+            "core/replication/test_prepare_flush_restore.py::test_a_winner_waits_for_who_is_still_looking"
+        ),
     ),
     Mutant(
         "an old leader speaks of its files, not of what it holds",
@@ -212,7 +216,7 @@ REPLICATION = (
         "leading.permit is Permit.GIVEN and mine.ready",
         "mine.ready",
         "who takes over from a leader of milliseconds starts without what that one wrote",
-        test("core/test_replica_gate.py::test_state_that_is_current_needs_a_permit_too"),
+        test("core/test_start_gate.py::test_state_that_is_current_needs_a_permit_too"),
     ),
     Mutant(
         "whoever led last says all, though its files were lost",
@@ -257,7 +261,7 @@ REPLICATION = (
         "    alike = one.store == end.store or 0 in {one.store, end.store}\n",
         "    alike = True\n",
         "in mode none a term that led twice, as a store was lost, overwrites what it wrote first",
-        test("core/replication/test_bad_days.py::test_a_term_that_led_twice"),
+        test("core/replication/test_simulator_findings.py::test_a_term_that_led_twice"),
     ),
     Mutant(
         "installs without the lock",
@@ -306,7 +310,7 @@ REPLICATION = (
         "    elif state.writes:\n",
         "it leads without a scheduler until an operator comes, though others have the state",
         test(
-            "core/replication/test_preparing.py::test_a_leader_whose_state_is_gone_gets_it_from_another"
+            "core/replication/test_prepare_flush_restore.py::test_a_leader_whose_state_is_gone_gets_it_from_another"
         ),
     ),
     Mutant(
@@ -374,7 +378,7 @@ REPLICATION = (
         "    elif event.lacks_state and not leading.lacked:\n",
         "    elif False:\n",
         "its member stays away for six minutes though its state is whole beside it",
-        test("core/test_replica_gate.py::test_a_start_that_finds_no_state_has_it_brought_back"),
+        test("core/test_start_gate.py::test_a_start_that_finds_no_state_has_it_brought_back"),
     ),
     Mutant(
         "the start after a pause asks nobody",
@@ -382,7 +386,7 @@ REPLICATION = (
         "permit=Permit.NONE, stays_stopped=False",
         "stays_stopped=False",
         "a backup that was copied in passes for the scheduler's writes, and nothing is saved",
-        test("core/test_replica_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
+        test("core/test_start_gate.py::test_a_start_after_a_pause_needs_the_daemons_answer"),
     ),
     Mutant(
         "the start after a backoff asks nobody",
@@ -390,7 +394,7 @@ REPLICATION = (
         "    if wait_ms and leading.permit is Permit.GIVEN:\n",
         "    if False:\n",
         "a backup that was copied in between two crashes passes for the scheduler's writes",
-        test("core/test_replica_gate.py::test_a_start_after_a_backoff_asks_the_daemon"),
+        test("core/test_start_gate.py::test_a_start_after_a_backoff_asks_the_daemon"),
     ),
     Mutant(
         "a leader that never ran hands over its last state",
@@ -398,7 +402,7 @@ REPLICATION = (
         "replace(leading, started=False)",
         "leading",
         "files on which no scheduler ran replace what another leader wrote",
-        test("core/test_replica_gate.py::test_a_leader_that_never_ran_makes_way_for_a_newer_state"),
+        test("core/test_start_gate.py::test_a_leader_that_never_ran_makes_way_for_a_newer_state"),
     ),
     Mutant(
         "an answer about less counts for all that HAD has heard",
@@ -407,7 +411,7 @@ REPLICATION = (
         "considered = newest([newest_heard(state), mine.known])",
         "a member without a copy starts on nothing, beside one that has the state",
         test(
-            "core/test_replica_gate.py"
+            "core/test_start_gate.py"
             "::test_a_state_that_is_heard_of_during_the_preparation_is_asked_about"
         ),
     ),
@@ -417,7 +421,7 @@ REPLICATION = (
         "(copy.ready or (mine.problem and copy.version is not None))",
         "copy.ready",
         "a winner that cannot start leads for ever, beside members with whole copies",
-        test("core/test_replica_gate.py::test_a_winner_with_a_problem_gives_way_to_a_whole_copy"),
+        test("core/test_start_gate.py::test_a_winner_with_a_problem_gives_way_to_a_whole_copy"),
     ),
     Mutant(
         "a start is not checked again after its hook",
@@ -426,7 +430,7 @@ REPLICATION = (
         " and False:",
         "the scheduler starts without a state that has come within reach",
         test(
-            "core/test_replica_gate.py"
+            "core/test_start_gate.py"
             "::test_a_state_that_is_heard_of_during_the_hook_is_prepared_first"
         ),
     ),
@@ -448,7 +452,7 @@ REPLICATION = (
         "Had()",
         "a leader's own writes go aside while its scheduler is started again",
         test(
-            "core/replication/test_bad_days.py::test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state"
+            "core/replication/test_simulator_findings.py::test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state"
         ),
     ),
     Mutant(

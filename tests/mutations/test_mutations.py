@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.mutations.core_mutants import CORE
-from tests.mutations.life_mutants import LIFE
+from tests.mutations.lifecycle_mutants import LIFECYCLE
 from tests.mutations.mutant import ROOT, Catcher, Mutant, StaleMutantError, mutated, plant
 from tests.mutations.replication_mutants import REPLICATION
 from tests.mutations.supervisor_mutants import SUPERVISOR
 
-MUTANTS = (*CORE, *LIFE, *SUPERVISOR, *REPLICATION)
+MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION)
 CATCH = Path(__file__).parent / "catch.py"
 PATIENCE_S = 280  # On a busy machine; a catcher takes seconds.
 

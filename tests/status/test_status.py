@@ -23,7 +23,7 @@ from hadelect.status.pages import line_of, page
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from tests.core.member import with_peer
-from tests.core.test_commands import DONE, FAILED, checked, probe
+from tests.core.test_hooks_and_probes import DONE, FAILED, checked, probe
 from tests.faults import pools
 from tests.status.standby_state import (
     FACTS,

@@ -3,7 +3,7 @@
 from hadelect.core.replication.effects import CompareInBackground, Scan, Snapshot, Work
 from hadelect.core.replication.events import Changed, Failure, SharesFiles
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policies import A, B, Pool, term
+from tests.core.replication.policy_pool import A, B, Pool, term
 
 FIRST = term(1, A)
 INTERVAL_MS = 20_000

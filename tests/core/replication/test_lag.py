@@ -13,7 +13,7 @@ from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
 from hadelect.core.replication.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
 
 

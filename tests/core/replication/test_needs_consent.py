@@ -11,7 +11,7 @@ from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import Millis
-from tests.core.replication.policies import A, B, C, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, crashed, leading
 
 

@@ -16,7 +16,7 @@ from hadelect.core.replication.effects import (
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
-from tests.core.replication.policies import A, B, C, Disk, Pool, said, term, warned
+from tests.core.replication.policy_pool import A, B, C, Disk, Pool, said, term, warned
 
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 ALL = (A, B, C)

@@ -17,7 +17,7 @@ from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Activity
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policies import EMPTY, A, B, C, Pool, said, term
+from tests.core.replication.policy_pool import EMPTY, A, B, C, Pool, said, term
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, crashed, leading
 
 ALARM, KEPT, LEFTOVER = Concern.ALARM, Concern.KEPT, Concern.LEFTOVER

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policies import A, B, C, Pool, said
+from tests.core.replication.policy_pool import A, B, C, Pool, said
 from tests.core.replication.test_policy import FIRST, SECOND, leading
 
 

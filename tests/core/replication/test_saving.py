@@ -8,7 +8,7 @@ from hadelect.core.replication.events import Failure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policies import A, B, C, Pool, said, term, warned
+from tests.core.replication.policy_pool import A, B, C, Pool, said, term, warned
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, leading
 from tests.core.replication.test_provenance import (
     AGAIN,

@@ -18,7 +18,7 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.core.replication.work import after_planned_end
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policies import A, B, C, Disk, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Disk, Pool, term
 from tests.core.replication.test_lag import lag
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"

@@ -3,7 +3,7 @@
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policies import A, B, C, Disk, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Disk, Pool, term
 
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 WARNING = "cm1 could not hand over its last writes at a planned stop"

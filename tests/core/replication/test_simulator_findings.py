@@ -10,10 +10,10 @@ from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.scheduler.start_gate import leader_update
-from tests.core.replication.policies import A, B, C, Content, Disk, Pool, said, term, warned
+from tests.core.replication.policy_pool import A, B, C, Content, Disk, Pool, said, term, warned
 from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
-from tests.core.replication.test_preparing import answered, bereft
-from tests.core.test_replica_gate import RULES, running
+from tests.core.replication.test_prepare_flush_restore import answered, bereft
+from tests.core.test_start_gate import RULES, running
 
 
 def started_on_nothing() -> Pool:

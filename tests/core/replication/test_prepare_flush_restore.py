@@ -8,7 +8,7 @@ from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Rest
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policies import A, B, C, Daemon, Disk, Pool, said, term, warned
+from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, Pool, said, term, warned
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, THIRD, crashed, leading
 
 LONG = Millis(400_000)  # More than REPLICATION_MAX_LAG.

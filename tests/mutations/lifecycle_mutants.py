@@ -9,7 +9,7 @@ PROBES = (
         "    elif ran.outcome is Outcome.UNKNOWN:\n",
         "    elif ran.outcome is None:\n",
         "a deleted script ends every scheduler of the pool, one after the other",
-        test("core/test_commands.py::test_unknown_is_not_failed"),
+        test("core/test_hooks_and_probes.py::test_unknown_is_not_failed"),
     ),
     Mutant(
         "no start grace",
@@ -17,7 +17,7 @@ PROBES = (
         "    elif check.passed or state.now >= check.grace_until:\n",
         "    else:\n",
         "a scheduler that reads its state for a minute is never let finish",
-        test("core/test_commands.py::test_start_grace"),
+        test("core/test_hooks_and_probes.py::test_start_grace"),
     ),
     Mutant(
         "one success forgives nothing",
@@ -25,7 +25,7 @@ PROBES = (
         "passed=True, failures=0, because",
         "passed=True, because",
         "three failures in a month end a healthy scheduler",
-        test("core/test_commands.py::test_one_success_forgives"),
+        test("core/test_hooks_and_probes.py::test_one_success_forgives"),
     ),
     Mutant(
         "another probe inherits the failures",
@@ -44,7 +44,7 @@ HOOKS = (
         "    if ran.outcome is not Outcome.DONE:\n        resign_unfit(",
         "    if ran.outcome is Outcome.FAILED:\n        resign_unfit(",
         "the scheduler starts where its disk was to be mounted first",
-        test("core/test_commands.py::test_veto"),
+        test("core/test_hooks_and_probes.py::test_veto"),
     ),
     Mutant(
         "HAD_PRE_STOP is skipped",
@@ -60,7 +60,7 @@ HOOKS = (
         "    if leading.deadline <= state.now:\n",
         "    if leading.deadline <= 0:\n",
         "a slow HAD_PRE_START starts beside the next leader",
-        test("core/test_commands.py::test_authority_is_checked_again_after_pre_start"),
+        test("core/test_hooks_and_probes.py::test_authority_is_checked_again_after_pre_start"),
     ),
     Mutant(
         "hooks run side by side",
@@ -68,7 +68,7 @@ HOOKS = (
         "    if hooks.running or not hooks.waiting:\n",
         "    if not hooks.waiting:\n",
         "HAD_POST_STOP takes down what HAD_PRE_START is putting up",
-        test("core/test_commands.py::test_post_stop_waits_behind_a_hook_that_runs"),
+        test("core/test_hooks_and_probes.py::test_post_stop_waits_behind_a_hook_that_runs"),
     ),
 )
 
@@ -189,7 +189,9 @@ MISFITS = (
         "        return misfit.role is Role.LEADER\n",
         "        return False\n",
         "half a change of the list makes two majorities",
-        test("core/test_misfits.py::test_a_leader_with_another_list_might_lead_beside_us"),
+        test(
+            "core/test_incompatible_members.py::test_a_leader_with_another_list_might_lead_beside_us"
+        ),
     ),
     Mutant(
         "a higher term takes a promise away",
@@ -271,7 +273,9 @@ MISFITS = (
         "and len(there) >= rules.majority:\n",
         "and len(there) > len(rules.voters):\n",
         "the last members in mode none elect one of them beside the majority's",
-        test("core/test_misfits.py::test_mode_none_misfits_that_are_a_majority_could_lead"),
+        test(
+            "core/test_incompatible_members.py::test_mode_none_misfits_that_are_a_majority_could_lead"
+        ),
     ),
     Mutant(
         "two leaders that refuse each other go on",
@@ -283,4 +287,4 @@ MISFITS = (
     ),
 )
 
-LIFE = (*PROBES, *HOOKS, *FENCES, *RELOADS, *MISFITS)
+LIFECYCLE = (*PROBES, *HOOKS, *FENCES, *RELOADS, *MISFITS)

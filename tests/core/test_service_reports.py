@@ -17,7 +17,7 @@ from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
-from tests.core import test_replica_gate as gate
+from tests.core import test_start_gate as gate
 from tests.core.member import B, C, Member, leader_of, of, peer_state, reasons, rules_of, sent
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")

@@ -9,7 +9,7 @@ from hadelect.core.replication.effects import Fetch, Install, OpenTerm, Restore,
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
-from tests.core.replication.policies import EMPTY, A, B, C, Disk, Pool
+from tests.core.replication.policy_pool import EMPTY, A, B, C, Disk, Pool
 
 WHO = st.sampled_from([A, B, C])
 MOVES = st.tuples(

@@ -4,9 +4,9 @@ from hadelect.core.events import Restart
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.scheduler.start_gate import leader_update
-from tests.core.replication.policies import A, B, Pool
+from tests.core.replication.policy_pool import A, B, Pool
 from tests.core.replication.test_policy import FIRST, SECOND, leading
-from tests.core.test_replica_gate import RULES, copy_of, running
+from tests.core.test_start_gate import RULES, copy_of, running
 
 
 def stopped_after(*, deletion: bool) -> Pool:
