@@ -234,7 +234,7 @@ Effect = (
 
 
 class EffectHandler(Protocol):
-    """Implemented by had/driver.py, and by daemon.py and small.py in tests/simulator."""
+    """Implemented by had/driver.py, and by daemon.py and small_pool.py in tests/simulator."""
 
     def send(self, effect: Send) -> None: ...
     def send_datagram(self, effect: SendDatagram) -> None: ...

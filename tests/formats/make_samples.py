@@ -53,7 +53,7 @@ from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
 from tests.formats.samples import BOOT, CHANGING, MARK, MARKED, VOTERS
-from tests.replication.machines import Member
+from tests.replication.stores import Member
 from tests.waiting import async_wait_until
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))

@@ -39,7 +39,7 @@ from tests.formats.samples import (
     typed,
     unpack_catalog,
 )
-from tests.replication.machines import Member
+from tests.replication.stores import Member
 
 SAMPLES = Path(__file__).with_name("0.4.0")
 

@@ -24,7 +24,7 @@ from hadelect.replication.store.named_copy import Tally
 from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.state_dir.ledger import Ledger
 from tests.formats.samples import IDENTITY, A, B, contains, typed, unpack_catalog
-from tests.replication.machines import Member
+from tests.replication.stores import Member
 
 SAMPLES = Path(__file__).with_name("0.5.0")
 

@@ -26,7 +26,7 @@ from tests.had.members import addresses
 from tests.ports import free_ports
 from tests.processes import completed, configure
 from tests.replication.daemons import config, running
-from tests.replication.machines import Member
+from tests.replication.stores import Member
 
 HERE = Path(__file__).parent
 OWNER_DIFFERS = os.geteuid() != 0  # The files in the samples belonged to root.

@@ -30,7 +30,7 @@ from hadelect.replication.network.peers import (
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
 from tests.formats.samples import IDENTITY, A, B, contains
-from tests.replication.daemons import Running, pool
+from tests.replication.daemons import RunningDaemon, pool
 from tests.waiting import async_wait_until
 
 HERE = Path(__file__).parent
@@ -166,7 +166,7 @@ def test_the_release_understands_us(tmp_path: Path) -> None:
 # --- who cannot be understood --------------------------------------------------------------------
 
 
-async def refused(one: Running, *said: bytes) -> str:
+async def refused(one: RunningDaemon, *said: bytes) -> str:
     """What a daemon answers to a caller that says this after our greeting."""
     me = one.daemon.spec.me
     async with grpc.aio.insecure_channel(f"{me.host}:{me.port}") as channel:

@@ -574,7 +574,7 @@ ENDINGS = (
         "one forged number, and no term is left that a decoder takes",
         test(
             "core/test_terms.py",
-            "simulator/test_liars.py::test_a_term_that_cannot_be_moves_no_other",
+            "simulator/test_false_terms.py::test_a_term_that_cannot_be_moves_no_other",
         ),
     ),
     Mutant(

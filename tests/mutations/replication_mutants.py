@@ -2,7 +2,7 @@
 
 from tests.mutations.mutant import Mutant, story, test, tried
 
-POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_a_power_cut"
+POWER_CUT = "replication/test_store_crashes.py::test_what_is_said_to_be_there_survives_a_power_cut"
 
 REPLICATION = (
     Mutant(

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.replication.machines import Member, fill
+from tests.replication.stores import Member, write_sample_state
 
 
 @pytest.fixture
@@ -21,7 +21,7 @@ def place(tmp_path: Path) -> Iterator[Path]:
 @pytest.fixture
 def source(place: Path) -> Iterator[Member]:
     member = Member(place / "source")
-    fill(member)
+    write_sample_state(member)
     yield member
     member.store.close()
 

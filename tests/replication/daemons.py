@@ -32,12 +32,12 @@ from tests.had.members import addresses, config_of
 from tests.replication import small_policy
 from tests.waiting import async_wait_until
 
-__all__ = ["Had", "Running", "Settings", "addresses", "pool", "running"]
+__all__ = ["RunningDaemon", "ScriptedHad", "Settings", "addresses", "pool", "running"]
 
 Settings = dict[str, Any]
 
 
-class Peer(Store):
+class AlterableStore(Store):
     """A store that can be made to send altered blocks."""
 
     altered: Callable[[bytes], bytes] = staticmethod(bytes)
@@ -60,10 +60,10 @@ class Peer(Store):
         return store
 
 
-class Running:
+class RunningDaemon:
     """One daemon, its store and its directory."""
 
-    def __init__(self, daemon: Daemon, store: Peer, root: Path) -> None:
+    def __init__(self, daemon: Daemon, store: AlterableStore, root: Path) -> None:
         self.daemon, self.store, self.root = daemon, store, root
         self.task: asyncio.Task[int] | None = None
         self.written = daemon.config  # What a reload finds.
@@ -74,7 +74,7 @@ class Running:
         return {str(path.relative_to(self.root)): path.read_bytes() for path in files}
 
     @contextmanager
-    def controllee(self) -> Iterator[None]:
+    def scheduler_lock(self) -> Iterator[None]:
         """The lock of a scheduler that runs."""
         with (self.daemon.config.state_dir / LOCK).open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH)
@@ -115,21 +115,21 @@ def config(
 
 
 @asynccontextmanager
-async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Running]:
+async def running(config: Config, core: Core = small_policy) -> AsyncIterator[RunningDaemon]:
     assert config.replication is not None
     crashed: list[str] = []
     around = MemberDeps(core, lambda: crashed.append("bug"), Notifier({}), read=lambda: one.written)
     root = config.replication.roots[0]
     worker = Worker()
     async with AsyncExitStack() as at_exit:
-        store = await worker.do(lambda: Peer.open(*options_of(config)))
+        store = await worker.do(lambda: AlterableStore.open(*options_of(config)))
         # A real daemon leaves its store and its threads to the end of its process.
         at_exit.callback(store.close)
         daemon = Daemon(prepare(config), around, (worker, store))
         for each in (worker, daemon._upload_worker):
             at_exit.push_async_callback(in_a_thread, each._thread.shutdown)
         await daemon.start()
-        one = Running(daemon, store, root)
+        one = RunningDaemon(daemon, store, root)
         one.task = asyncio.create_task(daemon.run())
         try:
             yield one
@@ -143,7 +143,7 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
 @asynccontextmanager
 async def pool(
     home: Path, count: int = 2, tls: TlsSpec | None = None, **settings: Any
-) -> AsyncIterator[list[Running]]:
+) -> AsyncIterator[list[RunningDaemon]]:
     """`settings` of the ReplicationSpec."""
     members, daemons = addresses(count), addresses(count)
     async with _all(
@@ -152,12 +152,12 @@ async def pool(
             for found in (config(members, place, daemons, home) for place in range(count))
         ]
     ) as found:
-        await async_wait_until(lambda: all(joined(one) for one in found))
+        await async_wait_until(lambda: all(is_connected_to_all(one) for one in found))
         yield found
 
 
 @asynccontextmanager
-async def _all(configs: list[Config]) -> AsyncIterator[list[Running]]:
+async def _all(configs: list[Config]) -> AsyncIterator[list[RunningDaemon]]:
     if not configs:
         yield []
         return
@@ -165,12 +165,12 @@ async def _all(configs: list[Config]) -> AsyncIterator[list[Running]]:
         yield [one, *others]
 
 
-def joined(one: Running) -> bool:
+def is_connected_to_all(one: RunningDaemon) -> bool:
     daemon = one.daemon
     return all(daemon.peers.connected(name) for name in daemon.driver.rules.peers)
 
 
-class Had:
+class ScriptedHad:
     """A scripted HAD on the daemon's Unix socket."""
 
     def __init__(self, daemon: Daemon) -> None:
@@ -203,10 +203,10 @@ class Had:
         said = pb.FromHad(pool=self._daemon.config.pool, member=rules.me, protocol=1, **word)
         await self._call.write(said.SerializeToString())
 
-    async def leads(self, term: int) -> None:
+    async def report_leading(self, term: int) -> None:
         me = self._daemon.driver.rules.me
         await self.say(told=pb.Told(leader=me, term=term, leads=True, started=True))
 
-    async def hears(self, holds: Callable[[pb.ToHad], bool]) -> pb.ToHad:
+    async def wait_for_message(self, holds: Callable[[pb.ToHad], bool]) -> pb.ToHad:
         await async_wait_until(lambda: any(holds(word) for word in self.heard))
         return next(word for word in self.heard if holds(word))

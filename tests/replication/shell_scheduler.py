@@ -15,16 +15,16 @@ class Shell:
     def __init__(self, init: subprocess.Popen[str]) -> None:
         self.init = init
 
-    def does(self, commands: str) -> None:
+    def run(self, commands: str) -> None:
         assert self.init.stdin is not None
         assert self.init.stdout is not None
         self.init.stdin.write(f"{commands}; echo $?\n")
         self.init.stdin.flush()
         assert self.init.stdout.readline() == "0\n", commands
 
-    def gets_own_mounts(self) -> None:
+    def unshare_mounts(self) -> None:
         needs.NAMESPACES.require()
-        self.does("exec unshare --mount bash\n:")
+        self.run("exec unshare --mount bash\n:")
 
     def end(self) -> None:
         self.init.communicate()
@@ -44,7 +44,7 @@ def scheduler(state_dir: Path, directory: Path) -> Iterator[Shell]:
         try:
             previous_run.record(str(state_dir), "subreaper", init.pid, "", None)
             shell = Shell(init)
-            shell.does(":")
+            shell.run(":")
             yield shell
         finally:
             if init.returncode is None:

@@ -13,20 +13,20 @@ from hadelect.core.replication.versions import BreakCause, as_break, continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.store.restorations import position_of
-from tests.replication.daemons import Running, addresses, config, pool, running
-from tests.replication.test_fetch_copy import files_of, name_of
-from tests.replication.test_state import done, typed
+from tests.replication.daemons import RunningDaemon, addresses, config, pool, running
+from tests.replication.test_fetch_copy import name_of, saved_copy_root
+from tests.replication.test_state_commands import assert_command_succeeds, run_state_command
 from tests.waiting import async_wait_until
 
 
-def put(one: Running, copy: str, content: bytes) -> None:
+def put_copy_with_alarm(one: RunningDaemon, copy: str, content: bytes) -> None:
     """A saved copy without why.json, which has an alarm for that reason."""
-    files_of(one, copy).mkdir(parents=True)
-    (files_of(one, copy) / "job").write_bytes(content)
-    os.utime(files_of(one, copy) / "job", (1, 1))
+    saved_copy_root(one, copy).mkdir(parents=True)
+    (saved_copy_root(one, copy) / "job").write_bytes(content)
+    os.utime(saved_copy_root(one, copy) / "job", (1, 1))
 
 
-def alarms(one: Running) -> dict[str, bool]:
+def alarms(one: RunningDaemon) -> dict[str, bool]:
     return {copy.name: copy.alarms for copy in one.store.saved_copies()}
 
 
@@ -54,36 +54,40 @@ async def test_a_head_node_that_was_off_ends_only_the_answered_alarm(tmp_path: P
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with running(first, policy) as one:
         for name in ("equal", "differs"):
-            put(one, name, name.encode())
-            await done(one, "restore", name)
+            put_copy_with_alarm(one, name, name.encode())
+            await assert_command_succeeds(one, "restore", name)
             assert not alarms(one)[name]
         aside = second.state_dir / "replication/aside"
         for name, like in (("equal", "equal"), ("differs", "equal"), ("later", "equal")):
-            shutil.copytree(files_of(one, like), aside / name / "0.live1")
+            shutil.copytree(saved_copy_root(one, like), aside / name / "0.live1")
         async with running(second, policy) as other:
             await async_wait_until(lambda: not alarms(other)["equal"])
             await async_wait_until(lambda: len(other.daemon.driver.replica.warnings) == 2)
             assert alarms(other) == {"equal": False, "differs": True, "later": True}
-            assert (files_of(other, "equal") / "job").read_bytes() == b"equal"
+            assert (saved_copy_root(other, "equal") / "job").read_bytes() == b"equal"
 
 
 async def test_only_equal_copies_are_deleted_in_the_pool(tmp_path: Path, key: Path) -> None:
     async with pool(tmp_path, 3, key_file=key) as (ours, equal, other):
         for one, content in ((ours, b"same"), (equal, b"same"), (other, b"precious")):
-            put(one, "x", content)
-        answer = await typed(ours, "forget", "x", "--pool")
+            put_copy_with_alarm(one, "x", content)
+        answer = await run_state_command(ours, "forget", "x", "--pool")
         assert answer.exit_code == 1
         assert f"it is deleted on {name_of(equal)}; it stays on {name_of(other)}" in answer.output
-        assert "nothing is deleted" in (await typed(ours, "forget", "x", "--pool")).output
+        assert (
+            "nothing is deleted" in (await run_state_command(ours, "forget", "x", "--pool")).output
+        )
         assert [bool(alarms(one)) for one in (ours, equal, other)] == [False, False, True]
-        assert f"{name_of(ours)} has no such copy" in await done(other, "forget", "x", "--pool")
+        assert f"{name_of(ours)} has no such copy" in await assert_command_succeeds(
+            other, "forget", "x", "--pool"
+        )
 
 
 async def test_a_head_node_that_is_off_may_still_have_the_copy(tmp_path: Path) -> None:
     members = addresses(2)
     async with running(config(members, 0, addresses(2), tmp_path)) as ours:
-        put(ours, "y", b"")
-        answer = await typed(ours, "forget", "y", "--pool")
+        put_copy_with_alarm(ours, "y", b"")
+        answer = await run_state_command(ours, "forget", "y", "--pool")
         assert answer.exit_code == 1
         assert f"{members[1].name} may still have it (its replication daemon is" in answer.output
 
@@ -91,15 +95,15 @@ async def test_a_head_node_that_is_off_may_still_have_the_copy(tmp_path: Path) -
 async def test_a_pool_without_a_secret_deletes_nothing_for_a_peer(tmp_path: Path) -> None:
     async with pool(tmp_path) as (ours, theirs):
         for one in (ours, theirs):
-            put(one, "x", b"same")
-        assert "without TLS or" in (await typed(ours, "forget", "x", "--pool")).output
+            put_copy_with_alarm(one, "x", b"same")
+        assert "without TLS or" in (await run_state_command(ours, "forget", "x", "--pool")).output
         assert alarms(theirs)
 
 
 async def test_a_deletion_needs_its_own_seal(tmp_path: Path, key: Path) -> None:
     """The credentials of any other request are not enough."""
     async with pool(tmp_path, key_file=key) as (ours, theirs):
-        put(theirs, "x", b"precious")
+        put_copy_with_alarm(theirs, "x", b"precious")
         exchange = ours.daemon.state_service.finder.exchange
         copy = await exchange.describe(name_of(theirs), "x")
         asker = exchange._local.asker(ours.daemon.peers.life(name_of(theirs)))

@@ -13,9 +13,17 @@ from hadelect.replication.files import file_tree
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import inotify, watches
-from tests.replication.daemons import Had, pool
+from tests.replication.daemons import ScriptedHad, pool
 from tests.replication.journal_writer import NAME, counted_reads, flip
-from tests.replication.machines import Member, compare, fill, follow, same, send, tree
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    run_comparison,
+    send,
+    snap_and_replicate,
+    write_sample_state,
+)
 from tests.waiting import async_wait_until
 
 Pair = tuple[Member, Member]
@@ -35,20 +43,20 @@ def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)
     leader, standby = (Member(place / name, journals=(NAME,)) for name in ("leader", "standby"))
-    fill(leader)
+    write_sample_state(leader)
     for _ in range(3):
-        lineage(leader, standby)
+        append_and_replicate(leader, standby)
     monkeypatch.setattr(inotify, "events", lambda _: ())
     yield leader, standby
     leader.store.close()
     standby.store.close()
 
 
-def lineage(leader: Member, standby: Member) -> None:
+def append_and_replicate(leader: Member, standby: Member) -> None:
     with (leader.spool / NAME).open("ab") as journal:
         journal.write(b"a line\n")
     leader.store.watches.unseen.add([(1, NAME.encode())])
-    follow(leader, standby)
+    snap_and_replicate(leader, standby)
 
 
 def shadow_of(member: Member) -> Path:
@@ -74,7 +82,7 @@ def test_nothing_is_reported_while_versions_are_installed(pair: Pair) -> None:
         member.store.begin_comparison(is_written=member is leader)
         while not (piece := member.store.continue_comparison(0)).is_done:
             assert not piece.has_found
-            lineage(leader, standby)
+            append_and_replicate(leader, standby)
         assert not member.store.rotten()
 
 
@@ -83,17 +91,17 @@ def test_the_leader_takes_what_it_finds(pair: Pair, change: str) -> None:
     leader, standby = pair
     CHANGES[change](leader.spool)
     assert leader.snap() is None
-    assert compare(leader, is_written=True)
-    follow(leader, standby)
-    assert same(leader, standby)
+    assert run_comparison(leader, is_written=True)
+    snap_and_replicate(leader, standby)
+    assert have_same_files(leader, standby)
 
 
 def test_the_leader_reads_files_whose_times_are_the_same(pair: Pair) -> None:
     leader, standby = pair
     rot(leader, leader.spool / "deep/er/file")
-    assert compare(leader, is_written=True)
-    follow(leader, standby)
-    assert same(leader, standby)
+    assert run_comparison(leader, is_written=True)
+    snap_and_replicate(leader, standby)
+    assert have_same_files(leader, standby)
 
 
 @pytest.mark.ci
@@ -101,11 +109,11 @@ def test_the_leader_reads_files_whose_times_are_the_same(pair: Pair) -> None:
 def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None:
     leader, standby = pair
     CHANGES[change](shadow_of(standby))
-    assert not compare(standby, is_written=False)
-    lineage(leader, standby)
-    assert same(leader, standby)
+    assert not run_comparison(standby, is_written=False)
+    append_and_replicate(leader, standby)
+    assert have_same_files(leader, standby)
     CHANGES[change](standby.spool)
-    assert compare(standby, is_written=False)
+    assert run_comparison(standby, is_written=False)
     assert standby.store.look().dirty
 
 
@@ -116,17 +124,17 @@ def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: 
     """The sides change places during the comparison."""
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"x" * 2 * BLOCK)
-    lineage(leader, standby)
+    append_and_replicate(leader, standby)
     rot(standby, (standby.spool if is_live else shadow_of(standby)) / name)
     standby.store.begin_comparison(is_written=False)
     while not standby.store.continue_comparison(0).is_done:
-        lineage(leader, standby)
-    lineage(leader, standby)
-    assert tree(standby.spool) == tree(shadow_of(standby)) == tree(leader.spool)
+        append_and_replicate(leader, standby)
+    append_and_replicate(leader, standby)
+    assert read_tree(standby.spool) == read_tree(shadow_of(standby)) == read_tree(leader.spool)
     assert standby.store.rotten() == [standby.spool / name]
 
 
-def received(leader: Member, standby: Member) -> Lineage:
+def send_new_version(leader: Member, standby: Member) -> Lineage:
     (leader.spool / NAME).write_bytes(b"another line\n")
     leader.store.watches.unseen.add([(1, NAME.encode())])
     version = leader.snap()
@@ -137,48 +145,48 @@ def received(leader: Member, standby: Member) -> Lineage:
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_finding_outlives_an_installation(pair: Pair, change: str) -> None:
     leader, standby = pair
-    version = received(leader, standby)
+    version = send_new_version(leader, standby)
     CHANGES[change](standby.spool)
-    assert compare(standby, is_written=False)
+    assert run_comparison(standby, is_written=False)
     standby.store.install(version)
-    lineage(leader, standby)
-    assert same(leader, standby)
+    append_and_replicate(leader, standby)
+    assert have_same_files(leader, standby)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("change", [*CHANGES, "rot"])
 def test_a_received_version_with_damage_is_fetched_again(pair: Pair, change: str) -> None:
     leader, standby = pair
-    version = received(leader, standby)
+    version = send_new_version(leader, standby)
     CHANGES.get(change, lambda spool: rot(standby, spool / "deep/er/file"))(shadow_of(standby))
-    compare(standby, is_written=False)
+    run_comparison(standby, is_written=False)
     with pytest.raises(GoneError):
         standby.store.install(version)
     send(leader, standby)
     standby.store.install(version)
-    assert same(leader, standby)
+    assert have_same_files(leader, standby)
 
 
 def test_a_standby_with_rot_in_its_live_files_is_not_clean(pair: Pair) -> None:
     _, standby = pair
     rot(standby, standby.spool / NAME)
-    assert compare(standby, is_written=False)
+    assert run_comparison(standby, is_written=False)
     assert standby.store.look().dirty
 
 
 def test_a_standby_without_journals_reads_no_file(source: Member, target: Member) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     with counted_reads() as lengths:
-        assert not compare(target, is_written=False)
+        assert not run_comparison(target, is_written=False)
     assert not lengths
 
 
 def test_holes_are_not_read(pair: Pair) -> None:
     leader, standby = pair
     os.truncate(leader.spool / NAME, 64 << 20)
-    lineage(leader, standby)
+    append_and_replicate(leader, standby)
     with counted_reads() as lengths:
-        assert not compare(leader, is_written=True)
+        assert not run_comparison(leader, is_written=True)
     assert sum(lengths) < 4 << 20
 
 
@@ -197,16 +205,16 @@ def test_it_waits_while_a_version_is_received(pair: Pair) -> None:
 def test_after_it_a_planned_move_reads_little(pair: Pair) -> None:
     """As after a full snapshot, although the watches began later than the files."""
     leader, _ = pair
-    compare(leader, is_written=True)
+    run_comparison(leader, is_written=True)
     with counted_reads() as lengths:
         leader.store.last_snapshot(leader.lineage_of(1))
     assert sum(lengths) < BLOCK
 
 
 async def test_the_daemon_copies_what_it_finds(tmp_path: Path, monkeypatch) -> None:
-    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "file").write_bytes(b"old")
-        await had.leads(1)
+        await had.report_leading(1)
         await async_wait_until(lambda: standby.content() == {"file": b"old"})
         events = inotify.events
         monkeypatch.setattr(inotify, "events", lambda fd: [*events(fd)][:0])

@@ -28,10 +28,14 @@ from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
 from hadelect.replication.store.restore_check import UNSAVED
 from tests import needs
-from tests.replication.daemons import Had, Running, addresses, config, running
+from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, running
 from tests.replication.test_backup_file import ITEMS, backup_of
-from tests.replication.test_fetch_copy import fill
-from tests.replication.test_state import alone, done, typed
+from tests.replication.test_fetch_copy import write_unusual_files
+from tests.replication.test_state_commands import (
+    assert_command_succeeds,
+    one_member_config,
+    run_state_command,
+)
 from tests.waiting import async_wait_until
 
 OLDER = b"an older backup"
@@ -43,7 +47,7 @@ def with_spec(settings: Config, **changes: Any) -> Config:
 
 
 def with_two_roots(home: Path, names: tuple[str, str] = ("slurmctld", "journal")) -> Config:
-    settings = with_spec(alone(home), roots=tuple(home / name for name in names))
+    settings = with_spec(one_member_config(home), roots=tuple(home / name for name in names))
     (home / names[0]).mkdir()
     return settings
 
@@ -57,14 +61,14 @@ def file(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-async def one(tmp_path: Path) -> AsyncIterator[Running]:
+async def one(tmp_path: Path) -> AsyncIterator[RunningDaemon]:
     async with running(with_two_roots(tmp_path / "one"), policy) as daemon:
         (daemon.root / "job").write_bytes(b"present")
-        await done(daemon, "adopt")
+        await assert_command_succeeds(daemon, "adopt")
         yield daemon
 
 
-def described(top: Path) -> dict[Path, object]:
+def file_properties(top: Path) -> dict[Path, object]:
     def one(path: Path) -> object:
         found = path.lstat()
         owner = found.st_mode, found.st_uid, found.st_gid
@@ -75,8 +79,8 @@ def described(top: Path) -> dict[Path, object]:
     return {path.relative_to(top): one(path) for path in (top, *top.rglob("*"))}
 
 
-async def refused(daemon: Running, file: Path, code: int = 1) -> str:
-    answer = await typed(daemon, "backup", str(file))
+async def assert_backup_refused(daemon: RunningDaemon, file: Path, code: int = 1) -> str:
+    answer = await run_state_command(daemon, "backup", str(file))
     assert (answer.exit_code, answer.stdout) == (code, ""), answer.output
     assert [path.read_bytes() for path in file.parent.iterdir()] == [OLDER]
     return answer.stderr
@@ -87,31 +91,33 @@ async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) ->
     """With other paths, and with all that a version has. What it replaces is saved."""
     old, new = tmp_path / "old", tmp_path / "new"
     async with running(with_two_roots(old), policy) as first:
-        fill(first.root)
+        write_unusual_files(first.root)
         (old / "journal").write_bytes(b"one line")
         if needs.OTHER_USERS.is_met:
             os.chown(first.root / "hash.1/job.1", 3_000_000, 4242)
-        await done(first, "adopt")
-        answer = await typed(first, "backup", str(file))
+        await assert_command_succeeds(first, "adopt")
+        answer = await run_state_command(first, "backup", str(file))
         assert (answer.exit_code, answer.output) == (0, "")
         assert (list(file.parent.iterdir()), file.stat().st_mode) == ([file], 0o100600)
     async with running(replace(with_two_roots(new, ("a", "b")), pool="new"), policy) as second:
         (second.root / "job").write_bytes(b"replaced")
-        answer = await typed(second, "restore", str(file), "--reason", "a test")
+        answer = await run_state_command(second, "restore", str(file), "--reason", "a test")
         assert answer.exit_code == 0, answer.output
         assert "not of new" in answer.stderr
         assert "--next-job-id" in answer.stdout
-        assert described(new / "a") == described(old / "slurmctld")
-        assert described(new / "b") == described(old / "journal")
+        assert file_properties(new / "a") == file_properties(old / "slurmctld")
+        assert file_properties(new / "b") == file_properties(old / "journal")
         (saved,) = second.store.saved_copies()
         assert (saved.path / "0.a/job").read_bytes() == b"replaced"
 
 
 @pytest.mark.ci
 async def test_a_restore_without_a_leader_warns_of_short_room(one, file, monkeypatch) -> None:
-    await typed(one, "backup", str(file))
+    await run_state_command(one, "backup", str(file))
     monkeypatch.setattr(one.store.restore_check, "run", lambda *_, **__: UNSAVED)
-    answer = await typed(one, "restore", str(file), "--accept-unsaved", "--reason", "a test")
+    answer = await run_state_command(
+        one, "restore", str(file), "--accept-unsaved", "--reason", "a test"
+    )
     assert (answer.exit_code, UNSAVED in answer.stderr) == (0, True)
 
 
@@ -120,7 +126,7 @@ assert isinstance(JOB, EntryChange)
 LINK = EntryChange(0, b"link", EntryKind.SYMLINK, target=b"../../../..")
 
 
-def only(*items: Item) -> bytes:
+def backup_with(*items: Item) -> bytes:
     return backup_of([TOP, *items, b"abc"])
 
 
@@ -133,9 +139,9 @@ def test_a_path_or_a_tar_means_a_file_even_if_it_is_missing() -> None:
 @pytest.mark.parametrize("name", ["monday.bak", "backup-1", "1.1.2027"])
 async def test_a_backup_is_restored_by_the_name_that_it_was_given(one, file, monkeypatch, name):
     monkeypatch.chdir(file.parent)
-    await typed(one, "backup", name)
+    await run_state_command(one, "backup", name)
     (one.root / "job").write_bytes(b"later")
-    await done(one, "restore", name)
+    await assert_command_succeeds(one, "restore", name)
     assert one.content() == {"job": b"present"}
 
 
@@ -143,13 +149,13 @@ async def test_a_file_does_not_hide_the_version_of_its_name(one, file, monkeypat
     monkeypatch.chdir(file.parent)
     name = str(one.store.held.version)
     Path(name).write_bytes(backup_of(ITEMS))
-    answer = await typed(one, "restore", name, "--reason", "a test")
+    answer = await run_state_command(one, "restore", name, "--reason", "a test")
     assert (answer.exit_code, f"./{name}" in answer.stderr) == (0, True), answer.output
     assert one.content() == {"job": b"present"}
 
 
 @pytest.mark.ci
-async def test_a_bad_file_changes_nothing(one: Running, file: Path) -> None:
+async def test_a_bad_file_changes_nothing(one: RunningDaemon, file: Path) -> None:
     whole, other = backup_of(ITEMS), io.BytesIO()
     with tarfile.open(fileobj=other, mode="w") as tar:
         tar.add(one.root, "0.slurmctld")
@@ -164,41 +170,47 @@ async def test_a_bad_file_changes_nothing(one: Running, file: Path) -> None:
         (backup_of(ITEMS, state_file=("/x/journal", "/x/slurmctld")), "in the same order"),
         (backup_of(ITEMS, state_file=("/a", "/b", "/c")), "as many paths"),
         (backup_of(ITEMS, users={"root": 7}), "user root has uid 0 on this member and 7"),
-        (only(replace(JOB, path=b"../../../../out")), "not a valid name"),
-        (only(LINK, replace(JOB, path=b"link/out")), "lists a file without its directory"),
+        (backup_with(replace(JOB, path=b"../../../../out")), "not a valid name"),
+        (backup_with(LINK, replace(JOB, path=b"link/out")), "lists a file without its directory"),
     ]
-    before = described(one.root), one.store.held
+    before = file_properties(one.root), one.store.held
     for content, words in bad:
         file.write_bytes(content)
-        answer = await typed(one, "restore", str(file), "--reason", "a test")
+        answer = await run_state_command(one, "restore", str(file), "--reason", "a test")
         assert (answer.exit_code, words in answer.stderr) == (1, True), answer.output
-    assert (await typed(one, "restore", "absent.tar", "--reason", "a test")).exit_code == 66
-    assert (described(one.root), one.store.held) == before
+    assert (
+        await run_state_command(one, "restore", "absent.tar", "--reason", "a test")
+    ).exit_code == 66
+    assert (file_properties(one.root), one.store.held) == before
     assert not one.store.saved_copies()
     assert not list(one.store.copies.path.with_name("incoming").iterdir())
     assert not list(one.root.parents[1].rglob("out"))
 
 
-async def test_an_id_needs_a_leader(one: Running, file: Path) -> None:
+async def test_an_id_needs_a_leader(one: RunningDaemon, file: Path) -> None:
     file.write_bytes(backup_of(ITEMS))
-    answer = await typed(one, "restore", str(file), "--next-job-id", "99", "--reason", "a test")
+    answer = await run_state_command(
+        one, "restore", str(file), "--next-job-id", "99", "--reason", "a test"
+    )
     assert (answer.exit_code, "needs a leader" in answer.stderr) == (1, True)
     assert (one.content(), one.store.saved_copies()) == ({"job": b"present"}, [])
 
 
-async def test_a_place_that_is_no_plain_file_is_refused(one: Running, file: Path) -> None:
+async def test_a_place_that_is_no_plain_file_is_refused(one: RunningDaemon, file: Path) -> None:
     link = file.parent.with_name("link")
     link.symlink_to(file)
     inside, absent = one.root / "state.tar", file.parent / "absent"
     for place in (file.parent, link, inside, absent / "state.tar", f"{absent}/", "-"):
-        assert (await typed(one, "backup", str(place))).exit_code == 74
+        assert (await run_state_command(one, "backup", str(place))).exit_code == 74
     assert (file.read_bytes(), one.content()) == (OLDER, {"job": b"present"})
 
 
-async def test_a_warning_is_printed_and_the_backup_is_written(one: Running, file: Path) -> None:
+async def test_a_warning_is_printed_and_the_backup_is_written(
+    one: RunningDaemon, file: Path
+) -> None:
     (one.store.copies.path / "unknown").mkdir()
     await one.daemon.state_view.refreshed()
-    answer = await typed(one, "backup", str(file), "--format", "json")
+    answer = await run_state_command(one, "backup", str(file), "--format", "json")
     assert (answer.exit_code, "warning: saved copy unknown" in answer.stderr) == (0, True)
     assert json.loads(answer.stdout)["version"] == str(one.daemon.driver.replica.version)
     assert tarfile.is_tarfile(file)
@@ -228,16 +240,16 @@ async def test_a_pool_without_a_state_gives_no_backup(
     """Also on a file system such as NFS, where the new file has a name from the beginning."""
     if not has_nameless_files:
         monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # As a kernel that lacks the flag.
-    async with running(alone(tmp_path), policy) as daemon:
-        assert "no copy of the state" in await refused(daemon, file)
+    async with running(one_member_config(tmp_path), policy) as daemon:
+        assert "no copy of the state" in await assert_backup_refused(daemon, file)
         (daemon.root / "job").write_bytes(b"job")
-        await done(daemon, "adopt")
-        assert (await typed(daemon, "backup", str(file))).exit_code == 0
+        await assert_command_succeeds(daemon, "adopt")
+        assert (await run_state_command(daemon, "backup", str(file))).exit_code == 0
     assert (list(file.parent.iterdir()), tarfile.is_tarfile(file)) == ([file], True)
 
 
 @pytest.mark.full
-async def test_a_full_disk_leaves_the_older_backup(one: Running, file: Path) -> None:
+async def test_a_full_disk_leaves_the_older_backup(one: RunningDaemon, file: Path) -> None:
     """A limit on the size of files stands for the full disk."""
     settings = one.daemon.config
     sets = [f"--set=HAD_LIST={settings.me.name}", f"--set=HAD_STATE_DIR={settings.state_dir}"]
@@ -253,28 +265,30 @@ async def test_a_full_disk_leaves_the_older_backup(one: Running, file: Path) -> 
 
 
 @pytest.mark.full
-async def test_a_deleted_state_gives_no_backup(one: Running, file: Path) -> None:
-    async with Had(one.daemon) as had:
-        await had.leads(99)
+async def test_a_deleted_state_gives_no_backup(one: RunningDaemon, file: Path) -> None:
+    async with ScriptedHad(one.daemon) as had:
+        await had.report_leading(99)
         await async_wait_until(lambda: one.store.held and one.store.held.version.term == 99)
         shutil.rmtree(one.root)
         await async_wait_until(lambda: one.daemon.driver.replica.problem)
-        assert "the state is missing" in await refused(one, file)
+        assert "the state is missing" in await assert_backup_refused(one, file)
 
 
 @pytest.mark.full
 async def test_a_leader_that_takes_no_versions_is_stale(tmp_path: Path, file: Path) -> None:
     """Its lag is 0 all the same."""
-    settings = with_spec(alone(tmp_path), max_lag=0.5, snapshot_command=("/bin/sleep", "50"))
-    async with running(settings, policy) as leader, Had(leader.daemon) as had:
+    settings = with_spec(
+        one_member_config(tmp_path), max_lag=0.5, snapshot_command=("/bin/sleep", "50")
+    )
+    async with running(settings, policy) as leader, ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"first")
-        await done(leader, "adopt")
-        await had.leads(99)
+        await assert_command_succeeds(leader, "adopt")
+        await had.report_leading(99)
         await async_wait_until(lambda: leader.daemon.local.update.leads)
         (leader.root / "next").write_bytes(b"second")
         await async_wait_until(lambda: leader.daemon.driver.age_ms > 1000)
         assert leader.daemon.driver.replica.lag_ms == 0
-        assert "is stale" in await refused(leader, file)
+        assert "is stale" in await assert_backup_refused(leader, file)
 
 
 @pytest.mark.full
@@ -284,19 +298,21 @@ async def test_a_standby_is_stale_once_it_has_lost_the_leader(tmp_path: Path, fi
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with (
         running(with_spec(second, max_lag=5.0), policy) as standby,
-        Had(standby.daemon) as its,
+        ScriptedHad(standby.daemon) as its,
     ):
-        async with running(first, policy) as leader, Had(leader.daemon) as had:
+        async with running(first, policy) as leader, ScriptedHad(leader.daemon) as had:
             (leader.root / "job").write_bytes(b"job")
-            await had.leads(64)
+            await had.report_leading(64)
             await its.say(told=pb.Told(leader=members[0].name, term=64))
             await async_wait_until(lambda: standby.daemon.driver.replica.version)
             async with asyncio.timeout(60):
-                while (await typed(standby, "backup", str(tmp_path / "fresh.tar"))).exit_code:
+                while (
+                    await run_state_command(standby, "backup", str(tmp_path / "fresh.tar"))
+                ).exit_code:
                     pass
         await its.say(told=pb.Told(term=64))
         await async_wait_until(lambda: standby.daemon.driver.age_ms > 5000, 60)
-        refusal = await refused(standby, file)
+        refusal = await assert_backup_refused(standby, file)
         assert "is stale" in refusal
         assert members[0].name in refusal
 
@@ -306,8 +322,8 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
     """New versions are taken meanwhile, and overwrite every file in place."""
     names = [f"job{number}" for number in range(24)]
     async with (
-        running(with_spec(alone(tmp_path), keep=1), policy) as leader,
-        Had(leader.daemon) as had,
+        running(with_spec(one_member_config(tmp_path), keep=1), policy) as leader,
+        ScriptedHad(leader.daemon) as had,
     ):
 
         async def write_all() -> None:
@@ -323,8 +339,8 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
         for name in names:
             (leader.root / name).write_bytes(os.urandom(PIECE))
         first = leader.content()
-        await done(leader, "adopt")
-        await had.leads(99)
+        await assert_command_succeeds(leader, "adopt")
+        await had.report_leading(99)
         socket, options = leader.daemon.config.replication_socket, [("grpc.http2.bdp_probe", 0)]
         async with grpc.aio.insecure_channel(f"unix:{socket}", options) as channel:
             call: Any = StateStub(channel).Backup(pb.BackupRequest())
@@ -345,7 +361,7 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
         assert [name for name in names if files[name].read() != first[name]] == []
 
 
-async def test_a_command_that_goes_away_leaves_nothing(one: Running, file: Path) -> None:
+async def test_a_command_that_goes_away_leaves_nothing(one: RunningDaemon, file: Path) -> None:
     async with grpc.aio.insecure_channel(f"unix:{one.daemon.config.replication_socket}") as channel:
         call = StateStub(channel).LoadBackup()
         await call.read()
@@ -353,11 +369,11 @@ async def test_a_command_that_goes_away_leaves_nothing(one: Running, file: Path)
         await call.read()
         call.cancel()
     file.write_bytes(backup_of(ITEMS))
-    await done(one, "restore", str(file))
+    await assert_command_succeeds(one, "restore", str(file))
     assert not [copy for copy in one.store.saved_copies() if copy.name.startswith("backup")]
 
 
 async def test_a_backup_of_a_stopped_pool_names_a_link_out_of_the_state(one, file):
     (one.root / "jobs").symlink_to(file.parent)
-    answer = await typed(one, "backup", str(file))
+    answer = await run_state_command(one, "backup", str(file))
     assert (answer.exit_code, "jobs -> " in answer.stderr) == (0, True), answer.output

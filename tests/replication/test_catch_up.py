@@ -8,14 +8,22 @@ import pytest
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
-from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
+from tests.replication.stores import (
+    ALARM,
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    send,
+    write_sample_state,
+)
 
 
 @pytest.fixture
 def fetched(place: Path) -> Iterator[Member]:
     """A member that has installed a second version from another one."""
     source, member = Member(place / "source"), Member(place / "member")
-    fill(source)
+    write_sample_state(source)
     source.snap()
     replicate(source, member)
     overwrite(source, b"second")
@@ -34,7 +42,7 @@ def overwrite(member: Member, text: bytes) -> None:
     (member.spool / "a\nname").write_bytes(text)
 
 
-def all_of_it(member: Member) -> None:
+def catch_up_in_pieces(member: Member) -> None:
     while member.store.catch_up(0):
         pass
 
@@ -48,14 +56,14 @@ def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> Non
     """A leader's first act is a mark; whatever its scheduler then writes over, the version that
     was fetched, and the one before it, come back.
     """
-    second, before = held(fetched), tree(fetched.queue)
+    second, before = held(fetched), read_tree(fetched.queue)
     first = fetched.store.versions()[1].lineage
     fetched.store.mark(fetched.lineage_of(2))
     overwrite(fetched, b"third")
     fetched.store.keep = 9
     fetched.store.snapshot(fetched.lineage_of(2))
     fetched.store.restore(second.version, fetched.lineage_of(3))
-    assert tree(fetched.queue)[b""][3] == before[b""][3]
+    assert read_tree(fetched.queue)[b""][3] == before[b""][3]
     assert (fetched.spool / "a\nname").read_bytes() == b"second"
     fetched.store.restore(first.version, fetched.lineage_of(4))
     assert (fetched.spool / "a\nname").read_bytes() == b""
@@ -70,8 +78,8 @@ def test_it_catches_up_in_pieces(fetched: Member) -> None:
         assert not fetched.store.look().dirty
         turns += 1
     assert turns > 3
-    assert tree(fetched.path / ".job_queue.hadelect") == tree(fetched.queue)
-    assert tree(fetched.path / ".spool.hadelect") == tree(fetched.spool)
+    assert read_tree(fetched.path / ".job_queue.hadelect") == read_tree(fetched.queue)
+    assert read_tree(fetched.path / ".spool.hadelect") == read_tree(fetched.spool)
     assert not fetched.store.catch_up()
 
 
@@ -85,9 +93,9 @@ def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: P
         overwrite(source, b"turn %d" % pieces)
         source.snap()
         replicate(source, fetched)
-        assert same(source, fetched)
+        assert have_same_files(source, fetched)
         assert not fetched.store.look(exact=True).dirty
-    all_of_it(fetched)
+    catch_up_in_pieces(fetched)
     overwrite(source, b"received while")
     source.snap()
     send(source, fetched)
@@ -99,11 +107,11 @@ def test_a_controllee_was_quicker(fetched: Member) -> None:
     """If a scheduler overwrote a block, the catch-up ends and the next snapshot is complete."""
     overwrite(fetched, b"third")
     second = held(fetched)
-    all_of_it(fetched)
+    catch_up_in_pieces(fetched)
     assert not fetched.store.catch_up()
     lineage = fetched.store.snapshot(fetched.lineage_of(2))
     assert lineage is not None
-    assert tree(fetched.path / ".job_queue.hadelect") == tree(fetched.queue)
+    assert read_tree(fetched.path / ".job_queue.hadelect") == read_tree(fetched.queue)
     with pytest.raises(GoneError):
         fetched.store.restore(second.version, fetched.lineage_of(3))
     assert not fetched.store.look(exact=True).dirty
@@ -117,7 +125,7 @@ def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, plac
     with pytest.raises(GoneError):
         fetched.store.install(lineage, ALARM)
     replicate(source, fetched)
-    assert same(source, fetched)
+    assert have_same_files(source, fetched)
     assert held(fetched) == lineage
     fetched.reopen()
     assert held(fetched) == lineage
@@ -125,5 +133,5 @@ def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, plac
     overwrite(source, b"fourth")
     source.snap()
     replicate(source, fetched)
-    assert same(source, fetched)
+    assert have_same_files(source, fetched)
     source.store.close()

@@ -20,7 +20,7 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS
 from hadelect.replication.network.peers import SIZE, Seal
 from hadelect.replication.network.wire import take_daemons
-from tests.replication.daemons import Had, Running, addresses, config, pool, running
+from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, pool, running
 from tests.waiting import async_wait_until
 
 MIB = 1 << 20
@@ -31,22 +31,22 @@ class Forged(Seal):
         return b"\0" * SIZE
 
 
-def content(one: Running) -> dict[str, bytes]:
+def content(one: RunningDaemon) -> dict[str, bytes]:
     return one.content()
 
 
 @pytest.mark.full
 async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
     """A directory is replicated when HAD names the leader, and then after every settled write."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "spool").mkdir()
         (leader.root / "spool/job.1").write_bytes(os.urandom(3 * MIB + 17))
-        await had.leads(7)
-        await async_wait_until(lambda: content(backup) == content(leader) != {})
+        await had.report_leading(7)
+        await async_wait_until(lambda: content(standby) == content(leader) != {})
         (leader.root / "log").write_text("one\n")
-        await async_wait_until(lambda: content(backup) == content(leader))
+        await async_wait_until(lambda: content(standby) == content(leader))
         await async_wait_until(
-            lambda: str(backup.store.held and backup.store.held.version) == "7.2"
+            lambda: str(standby.store.held and standby.store.held.version) == "7.2"
         )
 
 
@@ -54,29 +54,29 @@ async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
 async def test_each_way_of_packing_carries_the_same(tmp_path: Path) -> None:
     """REPLICATION_COMPRESSION = zstd: what can be packed costs fewer bytes and arrives whole."""
     async with (
-        pool(tmp_path, compression="zstd") as (leader, backup),
-        Had(leader.daemon) as had,
+        pool(tmp_path, compression="zstd") as (leader, standby),
+        ScriptedHad(leader.daemon) as had,
     ):
         (leader.root / "text").write_bytes(b"the same line\n" * 300_000)
         (leader.root / "noise").write_bytes(os.urandom(MIB))
-        await had.leads(7)
-        await async_wait_until(lambda: content(backup) == content(leader) != {})
-        assert backup.daemon.metrics.bytes_in < 2 * MIB
+        await had.report_leading(7)
+        await async_wait_until(lambda: content(standby) == content(leader) != {})
+        assert standby.daemon.metrics.bytes_in < 2 * MIB
         now = b"hadelect_replica_lag_seconds 1.234\n"  # By the small policy, not as reported.
-        await async_wait_until(lambda: now in backup.daemon._metrics_text())
+        await async_wait_until(lambda: now in standby.daemon._metrics_text())
 
 
 async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) -> None:
     """An altered block ends the transfer; nothing of it is installed, and it is counted."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         leader.store.altered = lambda piece: b"\0" + piece[1:]
         (leader.root / "job").write_bytes(b"\1" * MIB)
-        await had.leads(7)
-        await async_wait_until(lambda: backup.state.failures)
-        assert backup.state.failures[0].failure is Failure.PEER
-        assert "wrong checksum" in backup.state.failures[0].because
-        assert content(backup) == {}
-        assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures)
+        assert standby.state.failures[0].failure is Failure.PEER
+        assert "wrong checksum" in standby.state.failures[0].because
+        assert content(standby) == {}
+        assert b'replica_refused_total{what="transfer"} 1.0' in standby.daemon._metrics_text()
 
 
 async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
@@ -89,38 +89,38 @@ async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
 
 async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
     """No block is requested of a version that was sealed with another key."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         forged = Forged("test")
         leader.daemon.peers._local.seal = forged
         (leader.root / "job").write_bytes(b"\1" * MIB)
-        await had.leads(7)
-        await async_wait_until(lambda: backup.state.failures)
-        assert "its signature is wrong" in backup.state.failures[0].because
-        assert b'replica_refused_total{what="transfer"} 1.0' in backup.daemon._metrics_text()
-        assert content(backup) == {}
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures)
+        assert "its signature is wrong" in standby.state.failures[0].because
+        assert b'replica_refused_total{what="transfer"} 1.0' in standby.daemon._metrics_text()
+        assert content(standby) == {}
 
 
 @pytest.mark.full
 async def test_it_is_fetched_from_another_holder(tmp_path: Path) -> None:
     """One copy of the leader's arrives altered: it is refused, and another holder's is taken."""
-    async with pool(tmp_path, 3) as (leader, one, other), Had(leader.daemon) as had:
+    async with pool(tmp_path, 3) as (leader, one, other), ScriptedHad(leader.daemon) as had:
         nonsense = iter([b"nonsense"])
         leader.store.altered = lambda piece: next(nonsense, piece)
         (leader.root / "job").write_bytes(b"\1" * MIB)
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(lambda: content(one) == content(other) == content(leader) != {})
         assert len(one.state.failures + other.state.failures) == 1
 
 
 async def test_nothing_is_installed_under_a_controllee(tmp_path: Path) -> None:
     """While the lock is held the live files stay what they are, and the policy is told LOCKED."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x")
-        with backup.controllee():
-            await had.leads(7)
-            await async_wait_until(lambda: backup.state.failures)
-        assert backup.state.failures[0].failure is Failure.LOCKED
-        assert content(backup) == {}
+        with standby.scheduler_lock():
+            await had.report_leading(7)
+            await async_wait_until(lambda: standby.state.failures)
+        assert standby.state.failures[0].failure is Failure.LOCKED
+        assert content(standby) == {}
 
 
 async def test_another_key_is_no_member(tmp_path: Path) -> None:
@@ -161,27 +161,27 @@ async def test_a_refusal_is_logged_once_until_a_peer_connects(tmp_path: Path, mo
 
 async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
     """Junk that no gRPC client would send: the daemons go on replicating."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         place = leader.daemon.spec.me
         for _ in range(20):
             with socket.create_connection((place.host, place.port)) as stranger:
                 stranger.sendall(os.urandom(4096))
         (leader.root / "job").write_bytes(b"x")
-        await had.leads(7)
-        await async_wait_until(lambda: content(backup) == content(leader) != {})
+        await had.report_leading(7)
+        await async_wait_until(lambda: content(standby) == content(leader) != {})
 
 
 @pytest.mark.ci
 async def test_had_hears_something_every_second(tmp_path: Path) -> None:
     """Also when nothing happens: three seconds of silence would mean that the daemon is dead."""
-    async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
+    async with pool(tmp_path) as (one, _), ScriptedHad(one.daemon) as had:
         await async_wait_until(lambda: sum(word.HasField("counts") for word in had.heard) >= 2)
 
 
 @pytest.mark.full
 async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path) -> None:
     """A copy that changes all the time leaves no pause; HAD's metrics go on."""
-    async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
+    async with pool(tmp_path) as (one, _), ScriptedHad(one.daemon) as had:
 
         def while_busy() -> bool:
             one.daemon.local.report(one.daemon.driver.replica)
@@ -192,30 +192,30 @@ async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path)
 
 async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
     """The newer of two streams counts; the daemon survives the end of either."""
-    async with pool(tmp_path) as (leader, backup):
-        async with Had(leader.daemon) as first:
-            await first.leads(7)
+    async with pool(tmp_path) as (leader, standby):
+        async with ScriptedHad(leader.daemon) as first:
+            await first.report_leading(7)
             await async_wait_until(lambda: leader.daemon.local.update.leads)
-            async with Had(leader.daemon) as second:
+            async with ScriptedHad(leader.daemon) as second:
                 await async_wait_until(
                     lambda: leader.daemon.local.update == LeaderUpdate(None)
                 )  # The first is gone.
-                await second.leads(71)
+                await second.report_leading(71)
                 # Else a slow snapshot of term 7 could take the file.
                 await async_wait_until(
                     lambda: leader.state.leads == 71 and not leader.state.working
                 )
                 (leader.root / "job").write_bytes(b"x")
-                await async_wait_until(lambda: content(backup) == content(leader) != {})
-                await second.hears(lambda word: word.replica.version.term == 71)
+                await async_wait_until(lambda: content(standby) == content(leader) != {})
+                await second.wait_for_message(lambda word: word.replica.version.term == 71)
         await async_wait_until(lambda: not leader.daemon.local.connected)
 
 
 async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
     """The HAD of another member is refused with the reason, and ours stays connected."""
-    async with pool(tmp_path) as (one, other), Had(one.daemon) as had:
+    async with pool(tmp_path) as (one, other), ScriptedHad(one.daemon) as had:
         had._daemon = other.daemon
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(had._reader.done)
         assert "is the replication daemon of" in str(had._reader.exception())
 
@@ -223,12 +223,12 @@ async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
 @pytest.mark.ci
 async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: Path) -> None:
     """After an installation, without being asked, the shadow becomes what the live files are."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
-        await had.leads(7)
-        shadow = backup.root.parent / f".{backup.root.name}.hadelect"
+        await had.report_leading(7)
+        shadow = standby.root.parent / f".{standby.root.name}.hadelect"
         await async_wait_until(
-            lambda: (shadow / "job").exists() and content(backup) == content(leader)
+            lambda: (shadow / "job").exists() and content(standby) == content(leader)
         )
         await async_wait_until(lambda: (shadow / "job").read_bytes() == content(leader)["job"])
 
@@ -236,11 +236,11 @@ async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: P
 @pytest.mark.ci
 async def test_rot_is_reported(tmp_path: Path) -> None:
     """What a failing disk altered is mended, counted and named in the log."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
-        backup.store._parts.rot_check._rotten.append((0, b"job"))
-        await had.leads(7)
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
+        standby.store._parts.rot_check._rotten.append((0, b"job"))
+        await had.report_leading(7)
         rot = b'replica_refused_total{what="rot"} 1.0'
-        await async_wait_until(lambda: rot in backup.daemon._metrics_text())
+        await async_wait_until(lambda: rot in standby.daemon._metrics_text())
 
 
 @pytest.mark.ci
@@ -254,18 +254,18 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
         one.daemon.local.tell("7.2 is restored: a mistake (ann)", warning=True)
         await async_wait_until(lambda: kept.exists() and "ann" in kept.read_text())
     async with running(alone) as one:
-        async with Had(one.daemon) as had:
+        async with ScriptedHad(one.daemon) as had:
             await had._call.write(pb.FromHad(protocol=99).SerializeToString())
             await async_wait_until(had._reader.done)  # Refused: it is told nothing.
-        async with Had(one.daemon) as had:
-            await had.leads(7)
-            word = await had.hears(lambda word: word.HasField("said"))
+        async with ScriptedHad(one.daemon) as had:
+            await had.report_leading(7)
+            word = await had.wait_for_message(lambda word: word.HasField("said"))
             assert word.said.because.endswith("Z: 7.2 is restored: a mistake (ann)")
             assert word.said.warning
         await async_wait_until(lambda: not one.daemon.local.connected)
-        async with Had(one.daemon) as had:
-            await had.leads(7)
-            await had.hears(lambda word: word.HasField("counts"))
+        async with ScriptedHad(one.daemon) as had:
+            await had.report_leading(7)
+            await had.wait_for_message(lambda word: word.HasField("counts"))
             assert not any(word.HasField("said") for word in had.heard)
 
 
@@ -285,7 +285,7 @@ async def test_a_clean_stop_among_too_many_processes(
 # --- The members change ---
 
 
-def leader_update(*daemons: Running) -> pb.Daemons:
+def member_list(*daemons: RunningDaemon) -> pb.Daemons:
     """As HAD says it."""
     return pb.Daemons(
         daemons=[
@@ -304,33 +304,33 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
     old = [config(members[:2], place, daemons[:2], tmp_path) for place in range(2)]
     async with (
         running(old[0]) as leader,
-        running(old[1]) as backup,
+        running(old[1]) as standby,
         running(config(members, 2, daemons, tmp_path)) as new,
-        Had(leader.daemon) as had,
-        Had(backup.daemon) as beside,
+        ScriptedHad(leader.daemon) as had,
+        ScriptedHad(standby.daemon) as beside,
     ):
         (leader.root / "job").write_bytes(b"1")
-        await had.leads(7)
-        await async_wait_until(lambda: content(backup) == content(leader) != {})
+        await had.report_leading(7)
+        await async_wait_until(lambda: content(standby) == content(leader) != {})
         assert content(new) == {}
         for one in (had, beside):
-            await one.say(daemons=leader_update(leader, backup, new))
+            await one.say(daemons=member_list(leader, standby, new))
         await async_wait_until(lambda: content(new) == content(leader))
-        assert backup.daemon.peers.connected(new.daemon.driver.rules.me)
-        await had.say(daemons=leader_update(leader, new))
-        gone = backup.daemon.driver.rules.me
+        assert standby.daemon.peers.connected(new.daemon.driver.rules.me)
+        await had.say(daemons=member_list(leader, new))
+        gone = standby.daemon.driver.rules.me
         await async_wait_until(lambda: not leader.daemon.peers.connected(gone))
         assert gone.encode() not in leader.daemon._metrics_text()
         (leader.root / "job").write_bytes(b"2")
         await async_wait_until(lambda: content(new) == content(leader))
         lead = leader.daemon.driver.rules.me
-        await async_wait_until(lambda: "is not a member" in backup.daemon.peers.trouble(lead))
-        assert content(backup) == {"job": b"1"}
-        await beside.say(daemons=leader_update(leader, new))
-        await async_wait_until(lambda: not backup.daemon.driver.rules.peers)
-        await beside.say(daemons=leader_update(leader, new, backup))
-        await had.say(daemons=leader_update(leader, new, backup))
-        await async_wait_until(lambda: content(backup) == content(leader))
+        await async_wait_until(lambda: "is not a member" in standby.daemon.peers.trouble(lead))
+        assert content(standby) == {"job": b"1"}
+        await beside.say(daemons=member_list(leader, new))
+        await async_wait_until(lambda: not standby.daemon.driver.rules.peers)
+        await beside.say(daemons=member_list(leader, new, standby))
+        await had.say(daemons=member_list(leader, new, standby))
+        await async_wait_until(lambda: content(standby) == content(leader))
 
 
 @pytest.mark.parametrize(

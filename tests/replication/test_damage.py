@@ -12,12 +12,19 @@ from hadelect.core.replication import accidents, room
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.versions import BreakCause, Lineage
 from tests import needs
-from tests.replication.machines import Member, concerns, files_of, follow, saved_files, send
+from tests.replication.stores import (
+    Member,
+    concerns,
+    files_of,
+    saved_files,
+    send,
+    snap_and_replicate,
+)
 
 HOUR = 3600
 
 
-def cause(lineage: Lineage | None) -> BreakCause | None:
+def break_cause(lineage: Lineage | None) -> BreakCause | None:
     """If this version is a break."""
     assert lineage is not None
     last = lineage.last_break
@@ -39,7 +46,7 @@ def remove(member: Member, hashes: range = range(10)) -> None:
         shutil.rmtree(member.spool / f"hash.{number}")
 
 
-def date(path: Path, seconds: float) -> None:
+def shift_mtime(path: Path, seconds: float) -> None:
     """As if it had been written so much later than now."""
     os.utime(path, (time.time() + seconds,) * 2)
 
@@ -56,7 +63,7 @@ def test_a_deleted_queue_is_saved_whole(target: Member, at_once: int) -> None:
     before, causes = files_of(target), []
     for first in range(0, 10, at_once):
         remove(target, range(first, first + at_once))
-        causes.append(cause(target.snap()))
+        causes.append(break_cause(target.snap()))
     assert list(filter(None, causes)) == [BreakCause.VANISHED]
     assert concerns(target)["1.1"] == "alarm"
     assert saved_files(target, "1.1") == before
@@ -69,11 +76,11 @@ def test_a_snapshot_that_comes_late_still_sees_the_deletion(
     submit(target, 40)
     target.snap()
     remove(target, range(7))
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     remove(target, range(7, 9))
     later = time.time() + 60
     monkeypatch.setattr(time, "time", lambda: later)
-    assert cause(target.snap()) is BreakCause.VANISHED
+    assert break_cause(target.snap()) is BreakCause.VANISHED
 
 
 @pytest.mark.full
@@ -86,7 +93,7 @@ def test_files_that_are_emptied_in_place_are_saved_whole(target: Member, at_once
     for first in range(0, len(scripts), at_once):
         for script in scripts[first : first + at_once]:
             script.write_bytes(b"")
-        causes.append(cause(target.snap()))
+        causes.append(break_cause(target.snap()))
     assert list(filter(None, causes)) == [BreakCause.VANISHED]
     assert concerns(target)["1.1"] == "alarm"
     assert saved_files(target, "1.1") == before
@@ -100,7 +107,7 @@ def test_new_empty_files_and_one_that_is_emptied_again_and_again_alarm_nobody(
     for number in range(20):
         (target.spool / f"flag.{number}").touch()
         (target.spool / "journal").write_bytes(b"entry" * (number % 2))
-        assert cause(target.snap()) is None
+        assert break_cause(target.snap()) is None
 
 
 def test_a_queue_that_drains_is_saved_once_without_an_alarm(target: Member) -> None:
@@ -110,9 +117,9 @@ def test_a_queue_that_drains_is_saved_once_without_an_alarm(target: Member) -> N
     before = files_of(target)
     for job in list(target.spool.glob("hash.*/job.*")):
         shutil.rmtree(job)
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     target.queue.write_bytes(b"goes on")
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     assert concerns(target) == {"precaution-1.1": "kept"}
     assert saved_files(target, "precaution-1.1") == before
 
@@ -122,7 +129,7 @@ def delete_a_new_queue(member: Member, turn: int) -> tuple[str, object]:
     submit(member, 10, b"of turn %d" % turn)
     lineage, before = member.snap(), files_of(member)
     remove(member)
-    assert cause(member.snap()) is BreakCause.VANISHED
+    assert break_cause(member.snap()) is BreakCause.VANISHED
     return str(lineage.version), before
 
 
@@ -154,7 +161,7 @@ def test_a_deletion_goes_on_without_a_new_alarm_only_if_the_first_has_it_all(
     scripts = list(target.spool.glob("hash.*/job.*/script"))
     for script in scripts[:6]:
         script.write_bytes(b"")
-    assert cause(target.snap()) is BreakCause.VANISHED
+    assert break_cause(target.snap()) is BreakCause.VANISHED
     if change == "a new job":
         scripts[-1].write_bytes(b"another script")
         target.snap()
@@ -162,7 +169,7 @@ def test_a_deletion_goes_on_without_a_new_alarm_only_if_the_first_has_it_all(
         target.store.forget("1.1")
     for script in scripts[6:]:
         script.write_bytes(b"")
-    assert cause(target.snap()) is (None if change == "nothing" else BreakCause.VANISHED)
+    assert break_cause(target.snap()) is (None if change == "nothing" else BreakCause.VANISHED)
 
 
 # --- Emptied and rotated ---
@@ -189,7 +196,7 @@ def test_an_emptied_journal_alarms(target: Member, then: str) -> None:
     os.truncate(target.queue, 0)
     if then == "the scheduler appends":
         append(target.queue, b"entry 3\n")
-    assert cause(target.snap()) is BreakCause.VANISHED
+    assert break_cause(target.snap()) is BreakCause.VANISHED
     assert concerns(target) == {"1.3": "alarm"}
     assert saved_files(target, "1.3") == before
 
@@ -202,7 +209,7 @@ def test_a_truncated_file_alarms_although_nobody_saw_it_grow(target: Member, fil
     target.queue.write_bytes(b"entry\n" * (50 if file == "the only one" else 200_000))
     target.snap()
     target.queue.write_bytes(b"entry\n")
-    assert cause(target.snap()) is BreakCause.VANISHED
+    assert break_cause(target.snap()) is BreakCause.VANISHED
     assert concerns(target) == {"1.1": "alarm"}
 
 
@@ -210,7 +217,7 @@ def test_a_compacted_journal_is_saved_without_an_alarm(target: Member) -> None:
     before = keep_a_journal(target)
     (target.path / "compacted").write_bytes(b"the sum of all entries\n")
     (target.path / "compacted").replace(target.queue)
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     assert concerns(target) == {"precaution-1.3": "kept"}
     assert saved_files(target, "precaution-1.3") == before
 
@@ -232,9 +239,9 @@ def test_rotated_logs_alarm_nobody(target: Member, command: str, alarms: bool, l
     target.snap()
     before = files_of(target)
     subprocess.run(["sh", "-c", f"for f in *; do {command}; done"], cwd=target.spool, check=True)
-    assert cause(target.snap()) is (BreakCause.VANISHED if alarms else None)
+    assert break_cause(target.snap()) is (BreakCause.VANISHED if alarms else None)
     target.queue.write_bytes(b"goes on")
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     name, concern = ("1.1", "alarm") if alarms else ("precaution-1.1", "kept")
     assert concerns(target) == {name: concern}
     assert saved_files(target, name) == before
@@ -250,13 +257,13 @@ def test_rotated_logs_alarm_nobody(target: Member, command: str, alarms: bool, l
 def test_a_backup_under_the_scheduler_is_noticed(target: Member, command: str) -> None:
     needs.program(command.split(maxsplit=1)[0]).require()
     submit(target, 3)
-    date(target.spool / "job_state", -HOUR)
+    shift_mtime(target.spool / "job_state", -HOUR)
     shutil.copytree(target.spool, target.path / "backup")
     (target.spool / "job_state").write_bytes(b"more jobs")
     target.snap()
     before = files_of(target)
     subprocess.run(["sh", "-c", command], cwd=target.path, check=True)
-    assert cause(target.snap()) is BreakCause.ROLLED_BACK
+    assert break_cause(target.snap()) is BreakCause.ROLLED_BACK
     assert concerns(target) == {"1.1": "alarm"}
     assert saved_files(target, "1.1") == before
 
@@ -275,14 +282,14 @@ def save_as_slurm(member: Member, content: bytes) -> None:
 def test_a_scheduler_that_renames_its_files_alarms_nobody(target: Member, ahead: int) -> None:
     """Each file becomes `job_state.old` a minute after it was written."""
     submit(target, 3)
-    date(target.spool / "job_state", ahead)
-    date(target.queue, ahead)
+    shift_mtime(target.spool / "job_state", ahead)
+    shift_mtime(target.queue, ahead)
     target.snap()
     for turn in range(4):
         save_as_slurm(target, b"turn %d" % turn)
         target.queue.write_bytes(b"turn %d" % turn)
-        assert cause(target.snap()) is None
-        date(target.spool / "job_state", -60 + turn)
+        assert break_cause(target.snap()) is None
+        shift_mtime(target.spool / "job_state", -60 + turn)
         target.snap()
     assert concerns(target) == {}
 
@@ -291,13 +298,13 @@ def test_a_version_that_was_only_received_is_not_rolled_back(
     source: Member, target: Member
 ) -> None:
     """The standby takes over on the version that it holds."""
-    date(source.queue, -HOUR)
-    follow(source, target)
+    shift_mtime(source.queue, -HOUR)
+    snap_and_replicate(source, target)
     source.queue.write_bytes(b"newer")
     source.snap()
     send(source, target)
     (target.spool / "new").write_bytes(b"job")
-    assert cause(target.store.snapshot(target.lineage_of(2))) is None
+    assert break_cause(target.store.snapshot(target.lineage_of(2))) is None
 
 
 # --- Emptied by a power cut ---
@@ -319,7 +326,7 @@ def test_emptied_files_get_their_content_back(source: Member) -> None:
         os.truncate(path, 0)
     nested.chmod(0o400)
     lineage = source.store.snapshot(source.lineage_of(2), gap=BreakCause.POWER_CUT)
-    assert (cause(lineage), files_of(source)) == (BreakCause.POWER_CUT, wanted)
+    assert (break_cause(lineage), files_of(source)) == (BreakCause.POWER_CUT, wanted)
     assert concerns(source) == {"1.1": "alarm"}
     assert saved_files(source, "1.1") == held
 
@@ -352,7 +359,9 @@ def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
         remove(target, hashes)
         lineage = target.snap()
         send(target, standby)
-        standby.store.install(lineage, None, cause(lineage) and before_break(cause(lineage)))
+        standby.store.install(
+            lineage, None, break_cause(lineage) and before_break(break_cause(lineage))
+        )
     assert [copy.name for copy in standby.store.saved_copies()] == ["1.1", "1.2"]
     assert saved_files(standby, "1.1") == before
     standby.store.close()
@@ -367,7 +376,7 @@ def test_a_deletion_that_empties_the_state_saves_the_version_before_it(
     target.snap()
     before = files_of(target)
     remove(target, range(3))
-    assert cause(target.snap()) is None
+    assert break_cause(target.snap()) is None
     shutil.rmtree(target.spool)
     later = time.time() + seconds_later
     monkeypatch.setattr(time, "time", lambda: later)

@@ -23,7 +23,7 @@ COPY_BACK = "mv state state.old; cp -a state.old state"
 BEFORE = {"journal": "old\n", "jobs/1": "one\n"}
 
 
-class Head:
+class WatchedScheduler:
     """A head node: its state is `spool/state`, and its scheduler starts in `spool`."""
 
     def __init__(self, home: Path, shell: Shell) -> None:
@@ -59,7 +59,7 @@ class Head:
 
 
 @pytest.fixture
-def head(tmp_path: Path) -> Iterator[Head]:
+def head(tmp_path: Path) -> Iterator[WatchedScheduler]:
     for top in ("state", ".state.hadelect"):
         (tmp_path / "spool" / top / "jobs").mkdir(parents=True)
         for name, text in BEFORE.items():
@@ -68,7 +68,7 @@ def head(tmp_path: Path) -> Iterator[Head]:
             os.utime(path, (1e9, 1e9))
     (tmp_path / "jail").mkdir()
     with scheduler(tmp_path, tmp_path / "spool") as shell:
-        yield Head(tmp_path, shell)
+        yield WatchedScheduler(tmp_path, shell)
 
 
 @pytest.mark.parametrize(
@@ -82,39 +82,43 @@ def head(tmp_path: Path) -> Iterator[Head]:
     ],
 )
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_an_open_file_that_is_replaced(head: Head, accident: str, is_restarted: bool) -> None:
+def test_an_open_file_that_is_replaced(
+    head: WatchedScheduler, accident: str, is_restarted: bool
+) -> None:
     """The copy has the live files too, and what was written after the last look."""
-    head.shell.does("exec 7>>state/journal")
+    head.shell.run("exec 7>>state/journal")
     assert not head.detached()
     head.admin(accident)
     if is_restarted:
         head.restart_daemon()
     assert head.detached() == {"state/journal"}
-    head.shell.does(f"echo last >&7; echo two >{head.root}/jobs/2")
+    head.shell.run(f"echo last >&7; echo two >{head.root}/jobs/2")
     assert head.saved() == {**BEFORE, "journal": "old\nlast\n", "jobs/2": "two\n"}
 
 
 @pytest.mark.parametrize("accident", [COPY_BACK, "sed -i s/x/y/ state/journal"])
-def test_a_file_that_is_opened_and_replaced_between_two_looks(head: Head, accident: str) -> None:
+def test_a_file_that_is_opened_and_replaced_between_two_looks(
+    head: WatchedScheduler, accident: str
+) -> None:
     assert not head.detached()
-    head.shell.does("exec 7>>state/journal")
+    head.shell.run("exec 7>>state/journal")
     head.admin(accident)
     assert head.detached() == {"state/journal"}
 
 
-def test_a_working_directory_that_is_replaced(head: Head) -> None:
+def test_a_working_directory_that_is_replaced(head: WatchedScheduler) -> None:
     """New, renamed and deleted files count, and so do writes by the absolute path."""
-    head.shell.does("cd state")
+    head.shell.run("cd state")
     assert not head.detached()
     head.admin(COPY_BACK)
     assert head.detached() == {"state"}
-    head.shell.does(f"mkdir done; mv jobs/1 done; echo new >>journal; echo x >{head.root}/jobs/2")
+    head.shell.run(f"mkdir done; mv jobs/1 done; echo new >>journal; echo x >{head.root}/jobs/2")
     assert head.saved() == {"journal": "old\nnew\n", "done/1": "one\n", "jobs/2": "x\n"}
 
 
 @pytest.mark.parametrize("handle", ["exec 7>>state/journal", "cd state"])
-def test_nothing_is_saved_if_nothing_was_written_there(head: Head, handle: str) -> None:
-    head.shell.does(handle)
+def test_nothing_is_saved_if_nothing_was_written_there(head: WatchedScheduler, handle: str) -> None:
+    head.shell.run(handle)
     assert not head.detached()
     head.admin(f"{COPY_BACK}; echo edited >state/journal")
     assert head.detached()
@@ -137,14 +141,16 @@ def test_nothing_is_saved_if_nothing_was_written_there(head: Head, handle: str) 
         ("cd state/jobs", "rm -r ../jobs"),
     ],
 )
-def test_what_schedulers_and_logrotate_do_is_no_fault(head: Head, first: str, then: str) -> None:
-    head.shell.does(first)
+def test_what_schedulers_and_logrotate_do_is_no_fault(
+    head: WatchedScheduler, first: str, then: str
+) -> None:
+    head.shell.run(first)
     assert not head.detached()
-    head.shell.does(then)
+    head.shell.run(then)
     assert not head.detached()
 
 
-def test_another_process_does_not_count(head: Head) -> None:
+def test_another_process_does_not_count(head: WatchedScheduler) -> None:
     """An administrator's shell may well stay in the old directory."""
     with (head.root / "journal").open("a"):
         assert not head.detached()
@@ -153,7 +159,7 @@ def test_another_process_does_not_count(head: Head) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"format": 2}'])
-def test_what_cannot_be_read_is_no_fault(head: Head, text: str) -> None:
+def test_what_cannot_be_read_is_no_fault(head: WatchedScheduler, text: str) -> None:
     (head.home / FILE).write_text(text)
     head.restart_daemon()
     assert head.search.find([2**30]) == []
@@ -161,7 +167,7 @@ def test_what_cannot_be_read_is_no_fault(head: Head, text: str) -> None:
     assert current_run(head.home) is None
 
 
-def test_the_processes_of_a_unit(tmp_path: Path, head: Head) -> None:
+def test_the_processes_of_a_unit(tmp_path: Path, head: WatchedScheduler) -> None:
     (tmp_path / "unit/below").mkdir(parents=True)
     (tmp_path / "unit/cgroup.procs").write_text("5\n6\n")
     (tmp_path / "unit/below/cgroup.procs").write_text("7\n")
@@ -171,38 +177,40 @@ def test_the_processes_of_a_unit(tmp_path: Path, head: Head) -> None:
 # --- Mounts ---
 
 
-def test_a_mount_of_the_second_copy_in_the_schedulers_namespace(head: Head) -> None:
+def test_a_mount_of_the_second_copy_in_the_schedulers_namespace(head: WatchedScheduler) -> None:
     """The scheduler keeps no file open there."""
-    head.shell.gets_own_mounts()
-    head.shell.does("mount --bind .state.hadelect ../jail")
+    head.shell.unshare_mounts()
+    head.shell.run("mount --bind .state.hadelect ../jail")
     assert head.detached() == {"state"}
-    head.shell.does("echo two >../jail/jobs/2")
+    head.shell.run("echo two >../jail/jobs/2")
     assert head.saved() == {**BEFORE, "jobs/2": "two\n"}
 
 
 @pytest.mark.parametrize(("source", "state"), [("state", "../jail"), (".", "../jail/state")])
-def test_a_file_that_was_opened_through_a_mount(head: Head, source: str, state: str) -> None:
-    head.shell.gets_own_mounts()
-    head.shell.does(f"mount --bind {source} ../jail; exec 7>>{state}/journal")
+def test_a_file_that_was_opened_through_a_mount(
+    head: WatchedScheduler, source: str, state: str
+) -> None:
+    head.shell.unshare_mounts()
+    head.shell.run(f"mount --bind {source} ../jail; exec 7>>{state}/journal")
     assert not head.detached()
     head.admin("sed -i s/x/y/ state/journal")
     assert head.detached() == {"state/journal"}
 
 
-def test_a_mounted_directory_that_is_replaced(head: Head) -> None:
-    head.shell.gets_own_mounts()
-    head.shell.does("mount --bind state ../jail")
+def test_a_mounted_directory_that_is_replaced(head: WatchedScheduler) -> None:
+    head.shell.unshare_mounts()
+    head.shell.run("mount --bind state ../jail")
     assert not head.detached()
     head.admin(COPY_BACK)
     assert head.detached() == {"state"}
 
 
-def test_other_files_at_the_same_path(head: Head) -> None:
+def test_other_files_at_the_same_path(head: WatchedScheduler) -> None:
     """An empty directory there is how a sandbox hides the state."""
-    head.shell.gets_own_mounts()
-    head.shell.does("mount -t tmpfs x state")
+    head.shell.unshare_mounts()
+    head.shell.run("mount -t tmpfs x state")
     assert not head.detached()
-    head.shell.does("echo new >state/journal")
+    head.shell.run("echo new >state/journal")
     assert head.detached() == {"state"}
     saved = head.saved()
     assert saved is not None
@@ -210,13 +218,13 @@ def test_other_files_at_the_same_path(head: Head) -> None:
 
 
 @pytest.mark.parametrize(("source", "detached"), [("state", set()), (".state.hadelect", {"state"})])
-def test_a_chroot(head: Head, source: str, detached: set[str]) -> None:
-    head.shell.gets_own_mounts()
-    head.shell.does(
+def test_a_chroot(head: WatchedScheduler, source: str, detached: set[str]) -> None:
+    head.shell.unshare_mounts()
+    head.shell.run(
         f"mkdir ../jail/data; mount --bind {source} ../jail/data; for d in usr bin lib lib64; do"
         " [ ! -e /$d ] || { mkdir ../jail/$d; mount --bind /$d ../jail/$d; }; done"
     )
-    head.shell.does("exec chroot ../jail /bin/bash\nexec 7>>/data/journal")
+    head.shell.run("exec chroot ../jail /bin/bash\nexec 7>>/data/journal")
     assert {path.partition("/")[0] for path in head.detached()} == detached
     head.admin("sed -i s/x/y/ state/journal")
     assert "state/journal" in head.detached()
@@ -233,17 +241,19 @@ def test_a_chroot(head: Head, source: str, detached: set[str]) -> None:
         ("--bind . ../jail", []),
     ],
 )
-def test_bind_mounts_of_a_container(head: Head, mount: str, shows_second_copy: list[bool]) -> None:
+def test_bind_mounts_of_a_container(
+    head: WatchedScheduler, mount: str, shows_second_copy: list[bool]
+) -> None:
     """A mount of the directory above, and a mount that is read-only, are no fault."""
-    head.shell.gets_own_mounts()
-    head.shell.does(f"mount {mount}")
+    head.shell.unshare_mounts()
+    head.shell.run(f"mount {mount}")
     assert not bind_mounts([head.root])
     found = bind_mounts([head.root], other_namespaces())
     assert [one.shows_second_copy for one in found] == shows_second_copy
     assert all("in the mount namespace of process" in one.fault for one in found)
 
 
-def test_a_mount_that_we_hold_can_be_unmounted(head: Head) -> None:
+def test_a_mount_that_we_hold_can_be_unmounted(head: WatchedScheduler) -> None:
     """That is the remedy which `status` names."""
     jail = head.home / "jail"
     with bound(head.root.with_name(".state.hadelect"), jail):

@@ -18,7 +18,7 @@ from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store import snapshot
 from hadelect.replication.store.snapshot import PathsToCheck, SnapshotTaker
 from hadelect.replication.watching.watches import Watches
-from tests.replication.machines import Member, replicate, same
+from tests.replication.stores import Member, have_same_files, replicate
 
 CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.
 
@@ -51,7 +51,7 @@ def test_it_is_read_once(pair: tuple[Member, Member], monkeypatch: pytest.Monkey
     leader.snap()
     assert shadow(leader) == CONTENT
     replicate(leader, other)
-    assert same(leader, other)
+    assert have_same_files(leader, other)
 
 
 def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,7 +72,7 @@ def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.M
     leader.snap()
     assert shadow(leader) == b"changed" + CONTENT[7:] + b"and longer"
     replicate(leader, other)
-    assert same(leader, other)
+    assert have_same_files(leader, other)
 
 
 @pytest.mark.parametrize("what", ["create_nameless", "fill", "link"])

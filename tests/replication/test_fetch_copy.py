@@ -19,9 +19,9 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.named_copy import PIECE, Delivery, Item, Tally
-from tests.replication.daemons import Running, pool
+from tests.replication.daemons import RunningDaemon, pool
 
-Pair = list[Running]
+Pair = list[RunningDaemon]
 
 
 @pytest.fixture
@@ -30,20 +30,20 @@ async def pair(tmp_path: Path) -> AsyncIterator[Pair]:
         yield daemons
 
 
-def name_of(one: Running) -> str:
+def name_of(one: RunningDaemon) -> str:
     return one.daemon.driver.rules.me
 
 
-def files_of(one: Running, copy: str) -> Path:
+def saved_copy_root(one: RunningDaemon, copy: str) -> Path:
     return one.store.copies.path / copy / f"0.{one.root.name}"
 
 
-def put_copy(one: Running, copy: str, content: bytes) -> None:
-    files_of(one, copy).mkdir(parents=True)
-    (files_of(one, copy) / "job").write_bytes(content)
+def put_copy(one: RunningDaemon, copy: str, content: bytes) -> None:
+    saved_copy_root(one, copy).mkdir(parents=True)
+    (saved_copy_root(one, copy) / "job").write_bytes(content)
 
 
-def fill(top: Path) -> None:
+def write_unusual_files(top: Path) -> None:
     (top / "hash.1/job.1").mkdir(parents=True)
     (top / "hash.1/job.1/script").write_bytes(os.urandom(PIECE + 7))
     (top / "hash.1/job.1/script").chmod(0o750)
@@ -53,14 +53,14 @@ def fill(top: Path) -> None:
         sparse.truncate(3 * PIECE + 1)
 
 
-def listed(top: Path) -> dict[Path, object]:
+def modes_and_contents(top: Path) -> dict[Path, object]:
     def content(path: Path) -> object:
         return path.readlink() if path.is_symlink() else path.is_dir() or path.read_bytes()
 
     return {p.relative_to(top): (p.lstat().st_mode, content(p)) for p in top.rglob("*")}
 
 
-async def take_version(one: Running, *, saved: bool = False) -> str:
+async def take_version(one: RunningDaemon, *, saved: bool = False) -> str:
     """Gives the name of a version of the live files, or of a saved copy of it."""
 
     def take() -> str:
@@ -71,7 +71,7 @@ async def take_version(one: Running, *, saved: bool = False) -> str:
     return await one.daemon._worker.do(take)
 
 
-async def fetch(one: Running, name: str, **more: Any) -> pb.FetchCopyReply:
+async def fetch(one: RunningDaemon, name: str, **more: Any) -> pb.FetchCopyReply:
     async with grpc.aio.insecure_channel(f"unix:{one.daemon.config.replication_socket}") as channel:
         return await StateStub(channel).FetchCopy(pb.FetchCopyRequest(name=name, **more))
 
@@ -80,7 +80,7 @@ async def fetch(one: Running, name: str, **more: Any) -> pb.FetchCopyReply:
 @pytest.mark.parametrize("saved", [False, True])
 async def test_a_peers_version_or_saved_copy_arrives_whole(pair: Pair, saved: bool) -> None:
     ours, theirs = pair
-    fill(theirs.root)
+    write_unusual_files(theirs.root)
     name = await take_version(theirs, saved=saved)
     assert (await fetch(ours, name, dry_run=True)).ok
     assert not ours.store.saved_copies()
@@ -89,8 +89,8 @@ async def test_a_peers_version_or_saved_copy_arrives_whole(pair: Pair, saved: bo
         assert reply.ok, reply.text
     (copy,) = ours.store.saved_copies()
     assert (copy.name, copy.alarms) == (reply.name, False)
-    assert listed(files_of(ours, copy.name)) == listed(theirs.root)
-    assert (files_of(ours, copy.name) / "sparse").stat().st_blocks == 0
+    assert modes_and_contents(saved_copy_root(ours, copy.name)) == modes_and_contents(theirs.root)
+    assert (saved_copy_root(ours, copy.name) / "sparse").stat().st_blocks == 0
 
 
 async def test_different_copies_are_refused_until_one_is_chosen(pair: Pair) -> None:
@@ -105,14 +105,14 @@ async def test_different_copies_are_refused_until_one_is_chosen(pair: Pair) -> N
         assert f"`hadelect state restore none --reason WHY --from {name_of(one)}`" in refused.text
     assert (await fetch(ours, "none", prefer_own=True)).name == "none"
     chosen = await fetch(ours, "none", member=name_of(theirs))
-    assert (files_of(ours, chosen.name) / "job").read_text() == name_of(theirs)
+    assert (saved_copy_root(ours, chosen.name) / "job").read_text() == name_of(theirs)
 
 
 async def test_a_damaged_copy_is_taken_only_by_choice(pair: Pair) -> None:
     ours, theirs = pair
     (theirs.root / "job").write_bytes(b"whole")
     name = await take_version(theirs, saved=True)
-    (files_of(theirs, name) / "job").write_bytes(b"wrong")
+    (saved_copy_root(theirs, name) / "job").write_bytes(b"wrong")
     assert "changed since it was saved" in (await fetch(ours, name)).text
     assert (await fetch(ours, name, member=name_of(theirs))).ok
 

@@ -15,7 +15,7 @@ from hadelect.core.replication.events import Changed, Checked, Warned
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.watching import inotify, unseen_writes, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
-from tests.replication.machines import Member, replicate
+from tests.replication.stores import Member, replicate
 from tests.waiting import async_wait_until
 
 
@@ -62,7 +62,7 @@ class Leader:
             self.member.snap()
         return changed
 
-    async def becomes_idle(self) -> None:
+    async def snap_until_idle(self) -> None:
         while await self.has_changed():
             pass
 
@@ -129,7 +129,7 @@ async def test_a_write_is_reported_before_a_check_that_ends_at_once(
         return work(**arguments)
 
     await leader.trigger.start()
-    await leader.becomes_idle()
+    await leader.snap_until_idle()
     monkeypatch.setattr(asyncio, "to_thread", at_once)
     leader.member.queue.write_bytes(b"1")
     assert await leader.has_changed()
@@ -141,7 +141,7 @@ async def test_names_that_are_not_utf8(leader: Leader) -> None:
     directory = leader.spool / os.fsdecode(b"\xfe")
     directory.mkdir()
     for path in (leader.spool / os.fsdecode(b"\xff"), directory / "job"):
-        await leader.becomes_idle()
+        await leader.snap_until_idle()
         path.write_text("x")
         assert await leader.has_changed()
 
@@ -154,11 +154,11 @@ async def test_watches_follow_directories(leader: Leader) -> None:
     disk.exchange(fd, b"d", b"e")
     os.close(fd)
     for name in "de":
-        await leader.becomes_idle()
+        await leader.snap_until_idle()
         (leader.spool / name / "job").write_text("x")
         assert await leader.has_changed()
     away = (leader.spool / "d").rename(leader.member.path / "away")
-    await leader.becomes_idle()
+    await leader.snap_until_idle()
     (away / "job").write_text("y")
     assert not await leader.has_changed()
 
@@ -176,11 +176,11 @@ async def test_every_write_to_mapped_memory_is_copied(
     with scheduler(leader.spool / "d" / "db") as run:
         run("memory = mmap.mmap(fd, 0); os.close(fd)")
         for content in (b"1", b"2", b"3"):
-            await leader.becomes_idle()
+            await leader.snap_until_idle()
             run(f"memory[:] = {content}")
             assert await leader.has_changed()
             assert (leader.shadow / "d" / "db").read_bytes() == content
-        await leader.becomes_idle()
+        await leader.snap_until_idle()
         run("memory[:] = b'4'")
     assert await leader.has_changed()
     assert (leader.shadow / "d" / "db").read_bytes() == b"4"
@@ -190,7 +190,7 @@ async def test_every_write_to_mapped_memory_is_copied(
 @pytest.mark.parametrize("then", ["pass", "os.close(fd)"])
 async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
     await leader.trigger.start()
-    await leader.becomes_idle()
+    await leader.snap_until_idle()
     with scheduler(leader.spool / "d" / "db") as run:
         run(f"memory = mmap.mmap(fd, 0); memory[:] = b'1'; memory.close(); {then}")
         assert await leader.has_changed()
@@ -203,7 +203,7 @@ async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> Non
     await leader.trigger.start()
     with scheduler(leader.member.queue):
         for _ in range(3):
-            await leader.becomes_idle()
+            await leader.snap_until_idle()
     with scheduler(leader.member.queue):
         assert not await leader.has_changed()
     assert not await leader.has_changed()
@@ -222,14 +222,14 @@ async def test_a_write_through_a_hard_link_elsewhere_is_copied(
         other.hardlink_to(leader.spool / "d" / "db")
     await leader.trigger.start()
     for _ in range(2):
-        await leader.becomes_idle()
+        await leader.snap_until_idle()
     if is_new:
         other.hardlink_to(leader.spool / "d" / "db")
     for content in (b"11", b"222"):
         other.write_bytes(content)
         assert await leader.has_changed()
         assert (leader.shadow / "d" / "db").read_bytes() == content
-        await leader.becomes_idle()
+        await leader.snap_until_idle()
 
 
 async def test_without_watches_it_polls_and_warns(
@@ -248,7 +248,7 @@ async def test_without_watches_it_polls_and_warns(
         assert await leader.has_changed()
         assert (leader.shadow / "d" / "db").read_bytes() == b"11"
         assert not await leader.has_changed()
-    await leader.becomes_idle()
+    await leader.snap_until_idle()
     assert leader.told == [warned, Warned("too_few_watches", ())]
 
 

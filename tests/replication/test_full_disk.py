@@ -13,7 +13,14 @@ from hadelect.replication.__main__ import is_transient
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
 from tests import needs
-from tests.replication.machines import Member, fill, replicate, same, send, tree
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    send,
+    write_sample_state,
+)
 
 CLONE_NEWNS = 0x00020000
 MS_RDONLY, MS_REMOUNT, MS_REC, MS_PRIVATE = 1, 32, 16384, 1 << 18
@@ -38,17 +45,17 @@ def _full(source: Member, disk: Path) -> None:
     target = Member(disk / "target")
     source.snap()
     replicate(source, target)
-    before = tree(target.queue)
+    before = read_tree(target.queue)
     small = source.queue.read_bytes()
     source.queue.write_bytes(os.urandom(60 * BLOCK))
     source.snap()
     with pytest.raises(StoreError, match="make room"):
         send(source, target)
-    assert tree(target.queue) == before
+    assert read_tree(target.queue) == before
     source.queue.write_bytes(small + b"more")
     source.snap()
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 
@@ -69,7 +76,7 @@ def _full_at_a_start(source: Member, disk: Path) -> None:
     assert is_transient(refused.value)
     (disk / "others").unlink()
     target.store = target.open()
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 
@@ -79,21 +86,21 @@ def _read_only(source: Member, disk: Path) -> None:
     target = Member(state, disk)
     source.snap()
     replicate(source, target)
-    before = tree(target.queue)
+    before = read_tree(target.queue)
     source.queue.write_bytes(b"more")
     source.snap()
     _mount(disk, MS_REMOUNT | MS_RDONLY)
     with pytest.raises(StoreError, match="mount it read-write"):
         send(source, target)
     target.store.catch_up()
-    assert tree(target.queue) == before
+    assert read_tree(target.queue) == before
     _mount(disk, MS_REMOUNT)
     send(source, target)
     _mount(disk, MS_REMOUNT | MS_RDONLY)
     assert target.store.received is not None
     with pytest.raises(StoreError, match="mount it read-write"):
         target.store.install(target.store.received)
-    assert tree(target.queue) == before
+    assert read_tree(target.queue) == before
     assert target.store.held != source.store.held
     with pytest.raises(StoreError, match="mount it read-write"):
         target.store.look()
@@ -101,7 +108,7 @@ def _read_only(source: Member, disk: Path) -> None:
     lineage = source.store.held
     assert lineage is not None
     target.store.install(lineage)
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert not target.store.look(exact=True).dirty
     target.store.close()
 
@@ -115,7 +122,7 @@ def test_a_disk_that_takes_nothing(story: Callable[[Member, Path], None], tmp_pa
     disk = tmp_path / "disk"
     disk.mkdir()
     source = Member(tmp_path / "source")
-    fill(source)
+    write_sample_state(source)
     child = os.fork()
     if child == 0:
         code = 1

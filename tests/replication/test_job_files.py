@@ -16,12 +16,18 @@ from hadelect.replication.store import shadow, snapshot
 from hadelect.replication.watching import inotify, watches
 from hadelect.schedulers.habits import NO_HABITS
 from hadelect.schedulers.slurm import HABITS
-from tests.replication.machines import Member, follow, replicate, same, tree
 from tests.replication.slurm_writer import SlurmWriter, directory_of, listed_in, script_of
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    snap_and_replicate,
+)
 
 
 @contextlib.contextmanager
-def running(member: Member) -> Iterator[None]:
+def scheduler_lock(member: Member) -> Iterator[None]:
     with member.lock.open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)
         yield
@@ -34,7 +40,7 @@ def with_slurm(member: Member, jobs: int = 5) -> Iterator[SlurmWriter]:
     for _ in range(jobs):
         slurm.submit()
     slurm.save()
-    with contextlib.closing(member.store), running(member):
+    with contextlib.closing(member.store), scheduler_lock(member):
         yield slurm
 
 
@@ -50,7 +56,7 @@ def slurm(leader):
 
 
 @contextlib.contextmanager
-def meanwhile(monkeypatch, member, work):
+def before_each_stat(monkeypatch, member, work):
     """The scheduler does `work` before each stat() of the store in its files."""
     stat, live = Tree.stat, os.fsencode(member.spool)
 
@@ -119,10 +125,10 @@ def test_a_version_is_no_worse_than_a_crash(leader, slurm, target, monkeypatch, 
         monkeypatch.setattr(inotify, "create", lambda: os.open("/", os.O_WRONLY))
     purged, before = {}, set(slurm.queue)
     steps = steps_of(slurm, random.Random(seed), purged)
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     for _ in steps:
         known, next_id = before & set(slurm.queue), slurm.next_id
-        with meanwhile(monkeypatch, leader, lambda: next(steps, None)):
+        with before_each_stat(monkeypatch, leader, lambda: next(steps, None)):
             if leader.snap() is None:
                 continue
         replicate(leader, target)
@@ -132,24 +138,24 @@ def test_a_version_is_no_worse_than_a_crash(leader, slurm, target, monkeypatch, 
         assert {one for one in known.intersection(listed) if purged.get(one, 0) > saved} <= before
     if leader.snap():
         replicate(leader, target)
-    assert same(leader, target)
+    assert have_same_files(leader, target)
 
 
 def test_a_draft_is_copied_only_if_a_start_would_need_it(leader, slurm, target):
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     slurm.begin_save()
     assert leader.snap() is None
     (leader.spool / "job_state").rename(leader.spool / "job_state.old")
-    follow(leader, target)
-    assert same(leader, target)
+    snap_and_replicate(leader, target)
+    assert have_same_files(leader, target)
 
 
 @pytest.mark.usefixtures("slurm")
 def test_a_file_of_the_administrator_is_never_taken_for_a_draft(leader, target):
     for name in ("jwt_hs256.key", "jwt_hs256.key.new", "my_state", "my_state.new"):
         (leader.spool / name).write_text(name)
-    follow(leader, target)
-    assert same(leader, target)
+    snap_and_replicate(leader, target)
+    assert have_same_files(leader, target)
 
 
 def test_a_draft_that_a_stopped_scheduler_has_left_is_copied(leader, target, monkeypatch):
@@ -157,17 +163,17 @@ def test_a_draft_that_a_stopped_scheduler_has_left_is_copied(leader, target, mon
     leader.spool.mkdir()
     slurm = SlurmWriter(leader.spool)
     slurm.save()
-    follow(leader, target)
-    with running(leader):
+    snap_and_replicate(leader, target)
+    with scheduler_lock(leader):
         slurm.begin_save()
         leader.snap()
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     assert (target.spool / "job_state.new").exists()
     leader.store.close()
 
 
 @contextlib.contextmanager
-def after_the_reading(monkeypatch, work):
+def after_each_commit(monkeypatch, work):
     """The scheduler does `work` after each commit, so also between the hashing and the copy."""
     with monkeypatch.context() as patched:
         patched.setattr(disk, "before", lambda step: step == "committed" and work())
@@ -182,25 +188,25 @@ def test_a_large_file_is_copied_although_it_is_replaced_each_time(
         slurm.queue[1] = b"%010d" % 1 + os.urandom(blocks.PIECE // 2).hex().encode()
         slurm.save()
 
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     save()
-    wanted = tree(leader.spool)
-    with after_the_reading(monkeypatch, save):
+    wanted = read_tree(leader.spool)
+    with after_each_commit(monkeypatch, save):
         leader.snap()
     replicate(leader, target)
-    assert tree(target.spool) == wanted
+    assert read_tree(target.spool) == wanted
 
 
 def test_jobs_that_vanish_during_a_long_copy_cost_one_version(leader, slurm, target, monkeypatch):
     monkeypatch.setattr(blocks, "MAX_CACHED_BLOCKS", 0)
     monkeypatch.setattr(small_files, "MOST_BYTES", 0)
-    with after_the_reading(monkeypatch, lambda: slurm.purge(min(slurm.queue))):
+    with after_each_commit(monkeypatch, lambda: slurm.purge(min(slurm.queue))):
         assert leader.snap()
     with pytest.raises(GoneError):
         replicate(leader, target)
-    follow(leader, target)
-    assert same(leader, target)
-    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+    snap_and_replicate(leader, target)
+    assert have_same_files(leader, target)
+    assert read_tree(leader.spool.with_name(".spool.hadelect")) == read_tree(leader.spool)
 
 
 @pytest.mark.full
@@ -214,9 +220,9 @@ def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(lead
         with pytest.raises(ZeroDivisionError):
             leader.store.snapshot(lambda _: 1 / 0)
         slurm.submit()
-        follow(leader, target)
+        snap_and_replicate(leader, target)
         target.reopen()
-    assert same(leader, target)
+    assert have_same_files(leader, target)
 
 
 def submit_many(slurm):
@@ -227,22 +233,22 @@ def submit_many(slurm):
 @pytest.mark.ci
 @pytest.mark.parametrize("mode", [0o700, 0o2750, 0o500], ids=oct)
 def test_many_new_jobs_are_copied_with_their_modes(leader, slurm, target, mode):
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     for number in submit_many(slurm):
         directory_of(slurm.state, number).chmod(mode)
-    follow(leader, target)
-    assert same(leader, target)
-    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+    snap_and_replicate(leader, target)
+    assert have_same_files(leader, target)
+    assert read_tree(leader.spool.with_name(".spool.hadelect")) == read_tree(leader.spool)
 
 
 def test_a_peer_gets_the_jobs_that_the_leader_no_longer_remembers(
     leader, slurm, target, monkeypatch
 ):
     monkeypatch.setattr(small_files, "MOST_BYTES", 10_000)
-    follow(leader, target)
+    snap_and_replicate(leader, target)
     submit_many(slurm)
-    follow(leader, target)
-    assert same(leader, target)
+    snap_and_replicate(leader, target)
+    assert have_same_files(leader, target)
 
 
 @pytest.mark.ci
@@ -254,15 +260,15 @@ def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
     monkeypatch.setattr(shadow, "FILES", 0)  # The search for rot would find the loss by chance.
     leader.spool.mkdir()
     slurm = SlurmWriter(leader.spool)
-    with running(leader):
+    with scheduler_lock(leader):
         submit_many(slurm)
-        follow(leader, target)
+        snap_and_replicate(leader, target)
         lost, *_, edited = submit_many(slurm)
-        follow(leader, target)
+        snap_and_replicate(leader, target)
     (directory_of(leader.spool.with_name(".spool.hadelect"), lost) / "script").unlink()
     (target.spool / "job_state").write_bytes(b"of the next leader")
-    follow(target, leader)
-    assert same(leader, target)
+    snap_and_replicate(target, leader)
+    assert have_same_files(leader, target)
     (directory_of(leader.spool, edited) / "script").write_bytes(b"edited")
     assert leader.snap()
     leader.store.close()
@@ -276,7 +282,7 @@ def test_a_planned_move_looks_only_at_the_newest_jobs(leader, monkeypatch):
     (leader.spool / "node_state").write_bytes(b"old")
     other_name = leader.path / "other name"
     other_name.hardlink_to(leader.spool / "node_state")
-    with running(leader):
+    with scheduler_lock(leader):
         submit_many(slurm)
         slurm.save()
         leader.snap()
@@ -291,5 +297,5 @@ def test_a_planned_move_looks_only_at_the_newest_jobs(leader, monkeypatch):
         slurm.save()
     leader.store.last_snapshot(leader.lineage_of(1))
     assert {path.split(b"/")[1] for path in seen if b"/" in path} == {b"job.%d" % newest}
-    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+    assert read_tree(leader.spool.with_name(".spool.hadelect")) == read_tree(leader.spool)
     leader.store.close()

@@ -21,7 +21,14 @@ from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from hadelect.schedulers.table import MODULES, habits_of
 from tests.replication.daemons import addresses, config
 from tests.replication.journal_writer import NAME, Writer, counted_reads, edit
-from tests.replication.machines import Member, compare, follow, replicate, same, tree
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    run_comparison,
+    snap_and_replicate,
+)
 from tests.waiting import async_wait_until
 
 SIZE = 40 * BLOCK + 1
@@ -37,7 +44,7 @@ class Pair:
         self.path = self.leader.spool / NAME
         self.writer = Writer(self.path)
         self.writer.append(SIZE)
-        follow(self.leader, self.standby)
+        snap_and_replicate(self.leader, self.standby)
 
     def close(self) -> None:
         self.writer.close()
@@ -48,15 +55,17 @@ class Pair:
         """Append a line and copy it. Return the bytes that were read for that."""
         self.writer.append(length)
         with counted_reads() as lengths:
-            follow(self.leader, self.standby)
+            snap_and_replicate(self.leader, self.standby)
         return sum(lengths)
 
     @property
     def is_exact(self) -> bool:
         """Both copies of both members are equal."""
         shadows = (member.path / ".spool.hadelect" for member in (self.leader, self.standby))
-        wanted = tree(self.leader.spool)
-        return same(self.leader, self.standby) and all(tree(one) == wanted for one in shadows)
+        wanted = read_tree(self.leader.spool)
+        return have_same_files(self.leader, self.standby) and all(
+            read_tree(one) == wanted for one in shadows
+        )
 
     @property
     def warns(self) -> bool:
@@ -114,7 +123,7 @@ def test_a_standby_that_missed_versions_hears_of_each_changed_chunk(pair: Pair) 
         pair.leader.snap()
     edit(pair.path, MIDDLE)
     pair.line()
-    assert same(pair.leader, pair.standby)
+    assert have_same_files(pair.leader, pair.standby)
 
 
 @pytest.mark.ci
@@ -128,7 +137,7 @@ def test_a_standby_soon_drops_the_versions_that_a_line_has_extended(
     versions = []
     for size in (SIZE + 1, SIZE + 2, SIZE - 1, SIZE, SIZE + 1):
         os.ftruncate(pair.writer.fd, size)
-        follow(pair.leader, pair.standby)
+        snap_and_replicate(pair.leader, pair.standby)
         versions.append(pair.leader.store.held.version)
     kept = [pair.standby.store.read_only.knows(one) is not None for one in versions]
     assert kept == [False, True, False, False, True]
@@ -198,7 +207,7 @@ def test_the_writer_changes_the_middle_and_appends_nothing(pair: Pair) -> None:
     before = pair.path.stat().st_ctime_ns
     while pair.path.stat().st_ctime_ns == before:  # The kernel's clock may tick slowly.
         pair.writer.overwrite(MIDDLE)
-    follow(pair.leader, pair.standby)
+    snap_and_replicate(pair.leader, pair.standby)
     assert pair.is_exact
 
 
@@ -267,8 +276,8 @@ def hide_a_change(pair: Pair) -> None:
 def test_the_periodic_comparison_finds_it_and_warns(pair: Pair) -> None:
     """From then on the file is read whole, until another one takes its place."""
     hide_a_change(pair)
-    assert compare(pair.leader, is_written=True)
-    follow(pair.leader, pair.standby)
+    assert run_comparison(pair.leader, is_written=True)
+    snap_and_replicate(pair.leader, pair.standby)
     assert pair.is_exact
     assert pair.warns
     pair.writer.overwrite(MIDDLE)
@@ -293,7 +302,7 @@ def test_a_full_snapshot_finds_it(pair: Pair) -> None:
     hide_a_change(pair)
     pair.leader.store.snapshot(pair.leader.lineage_of(1), exact=True)
     replicate(pair.leader, pair.standby)
-    assert same(pair.leader, pair.standby)
+    assert have_same_files(pair.leader, pair.standby)
 
 
 def test_a_new_daemon_finds_it(pair: Pair, monkeypatch) -> None:
@@ -301,7 +310,7 @@ def test_a_new_daemon_finds_it(pair: Pair, monkeypatch) -> None:
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     hide_a_change(pair)
     pair.leader.reopen()
-    follow(pair.leader, pair.standby)
+    snap_and_replicate(pair.leader, pair.standby)
     assert pair.is_exact
 
 
@@ -311,7 +320,7 @@ def test_the_last_copy_has_it_even_if_the_file_stays_open(pair: Pair) -> None:
     hide_a_change(pair)
     pair.leader.store.last_snapshot(pair.leader.lineage_of(1))
     replicate(pair.leader, pair.standby)
-    assert same(pair.leader, pair.standby)
+    assert have_same_files(pair.leader, pair.standby)
 
 
 # --- When a version is taken ---

@@ -8,7 +8,7 @@ from hadelect.core.replication.effects import Note
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.store.json_files import JsonFile
 from tests.replication.daemons import running
-from tests.replication.test_state import alone
+from tests.replication.test_state_commands import one_member_config
 
 
 async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
@@ -22,7 +22,7 @@ async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
 
 @pytest.mark.ci
 async def test_a_clean_stop_writes_the_note_that_still_waits(tmp_path, monkeypatch):
-    async with running(alone(tmp_path)) as one:
+    async with running(one_member_config(tmp_path)) as one:
         notes, server = one.daemon.note_file, one.daemon._port_server
         stop = server.stop
 

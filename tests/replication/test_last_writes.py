@@ -11,8 +11,8 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files import file_tree
 from hadelect.replication.store import snapshot
 from hadelect.replication.watching import watches
-from tests.replication.daemons import Had, pool
-from tests.replication.machines import Member, replicate, tree
+from tests.replication.daemons import ScriptedHad, pool
+from tests.replication.stores import Member, read_tree, replicate
 
 
 @pytest.fixture
@@ -30,9 +30,9 @@ def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     member.store.close()
 
 
-def has_all(leader: Member) -> bool:
+def last_snapshot_is_exact(leader: Member) -> bool:
     leader.store.last_snapshot(leader.lineage_of(1))
-    return tree(leader.path / ".spool.hadelect") == tree(leader.spool)
+    return read_tree(leader.path / ".spool.hadelect") == read_tree(leader.spool)
 
 
 def mapped(path: Path) -> mmap.mmap:
@@ -54,7 +54,7 @@ def test_only_what_was_written_is_read(leader: Member, monkeypatch: pytest.Monke
 
     monkeypatch.setattr(snapshot.Collector, "collect", noted)
     monkeypatch.setattr(file_tree.TreeScan, "everything", lambda _: pytest.fail("all are compared"))
-    assert has_all(leader)
+    assert last_snapshot_is_exact(leader)
     assert read == {b"db"}
 
 
@@ -66,7 +66,7 @@ def test_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
         leader.store.snapshot(leader.lineage_of(1), exact=True)
         leader.store.compare_early()
         memory[:] = b"2"
-    assert has_all(leader)
+    assert last_snapshot_is_exact(leader)
 
 
 @pytest.mark.parametrize("early", [True, False])
@@ -77,7 +77,7 @@ def test_a_write_through_a_link_that_is_gone(leader: Member, early: bool) -> Non
     other.unlink()
     if early:
         leader.store.compare_early()
-    assert has_all(leader)
+    assert last_snapshot_is_exact(leader)
 
 
 def test_after_lost_events_all_files_are_read(leader: Member) -> None:
@@ -86,7 +86,7 @@ def test_after_lost_events_all_files_are_read(leader: Member) -> None:
         memory[:] = b"2"
     leader.store.watches.restart()
     leader.snap()
-    assert has_all(leader)
+    assert last_snapshot_is_exact(leader)
 
 
 def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> None:
@@ -108,8 +108,8 @@ def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> No
 
 async def test_had_is_answered_after_the_comparison(tmp_path: Path, monkeypatch) -> None:
     compared = []
-    async with pool(tmp_path) as (one, _), Had(one.daemon) as had:
+    async with pool(tmp_path) as (one, _), ScriptedHad(one.daemon) as had:
         monkeypatch.setattr(one.daemon.store, "compare_early", lambda: compared.append(True))
         await had.say(compare=pb.Compare(id=5))
-        await had.hears(lambda word: word.done.id == 5)
+        await had.wait_for_message(lambda word: word.done.id == 5)
         assert compared

@@ -7,7 +7,7 @@ import pytest
 from hadelect.core.replication import room
 from hadelect.replication.store.switch import Switch
 from hadelect.replication.watching import watches
-from tests.replication.machines import ALARM, Member, replicate, same, send
+from tests.replication.stores import ALARM, Member, have_same_files, replicate, send
 
 LATE = b"written late"
 
@@ -104,7 +104,7 @@ def with_late_write(member: Member):
 def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, work, write) -> None:
     just_before_the_switch(monkeypatch, lambda: write(target))
     work(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     [copy] = with_late_write(target)
     assert copy.alarms
     assert copy in target.store.just_saved
@@ -124,7 +124,7 @@ def test_an_earlier_write_that_the_policy_has_missed_is_saved(source, target, wr
     """A daemon that was frozen may begin an installation before it hears of the write."""
     write(target)
     install(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     [copy] = with_late_write(target)
     assert copy.alarms
 
@@ -140,5 +140,5 @@ def test_without_room_the_loss_is_named(source: Member, target: Member, monkeypa
     monkeypatch.setattr(room, "MOST_MARGIN", 1 << 60)
     just_before_the_switch(monkeypatch, lambda: new_file(target))
     install(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert "during its replacement is lost" in target.store.just_lost

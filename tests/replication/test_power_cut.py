@@ -19,7 +19,7 @@ from hadelect.replication.watching import watches
 from tests import needs
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
-from tests.replication.machines import Member, replicate, same
+from tests.replication.stores import Member, have_same_files, replicate
 from tests.seeds import few_first
 
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
@@ -28,7 +28,7 @@ JOURNAL = "journal"
 pytestmark = needs.LOOP_DISKS.mark
 
 
-class Machine(Member):
+class MemberOnExt4(Member):
     """Its catalog is on another disk, so that no commit of it syncs the state by the way."""
 
     def __init__(self, path: Path, disk: Disk) -> None:
@@ -55,10 +55,13 @@ class Machine(Member):
 
 
 @pytest.fixture
-def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Machine, Member]]:
+def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[MemberOnExt4, Member]]:
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)  # As after REPLICATION_SETTLE.
     disk = Disk()
-    machine, other = Machine(place / "machine", disk), Member(place / "other", journals=(JOURNAL,))
+    machine, other = (
+        MemberOnExt4(place / "machine", disk),
+        Member(place / "other", journals=(JOURNAL,)),
+    )
     machine.spool.mkdir()
     machine.queue.write_bytes(b"queue")
     yield machine, other
@@ -67,7 +70,7 @@ def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Machine
     disk.close()
 
 
-def catch_up(member: Member) -> None:
+def finish_catch_up(member: Member) -> None:
     while member.store.catch_up():
         pass
 
@@ -78,7 +81,7 @@ def submit(member: Member, job: int) -> None:
     (member.spool / f"job.{job}" / "script").write_bytes(b"script of job %d" % job)
 
 
-def follow(leader: Member, standby: Member, term: int, job: int) -> None:
+def submit_and_replicate(leader: Member, standby: Member, term: int, job: int) -> None:
     submit(leader, job)
     leader.store.snapshot(leader.lineage_of(term))
     replicate(leader, standby)
@@ -86,46 +89,46 @@ def follow(leader: Member, standby: Member, term: int, job: int) -> None:
 
 @pytest.mark.parametrize("catches_up", [True, False])
 def test_what_our_scheduler_never_synced_is_synced_before_it_goes_live_again(
-    pair: tuple[Machine, Member], catches_up: bool
+    pair: tuple[MemberOnExt4, Member], catches_up: bool
 ) -> None:
     """A former leader's files become its shadow, and the live files with the next version."""
     machine, other = pair
-    follow(machine, other, 1, 1)
+    submit_and_replicate(machine, other, 1, 1)
     for job in (2, 3):
-        follow(other, machine, 2, job)
+        submit_and_replicate(other, machine, 2, job)
         if catches_up:
-            catch_up(machine)
+            finish_catch_up(machine)
     machine.lose_power(after_commit=True)
-    assert same(machine, other)
+    assert have_same_files(machine, other)
     assert not machine.store.look(exact=True).dirty
 
 
 def test_the_held_version_is_synced_when_it_is_installed_again(
-    pair: tuple[Machine, Member],
+    pair: tuple[MemberOnExt4, Member],
 ) -> None:
     machine, other = pair
-    follow(machine, other, 1, 1)
+    submit_and_replicate(machine, other, 1, 1)
     machine.store.install(machine.store.held)
     machine.lose_power(after_commit=True)
-    assert same(machine, other)
+    assert have_same_files(machine, other)
 
 
 def test_the_shadow_catches_up_whatever_the_scheduler_did_last(
-    pair: tuple[Machine, Member],
+    pair: tuple[MemberOnExt4, Member],
 ) -> None:
     """What it wrote and removed after the last version is in the files that become the shadow."""
     machine, other = pair
-    follow(machine, other, 1, 1)
+    submit_and_replicate(machine, other, 1, 1)
     shutil.rmtree(machine.spool / "job.1")
     submit(machine, 9)
     machine.lose_power(after_commit=True)
-    follow(other, machine, 2, 2)
-    catch_up(machine)
+    submit_and_replicate(other, machine, 2, 2)
+    finish_catch_up(machine)
     shadow = machine.spool.with_name(".spool.hadelect")
     assert sorted(path.parent.name for path in shadow.glob("*/script")) == ["job.1", "job.2"]
 
 
-def work(member: Member, dice: random.Random) -> None:
+def write_at_random(member: Member, dice: random.Random) -> None:
     """Jobs come and go, and files are written over, in place or by a rename."""
     for _ in range(dice.randint(1, 5)):
         job = dice.randrange(12)
@@ -146,29 +149,29 @@ def work(member: Member, dice: random.Random) -> None:
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(20), 1))
 def test_power_cuts_as_leader_and_as_standby(
-    pair: tuple[Machine, Member], monkeypatch: pytest.MonkeyPatch, seed: int
+    pair: tuple[MemberOnExt4, Member], monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
     machine, other = pair
     dice = random.Random(seed)
     monkeypatch.setattr(watches, "FEW", seed % 2 * watches.FEW)
     for term in range(1, 12, 2):
         for _ in range(dice.randint(1, 2)):
-            work(machine, dice)
+            write_at_random(machine, dice)
             machine.store.snapshot(machine.lineage_of(term))
             replicate(machine, other)
         if dice.random() < 0.7:
-            work(machine, dice)
+            write_at_random(machine, dice)
         if dice.random() < 0.5:
             machine.lose_power(after_commit=dice.random() < 0.7)
         for _ in range(dice.randint(1, 4)):
-            work(other, dice)
+            write_at_random(other, dice)
             other.store.snapshot(other.lineage_of(term + 1))
             replicate(other, machine)
             for _ in range(dice.choice((0, 3, 999))):
                 machine.store.catch_up(0)
             if dice.random() < 0.5:
                 machine.lose_power(after_commit=dice.random() < 0.5)
-            assert same(machine, other)
+            assert have_same_files(machine, other)
             assert not machine.store.look().dirty
 
 
@@ -181,12 +184,12 @@ def append_lines(leader: Member, standby: Member, term: int, dice: random.Random
                 os.fsync(journal.fileno())
             leader.store.snapshot(leader.lineage_of(term))
             replicate(leader, standby)
-            assert same(leader, standby)
+            assert have_same_files(leader, standby)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(10), 1))
-def test_a_journal_through_power_cuts(pair: tuple[Machine, Member], seed: int) -> None:
+def test_a_journal_through_power_cuts(pair: tuple[MemberOnExt4, Member], seed: int) -> None:
     """A leader's journal may lose an end that is in a version already, and then grows again."""
     machine, other = pair
     dice = random.Random(seed)
@@ -200,5 +203,5 @@ def test_a_journal_through_power_cuts(pair: tuple[Machine, Member], seed: int) -
         for _ in range(dice.choice((0, 2, 999))):
             machine.store.catch_up(0)
         machine.lose_power(after_commit=dice.random() < 0.5)
-        assert same(machine, other)
+        assert have_same_files(machine, other)
         append_lines(other, machine, term + 1, dice)

@@ -12,9 +12,9 @@ from hadelect.replication.files import disk
 from hadelect.replication.store import prepared_restore
 from hadelect.replication.watching import watches
 from tests import needs
-from tests.replication.machines import Member, files_of, fill, saved_files, tree
+from tests.replication.stores import Member, files_of, read_tree, saved_files, write_sample_state
 from tests.replication.test_room import leave_free
-from tests.replication.test_small_disks import in_a_namespace, mount
+from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
 JOBS = 12
 
@@ -31,7 +31,7 @@ def member(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(prepared_restore, "FEW", 0)
     member = Member(place / "member")
-    fill(member)
+    write_sample_state(member)
     write_jobs(member, "old")
     member.snap()
     member.store.save_held("a backup", None)
@@ -158,7 +158,7 @@ def test_a_spoiled_preparation_is_not_used(member, spoiler):
 
 def test_a_preparation_that_is_given_up_changes_nothing(member):
     def seen() -> object:
-        second = tree(member.path / ".spool.hadelect")
+        second = read_tree(member.path / ".spool.hadelect")
         return files_of(member), second, member.store.versions(), member.store.saved_copies()
 
     before = seen()
@@ -185,7 +185,7 @@ def test_drafts_that_fill_the_disk_do_not_keep_the_store_from_opening(place):
         leave_free(member, 0)
         member.open().close()
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def test_the_start_waits_for_no_further_reading_of_the_jobs(member, monkeypatch):

@@ -18,7 +18,7 @@ from hadelect.replication.daemon.daemon import found_on_disk
 from hadelect.replication.files.disk import NewerError
 from hadelect.replication.store.json_files import NOTE_FILE, NoteFile, put_note, write
 from hadelect.replication.store.provenance_file import NAME, SIZE
-from tests.replication.machines import Member, fill, follow, replicate
+from tests.replication.stores import Member, replicate, snap_and_replicate, write_sample_state
 
 ENDED = Provenance(Term(1), Phase.ENDED, BreakCause.EDITED)
 
@@ -27,7 +27,7 @@ def file_of(member: Member) -> Path:
     return member.path / "replication" / NAME
 
 
-def found(member: Member) -> Found:
+def found_after_restart(member: Member) -> Found:
     """By the next run."""
     member.reopen()
     with contextlib.closing(NoteFile(member.path, pytest.fail)) as note_file:
@@ -50,12 +50,12 @@ def test_the_next_run_finds_the_record(source: Member) -> None:
     lineage = source.snap()
     source.store.persist(ENDED)
     edit(file_of(source), of_a_later_release=1)
-    now = found(source)
+    now = found_after_restart(source)
     assert (now.held, now.provenance, now.rebooted, now.in_use) == (lineage, ENDED, False, False)
     edit(file_of(source), boot="another")
     with source.lock.open("w") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
-        now = found(source)
+        now = found_after_restart(source)
     assert (now.provenance, now.rebooted, now.in_use) == (ENDED, True, True)
 
 
@@ -67,7 +67,7 @@ def test_without_a_record_the_note_tells_of_a_reboot(source: Member, rebooted: b
     write(source.path / NOTE_FILE, put_note(Note(None, Millis(0))))
     if rebooted:
         edit(source.path / NOTE_FILE, boot="another")
-    now = found(source)
+    now = found_after_restart(source)
     assert (now.provenance, now.rebooted, is_elsewhere(source)) == (None, rebooted, (False, False))
     assert source.store.provenance_file.stored.directory
 
@@ -78,9 +78,9 @@ def test_without_a_record_the_note_tells_of_a_reboot(source: Member, rebooted: b
 def test_a_damaged_record_proves_nothing_and_heals(source: Member, content: bytes) -> None:
     source.snap()
     file_of(source).write_bytes(content)
-    assert found(source).provenance is None
+    assert found_after_restart(source).provenance is None
     source.store.persist(ENDED)
-    assert found(source).provenance == ENDED
+    assert found_after_restart(source).provenance == ENDED
 
 
 def test_a_newer_record_is_refused_and_left_alone(source: Member) -> None:
@@ -98,7 +98,7 @@ def test_a_record_is_stale_after_an_earlier_release_has_led(source: Member) -> N
     source.snap()
     source.store.persist(ENDED)
     source.store.mark(source.lineage_of(5))
-    assert found(source).provenance is None
+    assert found_after_restart(source).provenance is None
 
 
 def test_the_longest_record_fits_one_sector(source: Member) -> None:
@@ -113,7 +113,7 @@ def test_the_longest_record_fits_one_sector(source: Member) -> None:
 def test_exchanges_and_renames_leave_it_the_same(source: Member, target: Member) -> None:
     for turn in range(3):
         source.queue.write_bytes(b"%d" % turn)
-        follow(source, target)
+        snap_and_replicate(source, target)
     target.spool.rename(target.path / "spool.old")
     target.spool.mkdir()
     target.reopen()
@@ -127,15 +127,15 @@ def test_another_directory(source: Member, place: Path, ends_by: str) -> None:
     state, first = place / "state", place / "first"
     state.mkdir()
     member = Member(place / "member", state)
-    follow(source, member)
+    snap_and_replicate(source, member)
     state.rename(first)
     state.mkdir()
-    fill(member)
+    write_sample_state(member)
     member.queue.write_bytes(b"of last year")
     member.reopen()
     assert member.store.look().other_directory
     source.queue.write_bytes(b"newer")
-    follow(source, member)
+    snap_and_replicate(source, member)
     member.reopen()
     assert is_elsewhere(member) == (False, True)
     if ends_by == "accept":
@@ -152,7 +152,7 @@ def test_another_directory(source: Member, place: Path, ends_by: str) -> None:
 
 
 def test_the_mark_is_not_replicated(source: Member, target: Member) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     assert os.listxattr(target.spool) == []
     marks = {member.store.provenance_file.stored.directory for member in (source, target)}
     assert len(marks) == 2
@@ -164,8 +164,8 @@ def test_the_mark_is_not_replicated(source: Member, target: Member) -> None:
 def test_a_break_is_kept_and_passed_on(source: Member, target: Member) -> None:
     source.store.adopt(source.lineage_of(1))
     source.queue.write_bytes(b"later")
-    follow(source, target)
-    held = found(target).held
+    snap_and_replicate(source, target)
+    held = found_after_restart(target).held
     assert held is not None
     assert held.last_break == Break(Term(1), 1, BreakCause.ADOPTED)
 
@@ -178,7 +178,7 @@ def set_break(member: Member, column: str | None) -> None:
 def test_a_cause_of_a_later_release_is_still_a_break(source: Member) -> None:
     source.snap()
     set_break(source, '[1, 1, "flood"]')
-    held = found(source).held
+    held = found_after_restart(source).held
     assert held is not None
     assert held.last_break == Break(Term(1), 1, BreakCause.UNKNOWN)
 

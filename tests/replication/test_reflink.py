@@ -9,7 +9,7 @@ import pytest
 from hadelect.replication.files.manifest import BLOCK
 from tests import needs
 from tests.e2e.disks import Disk
-from tests.replication.machines import ALARM, KEPT, Member, replace_files, replicate, same
+from tests.replication.stores import ALARM, KEPT, Member, have_same_files, replace_files, replicate
 
 MIB = 1 << 20
 
@@ -54,7 +54,7 @@ def test_a_shadow_takes_no_room(disk: Path) -> None:
     assert (disk / "source" / ".job_queue.hadelect").read_bytes() == content
     source.snap()
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert old is not None
     source.store.restore(old.version, source.lineage_of(2))
     assert source.queue.read_bytes() == content

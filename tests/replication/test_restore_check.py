@@ -11,9 +11,14 @@ from hadelect.core.replication.room import MIB, Amount
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.named_copy import Content
 from tests import needs
-from tests.replication.machines import Member, concerns, files_of
-from tests.replication.test_room import leave_free, names, rewrite, with_versions_and_copies
-from tests.replication.test_small_disks import in_a_namespace, mount
+from tests.replication.stores import Member, concerns, files_of
+from tests.replication.test_room import (
+    leave_free,
+    rewrite_queue,
+    version_names,
+    with_versions_and_copies,
+)
+from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
 # The count and the size of the files: first in the state to restore, and then in the present state.
 SHAPES = {
@@ -58,7 +63,10 @@ def test_the_least_room_that_passes_is_enough(
         if case == "edited":
             put_files(member, *present)
         outlook = Outlook(saves_files=case == "edited", unsaved=case == "unsaved")
-        before, most = (names(member), concerns(member)), Content("", kept.entries, kept.size).room
+        before, most = (
+            (version_names(member), concerns(member)),
+            Content("", kept.entries, kept.size).room,
+        )
         others = take_inodes(member, 0) if case == "inodes" else []
         if not others:
             leave_free(member, 0)
@@ -67,7 +75,7 @@ def test_the_least_room_that_passes_is_enough(
                 store.restore_check.run(source, most, outlook, claims=True)
                 break
             except NoRoomToSaveError:
-                assert (names(member), concerns(member)) == before
+                assert (version_names(member), concerns(member)) == before
             for path in others[step * 100 :][:100]:
                 path.unlink()
             if not others:
@@ -84,7 +92,7 @@ def test_the_least_room_that_passes_is_enough(
             store.check_room()
             assert undo in concerns(member)
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.ci
@@ -101,14 +109,14 @@ def test_a_leftover_backup_goes_before_any_version(place: Path, cause: str) -> N
             small.store.check_room()
         elif cause == "a snapshot":
             leave_free(small, 3 * MIB // 2)
-            rewrite(small)
+            rewrite_queue(small)
             small.snap()
         else:
             leave_free(small, 17 * MIB)
             small.store.restore_check.admit(Amount(MIB, 1))
-        assert (names(small)[-1], list(concerns(small))) == ("1.1", ["1.1", "1.2"])
+        assert (version_names(small)[-1], list(concerns(small))) == ("1.1", ["1.1", "1.2"])
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.ci
@@ -125,7 +133,7 @@ def test_nothing_is_deleted_for_a_copy_that_would_still_lack_inodes(place: Path)
             member.store.save_held("a test", None)
         assert list(concerns(member)) == ["1.1"]
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def test_the_schedulers_last_writes_do_not_displace_the_chosen_version(source: Member) -> None:

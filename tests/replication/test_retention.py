@@ -9,7 +9,7 @@ import pytest
 from hadelect.replication.files import blocks
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.store_parts import retained
-from tests.replication.machines import Member, fill, tree
+from tests.replication.stores import Member, read_tree, write_sample_state
 
 DAY = 86400
 
@@ -54,7 +54,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
     monkeypatch.setattr(time, "time", lambda: clock[0])
     monkeypatch.setattr(blocks, "MAX_WASTE", 20 * BLOCK)
     member = Member(place / "member")
-    fill(member)
+    write_sample_state(member)
     contents = {}
     for turn in range(400):
         clock[0] += 450
@@ -65,7 +65,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
         (member.spool / f"job.{turn - 3}").unlink(missing_ok=True)
         lineage = member.snap()
         assert lineage is not None
-        contents[lineage.version] = tree(member.queue)[b""][3], tree(member.spool)
+        contents[lineage.version] = read_tree(member.queue)[b""][3], read_tree(member.spool)
         kept = member.path / "replication" / "packs"
         assert sum(path.stat().st_blocks * 512 for path in kept.iterdir()) < 60 * BLOCK
     member.store.keep = 99
@@ -74,7 +74,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
     assert all(young < old for young, old in pairwise(ages))
     for old in member.store.versions():
         member.store.restore(old.lineage.version, member.lineage_of(2))
-        now = tree(member.queue)[b""][3], tree(member.spool)
+        now = read_tree(member.queue)[b""][3], read_tree(member.spool)
         assert now == contents[old.lineage.version]
     member.store.close()
 

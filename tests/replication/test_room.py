@@ -10,19 +10,19 @@ from hadelect.core.replication.room import MIB, RESERVE_SHARE
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
 from tests import needs
-from tests.replication.machines import (
+from tests.replication.stores import (
     ALARM,
     KEPT,
     Member,
     concerns,
     files_of,
-    follow,
+    have_same_files,
     replace_files,
-    same,
     saved_files,
     send,
+    snap_and_replicate,
 )
-from tests.replication.test_small_disks import in_a_namespace, mount
+from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
 DISK = 32 * MIB
 RESERVE = DISK // RESERVE_SHARE
@@ -34,7 +34,7 @@ def on_a_small_disk(place: Path) -> Member:
     return member
 
 
-def free(member: Member) -> int:
+def free_bytes(member: Member) -> int:
     return shutil.disk_usage(member.path).free
 
 
@@ -43,16 +43,16 @@ def leave_free(member: Member, size: int) -> None:
     others = member.path / "others"
     others.unlink(missing_ok=True)
     with others.open("wb") as file:
-        os.posix_fallocate(file.fileno(), 0, free(member) - size)
+        os.posix_fallocate(file.fileno(), 0, free_bytes(member) - size)
 
 
-def rewrite(member: Member, size: int = MIB) -> None:
+def rewrite_queue(member: Member, size: int = MIB) -> None:
     """As HTCondor writes its job_queue.log anew."""
     (member.path / "new").write_bytes(os.urandom(size))
     (member.path / "new").replace(member.queue)
 
 
-def names(member: Member) -> list[str]:
+def version_names(member: Member) -> list[str]:
     return [str(one.lineage.version) for one in member.store.versions()]
 
 
@@ -68,39 +68,39 @@ def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, 
         leave_free(small, 8 * MIB)
         contents = {}
         for _ in range(8):
-            rewrite(leader)
-            leader.snap() if leader is small else follow(leader, small)
-            contents[names(small)[0]] = files_of(small)
-            assert free(small) >= RESERVE + MIB // 2
+            rewrite_queue(leader)
+            leader.snap() if leader is small else snap_and_replicate(leader, small)
+            contents[version_names(small)[0]] = files_of(small)
+            assert free_bytes(small) >= RESERVE + MIB // 2
         report = small.store.check_room()
         assert report.dropped_versions
         assert "room is short" in report.warnings[0]
         leave_free(small, RESERVE + MIB // 2)
         small.store.check_room()
-        listed = names(small)
+        listed = version_names(small)
         small.reopen()
-        assert names(small) == listed
+        assert version_names(small) == listed
         assert 1 < len(listed) < 5
         (small.path / "others").unlink()
         assert not small.store.check_room().warnings
         small.store.restore(small.store.versions()[-1].lineage.version, small.lineage_of(2))
         assert files_of(small) == contents[listed[-1]]
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
     """The small member has an old version, a copy with an alarm and one without, of 1 MiB each."""
     leader, small = Member(place / "leader"), on_a_small_disk(place)
-    rewrite(leader)
-    follow(leader, small)
+    rewrite_queue(leader)
+    snap_and_replicate(leader, small)
     for how in (ALARM, KEPT):
-        rewrite(leader)
+        rewrite_queue(leader)
         leader.snap()
         replace_files(leader, small, held=how)
         while small.store.catch_up():
             pass
-    assert (names(small), concerns(small)) == (
+    assert (version_names(small), concerns(small)) == (
         ["1.3", "1.2", "1.1"],
         {"1.1": "alarm", "1.2": "kept"},
     )
@@ -119,9 +119,9 @@ def test_when_others_fill_the_disk_only_alarms_stay(place: Path) -> None:
         ):
             leave_free(small, size)
             assert small.store.check_room().warnings
-            assert (names(small), list(concerns(small))) == (versions, copies)
+            assert (version_names(small), list(concerns(small))) == (versions, copies)
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.full
@@ -140,9 +140,9 @@ def test_room_is_made_for_a_copy_only_if_that_is_enough(place: Path, enough: boo
             return
         with pytest.raises(NoRoomToSaveError, match="MiB more must be free"):
             small.store.snapshot(small.lineage_of(2), gap=BreakCause.EDITED)
-        assert (len(names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
+        assert (len(version_names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.full
@@ -161,7 +161,7 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
         small.store.restore(wanted, small.lineage_of(2), unsaved=True)
         assert files_of(small) == files
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.ci
@@ -178,16 +178,16 @@ def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
         leader.snap()
         with pytest.raises(StoreError, match=r"needs 9 MiB more.*make room"):
             send(leader, small)
-        assert (len(names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
+        assert (len(version_names(small)), list(concerns(small))) == (3, ["1.1", "1.2"])
         for number in range(2):
             (leader.spool / str(number)).unlink()
         leader.snap()
         replace_files(leader, small)
-        assert same(leader, small)
+        assert have_same_files(leader, small)
         assert list(concerns(small)) == ["1.1"]
-        assert free(small) >= RESERVE
+        assert free_bytes(small) >= RESERVE
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @needs.NAMESPACES.mark
@@ -196,7 +196,7 @@ def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Pa
 
     def story() -> None:
         small, standby = on_a_small_disk(place), Member(place / "standby")
-        rewrite(small)
+        rewrite_queue(small)
         small.spool.mkdir()
         logs = [small.spool / f"{number}.log" for number in range(5)]
         for log in logs:
@@ -209,10 +209,10 @@ def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Pa
         small.snap()
         send(small, standby, before)
         replace_files(small, standby)
-        assert same(small, standby)
+        assert have_same_files(small, standby)
         assert concerns(small) == {}
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.parametrize("part", ["", "packs", "aside", "catalog.sqlite"])
@@ -226,6 +226,6 @@ def test_a_deleted_store_continues_its_version_after_a_restart(source: Member, p
         with pytest.raises(ParentReplacedError, match="replication or a part of it was deleted"):
             work()
     source.reopen()
-    assert names(source) == (["1.2"] if part in {"", "packs"} else ["1.2", "1.1"])
+    assert version_names(source) == (["1.2"] if part in {"", "packs"} else ["1.2", "1.1"])
     source.queue.write_bytes(b"changed again")
     assert str(source.snap().version) == "1.3"

@@ -15,18 +15,18 @@ from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedEr
 from hadelect.replication.store import store_parts
 from hadelect.replication.store.saved_copies import files_in, kept_version
 from tests import needs
-from tests.replication.machines import (
+from tests.replication.stores import (
     ALARM,
     KEPT,
     LEFTOVER,
     Member,
     concerns,
     files_of,
-    follow,
+    have_same_files,
     replace_files,
     replicate,
-    same,
     saved_files,
+    snap_and_replicate,
 )
 
 MIB = 1 << 20
@@ -64,7 +64,7 @@ def add_odd_files(member: Member) -> None:
 def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
     """Names, contents, modes, owners, times, links and holes; and so is the restored state."""
     add_odd_files(source)
-    follow(source, target)
+    snap_and_replicate(source, target)
     held = files_of(target)
     (target.spool / "new").write_bytes(b"a stranger's")
     wanted = held if name == "1.1" else files_of(target)
@@ -78,7 +78,7 @@ def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
     assert files_of(target) == wanted
     assert not target.store.look(exact=True).dirty
     replicate(target, source)
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def test_the_copies_of_three_drills_are_kept(source: Member) -> None:
@@ -121,7 +121,7 @@ def test_the_copy_of_a_drill_does_not_stand_in_for_the_copy_before_a_restore(
 def test_a_version_is_saved_without_the_live_files(
     source: Member, target: Member, accident: str
 ) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     held = files_of(target)
     if accident == "deleted":
         shutil.rmtree(target.spool)
@@ -156,7 +156,7 @@ def test_holes_need_no_room(source: Member) -> None:
 
 def test_the_same_files_are_saved_once(source: Member, target: Member) -> None:
     """But once more if they alarm now, and other files of the same size get their own copy."""
-    follow(source, target)
+    snap_and_replicate(source, target)
     for content, how, name in (
         (b"one", KEPT, "1.1-files"),
         (b"one", KEPT, "1.1-files"),
@@ -173,7 +173,7 @@ def test_a_copy_that_was_changed_does_not_count(
     source: Member, target: Member, change: str
 ) -> None:
     """The version is saved again, and its name means the version."""
-    follow(source, target)
+    snap_and_replicate(source, target)
     assert replace_files(source, target, held=KEPT) == ["1.1"]
     assert replace_files(source, target, held=KEPT) == ["1.1"]
     assert target.store.source_named("1.1") == "1.1"
@@ -190,7 +190,7 @@ def test_leftovers_do_not_pile_up(
     source: Member, target: Member, step: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The one that was just saved stays, and so do all other copies."""
-    follow(source, target)
+    snap_and_replicate(source, target)
     began = time.time()
     for turn, how in enumerate([KEPT, ALARM, *[LEFTOVER] * 6]):
         monkeypatch.setattr(time, "time", lambda turn=turn: began + step * turn)
@@ -205,7 +205,7 @@ def test_leftovers_do_not_pile_up(
 def test_a_leftover_of_a_long_time_alarms(
     source: Member, target: Member, parted_ms: int, concern: str
 ) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     (target.spool / "new").write_bytes(b"written just now")
     replace_files(source, target, replace(LEFTOVER, parted_ms=Millis(parted_ms)))
     assert concerns(target) == {"1.1-files": concern}
@@ -215,14 +215,14 @@ def test_a_leftover_of_a_long_time_alarms(
 def test_a_copy_that_does_not_say_what_it_is_alarms(
     source: Member, target: Member, why: str
 ) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     replace_files(source, target, held=KEPT)
     (target.store.saved_copy("1.1").path / "why.json").write_text(why)
     assert concerns(target) == {"1.1": "alarm"}
 
 
 def test_a_copy_stays_until_it_is_forgotten(source: Member, target: Member) -> None:
-    follow(source, target)
+    snap_and_replicate(source, target)
     replace_files(source, target, held=ALARM)
     target.reopen()
     assert [(it.name, it.because) for it in target.store.saved_copies()] == [("1.1", "it forked")]

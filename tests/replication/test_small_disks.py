@@ -17,34 +17,34 @@ from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.provenance_file import MARK_FILE
 from hadelect.supervisor.linux import boot_id
 from tests import needs
-from tests.replication.machines import (
+from tests.replication.stores import (
     ALARM,
     KEPT,
     Member,
     concerns,
     files_of,
-    fill,
-    follow,
+    have_same_files,
     replace_files,
-    same,
+    snap_and_replicate,
+    write_sample_state,
 )
 
 CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
 NOBODY = 65534
-_libc = ctypes.CDLL(None, use_errno=True)
+LIBC = ctypes.CDLL(None, use_errno=True)
 
 pytestmark = needs.NAMESPACES.mark
 
 
-def in_a_namespace(story: Callable[[], None]) -> None:
+def run_in_mount_namespace(story: Callable[[], None]) -> None:
     """Run it in a child, whose mounts end with it."""
     child = os.fork()
     if child == 0:
         code = 1
         try:
             signal.alarm(200)  # Large files would wait for threads that a child does not have.
-            assert _libc.unshare(CLONE_NEWNS) == 0
-            assert _libc.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
+            assert LIBC.unshare(CLONE_NEWNS) == 0
+            assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
             story()
             code = 0
         except BaseException:  # noqa: BLE001 - it is a child: its traceback is its answer.
@@ -56,20 +56,20 @@ def in_a_namespace(story: Callable[[], None]) -> None:
 
 def mount(path: Path, kind: bytes = b"tmpfs", options: bytes = b"") -> Path:
     path.mkdir(exist_ok=True)
-    assert _libc.mount(b"none", os.fsencode(path), kind, ctypes.c_ulong(0), options) == 0
+    assert LIBC.mount(b"none", os.fsencode(path), kind, ctypes.c_ulong(0), options) == 0
     return path
 
 
 def filled(path: Path) -> Member:
     member = Member(path)
-    fill(member)
+    write_sample_state(member)
     return member
 
 
 # --- No room to save ---
 
 
-def replace_it(source: Member, member: Member, work: str, *, unsaved: bool) -> None:
+def replace_state(source: Member, member: Member, work: str, *, unsaved: bool) -> None:
     store, lineage_of = member.store, member.lineage_of(2)
     assert source.store.held is not None
     match work:
@@ -95,19 +95,19 @@ def test_without_room_nothing_is_replaced_until_it_is_waived(
             (source.spool / f"job.{job}").write_bytes(b"job")
         (place / "state").mkdir()
         member = Member(mount(place / "member", options=lack), place / "state")
-        follow(source, member)
+        snap_and_replicate(source, member)
         member.queue.write_bytes(b"changed")
         before = files_of(member), member.store.held
         with pytest.raises(NoRoomToSaveError, match=r"1\.1 cannot be saved in .*/aside"):
-            replace_it(source, member, work, unsaved=False)
+            replace_state(source, member, work, unsaved=False)
         assert (files_of(member), member.store.held) == before
         assert not list((member.path / "replication/aside").iterdir())
-        replace_it(source, member, work, unsaved=True)
+        replace_state(source, member, work, unsaved=True)
         assert not member.store.look(exact=True).dirty
-        assert same(source, member) is (work in {"install", "restore"})
+        assert have_same_files(source, member) is (work in {"install", "restore"})
         assert member.store.just_saved == member.store.saved_copies() == []
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
@@ -119,25 +119,25 @@ def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
         boot_id()  # Loads a codec, which may be out of reach afterwards.
         os.setgid(NOBODY)
         os.setuid(NOBODY)
-        _libc.prctl(4, 1, 0, 0, 0)  # PR_SET_DUMPABLE: /proc/self is ours again.
+        LIBC.prctl(4, 1, 0, 0, 0)  # PR_SET_DUMPABLE: /proc/self is ours again.
         source, member = Member(home / "source"), Member(home / "member")
         source.spool.mkdir()
         source.queue.write_bytes(b"queue")
-        follow(source, member)
+        snap_and_replicate(source, member)
         assert replace_files(source, member, held=KEPT) == ["1.1"]
         member.queue.write_bytes(b"changed")
         (member.spool / "closed").mkdir(0)
         assert member.store.last_changed()
         with pytest.raises(NoRoomToSaveError, match="closed: Permission denied"):
-            replace_it(source, member, "install", unsaved=False)
-        replace_it(source, member, "install", unsaved=True)
-        assert same(source, member)
+            replace_state(source, member, "install", unsaved=False)
+        replace_state(source, member, "install", unsaved=True)
+        assert have_same_files(source, member)
         (member.store.saved_copy("1.1").path / "0.job_queue").chmod(0)
         with pytest.raises(StoreError, match="may not read it"):
             member.store.restore("1.1", member.lineage_of(2))
         assert list(concerns(member)) == ["1.1"]
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 # --- The provenance and the mark ---
@@ -153,13 +153,13 @@ def test_the_provenance_is_written_on_a_full_disk(place: Path) -> None:
         member.store.persist(Provenance(Term(1), Phase.ENDED))
         assert b'"ended"' in (member.path / "replication/provenance.json").read_bytes()
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
     def story() -> None:
         member = Member(place / "member", mount(place / "state", b"ramfs"))
-        fill(member)
+        write_sample_state(member)
         member.snap()
         member.queue.write_bytes(b"changed")
         member.reopen()
@@ -169,7 +169,7 @@ def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
         member.reopen()
         assert member.store.look().other_directory
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) -> None:
@@ -179,18 +179,18 @@ def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) ->
         source, state = filled(place / "source"), place / "state"
         state.mkdir()
         member = Member(place / "member", state)
-        follow(source, member)
+        snap_and_replicate(source, member)
         mount(state, options=b"nr_inodes=1")
         member.reopen()
         assert member.store.provenance_file.is_other_directory
         remount = ctypes.c_ulong(32)
-        assert _libc.mount(b"none", os.fsencode(state), None, remount, b"nr_inodes=999") == 0
+        assert LIBC.mount(b"none", os.fsencode(state), None, remount, b"nr_inodes=999") == 0
         source.queue.write_bytes(b"newer")
-        follow(source, member)
+        snap_and_replicate(source, member)
         member.reopen()
         assert not member.store.provenance_file.is_other_directory
         member.store.close()
-        assert _libc.umount(os.fsencode(state)) == 0
+        assert LIBC.umount(os.fsencode(state)) == 0
         assert member.open().look().other_directory
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)

@@ -27,7 +27,15 @@ from hadelect.replication.files.manifest import BLOCK, EntryChange, EntryKind, I
 from hadelect.replication.store import shadow, store_parts
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor import state_lock
-from tests.replication.machines import ALARM, Member, fill, replicate, same, send, tree
+from tests.replication.stores import (
+    ALARM,
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    send,
+    write_sample_state,
+)
 
 
 def test_replicates_exactly(source: Member, target: Member) -> None:
@@ -36,7 +44,7 @@ def test_replicates_exactly(source: Member, target: Member) -> None:
     assert source.snap() is None
     assert not source.store.look().dirty
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert target.store.held == source.store.held
     assert not target.store.look().dirty
 
@@ -52,7 +60,7 @@ def test_only_what_differs_goes_over(source: Member, target: Member) -> None:
     source.queue.chmod(0o600)
     source.snap()
     assert replicate(source, target) == 0
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def remove(path: Path) -> None:
@@ -75,7 +83,7 @@ def test_nothing_is_installed_under_a_controllee(source: Member, target: Member)
     target.reopen()
     assert target.store.received == source.store.held
     target.store.install(target.store.received)
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 @pytest.mark.ci
@@ -89,16 +97,16 @@ def test_old_versions_come_back(
         with source.queue.open("r+b") as file:
             file.write(b"turn %d" % turn)
         lines.append(source.snap())
-        trees.append(tree(source.queue))
+        trees.append(read_tree(source.queue))
     assert len(source.store.versions()) == 3
     old = lines[1]
     assert old is not None
     restored = source.store.restore(old.version, source.lineage_of(2))
     assert restored.version.term == 2
-    assert tree(source.queue)[b""][3] == trees[1][b""][3]
+    assert read_tree(source.queue)[b""][3] == trees[1][b""][3]
     assert not source.store.look(exact=True).dirty
     replicate(source, target)
-    assert tree(source.queue)[b""][3] == tree(target.queue)[b""][3]
+    assert read_tree(source.queue)[b""][3] == read_tree(target.queue)[b""][3]
     assert lines[2] is not None
     with pytest.raises(GoneError):
         source.store.restore(lines[2].version, source.lineage_of(3))
@@ -366,7 +374,7 @@ def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
     assert lineage is not None
     assert touched.version.digest == lineage.version.digest
     assert replicate(source, target) == 0
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert source.snap() is None
 
 
@@ -375,7 +383,7 @@ def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -
     is neither.
     """
     source.snap()
-    fill(target)
+    write_sample_state(target)
     target.queue.write_bytes(b"another line")
     send(source, target)
     lineage = target.store.received
@@ -388,7 +396,7 @@ def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -
     target.store.install(lineage, ALARM)
     (copy,) = target.store.just_saved
     assert (copy.path / "0.job_queue").read_bytes() == b"another line"
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) -> None:
@@ -412,7 +420,7 @@ def test_a_first_installation_keeps_no_empty_directory(source: Member, target: M
     assert target.store.received is not None
     target.store.install(target.store.received, ALARM)
     assert target.store.saved_copies() == []
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 @pytest.mark.parametrize("left", ["nothing", "directories", "some", "more"])
@@ -436,7 +444,7 @@ def test_a_copy_that_was_deleted_is_not_kept_aside(
     assert target.store.held is not None
     target.store.install(target.store.held, ALARM)
     assert bool(target.store.just_saved) is (left == "more")
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Member) -> None:
@@ -456,7 +464,7 @@ def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Membe
     target.store.install(target.store.received, ALARM)
     (copy,) = target.store.just_saved
     assert (copy.path / "0.job_queue").read_bytes().endswith(b"a stranger's")
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 @pytest.mark.ci
@@ -464,7 +472,7 @@ def test_what_is_held_comes_back_beside_what_was_received(source: Member, target
     """Its source is gone, and a part of the live files, too: nothing of the newer one is live."""
     source.snap()
     replicate(source, target)
-    held, before = target.store.held, tree(target.queue)
+    held, before = target.store.held, read_tree(target.queue)
     while target.store.catch_up():
         pass
     source.queue.write_bytes(b"newer")
@@ -473,12 +481,12 @@ def test_what_is_held_comes_back_beside_what_was_received(source: Member, target
     shutil.rmtree(target.spool)
     assert held is not None
     target.store.install(held)
-    assert tree(target.queue) == before
+    assert read_tree(target.queue) == before
     assert target.store.held == held
     assert not target.store.look(exact=True).dirty
     replicate(source, target)
     assert target.store.held == newer
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def test_a_repair_that_lost_its_shadow(
@@ -511,11 +519,11 @@ def test_a_first_installation_keeps_what_is_there(source: Member, target: Member
     target.spool.mkdir()
     (target.spool / "empty").touch()
     (target.spool / "job").write_bytes(b"job")
-    before = tree(target.spool)
+    before = read_tree(target.spool)
     send(source, target)
     assert target.store.received is not None
     target.store.install(target.store.received, ALARM)
-    assert tree(target.store.saved_copy("earlier-files").path / "1.spool") == before
+    assert read_tree(target.store.saved_copy("earlier-files").path / "1.spool") == before
 
 
 def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member) -> None:
@@ -595,13 +603,13 @@ def test_rot_does_not_go_live(
         while target.store.catch_up():
             pass
     assert target.store.rotten() == [target.queue]
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.reopen()
     rot(target, target.path / ".job_queue.hadelect", BLOCK)
     (source.spool / "fresh").write_bytes(b"last")
     source.snap()
     assert replicate(source, target) == 4
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def rot(member: Member, path: Path, at: int) -> None:
@@ -651,7 +659,7 @@ def test_what_vanishes_under_a_scan(source: Member, monkeypatch: pytest.MonkeyPa
     monkeypatch.undo()
     source.snap()
     assert not source.store.look(exact=True).dirty
-    assert tree(source.path / ".spool.hadelect") == tree(source.spool)
+    assert read_tree(source.path / ".spool.hadelect") == read_tree(source.spool)
 
 
 @pytest.mark.full
@@ -682,7 +690,7 @@ def test_a_busy_directory(source: Member, target: Member) -> None:
     source.snap()
     if source.store.held != target.store.held:
         replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
@@ -716,7 +724,7 @@ def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
             target.open()
         assert not (target.spool / "fresh").exists()
     target.store = target.open()
-    assert same(source, target)
+    assert have_same_files(source, target)
     assert target.store.held == lineage
 
 
@@ -746,7 +754,7 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
     assert target.store.held == before
     assert not target.store.look(exact=True).dirty
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
 
 
 @pytest.mark.ci

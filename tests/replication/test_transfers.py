@@ -29,7 +29,7 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from tests.certificates import certify
-from tests.replication.daemons import Had, Running, Settings, pool
+from tests.replication.daemons import RunningDaemon, ScriptedHad, Settings, pool
 from tests.test_reload import written
 from tests.waiting import async_wait_until
 
@@ -69,7 +69,7 @@ async def test_a_stream_that_is_not_what_it_should_be(
     """It is refused in clear words, nothing of it goes live, and once the peer is sound again the
     same version arrives.
     """
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
 
         def read(version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
@@ -77,23 +77,23 @@ async def test_a_stream_that_is_not_what_it_should_be(
 
         sound = leader.store.read_only.read
         monkeypatch.setattr(leader.store.read_only, "read", read)
-        await had.leads(7)
-        await async_wait_until(lambda: backup.state.failures)
-        failed = backup.state.failures[0]
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures)
+        failed = standby.state.failures[0]
         assert failed.failure is Failure.PEER
         assert any(part in failed.because for part in told.split("|"))
-        assert backup.content() == {}
+        assert standby.content() == {}
         monkeypatch.undo()
-        await fetched(leader, backup)
+        await fetch_with_retries(leader, standby)
 
 
-async def fetched(leader: Running, backup: Running) -> int:
+async def fetch_with_retries(leader: RunningDaemon, standby: RunningDaemon) -> int:
     """Fetch until the version has arrived, and return the number of failed attempts."""
     lineage, failed = leader.store.held, 0
     assert lineage is not None
-    while backup.store.received != lineage:
+    while standby.store.received != lineage:
         try:
-            await backup.daemon.downloads.fetch(leader.daemon.driver.rules.me, lineage)
+            await standby.daemon.downloads.fetch(leader.daemon.driver.rules.me, lineage)
         except PeerError:
             failed += 1
     return failed
@@ -104,13 +104,13 @@ async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.Mon
     """A peer whose disk hangs sends nothing: the transfer ends, and says so."""
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 0.2)
     goes_on = threading.Event()
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         leader.store.altered = lambda piece: piece if goes_on.wait(30) else b""
         (leader.root / "job").write_bytes(os.urandom(MIB))
-        await had.leads(7)
-        await async_wait_until(lambda: backup.state.failures)
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures)
         goes_on.set()
-        assert "it sent nothing for 0.2 s" in backup.state.failures[0].because
+        assert "it sent nothing for 0.2 s" in standby.state.failures[0].because
 
 
 @pytest.mark.ci
@@ -122,13 +122,13 @@ async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
         busy.set()
         goes_on.wait(30)
 
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         leader.store.altered = lambda piece: piece if busy.wait(30) else b""
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(lambda: leader.store.held)
         working = asyncio.create_task(leader.daemon._worker.do(work))
-        await async_wait_until(lambda: backup.content() == leader.content() != {})
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
         assert not working.done()
         goes_on.set()
         await working
@@ -141,56 +141,62 @@ async def test_a_rate_limited_sender_does_not_time_out(
     """A part that waits for REPLICATION_RATE_LIMIT longer than a silent peer is waited for."""
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 4.0)
     monkeypatch.setattr(transfer, "KEEPALIVE_SECONDS", 0.05)
-    async with pool(tmp_path, rate_limit=MIB // 8) as (leader, backup), Had(leader.daemon) as had:
+    async with (
+        pool(tmp_path, rate_limit=MIB // 8) as (leader, standby),
+        ScriptedHad(leader.daemon) as had,
+    ):
         (leader.root / "job").write_bytes(os.urandom(MIB))
-        await had.leads(7)
-        await async_wait_until(lambda: backup.content() == leader.content() != {})
-        assert not backup.state.failures
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
+        assert not standby.state.failures
 
 
 @pytest.mark.full
 async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path: Path) -> None:
     """MAX_TRANSFER_LIFETIME ends it; what has come is not sent again."""
     slow: Settings = {"transfer_lifetime": 1.0, "rate_limit": 6 * MIB}
-    async with pool(tmp_path, **slow) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path, **slow) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(9 * MIB))
-        await had.leads(7)
-        await async_wait_until(lambda: backup.state.failures)
-        because = backup.state.failures[0].because
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures)
+        because = standby.state.failures[0].because
         assert "longer than MAX_TRANSFER_LIFETIME" in because
-        breaks = await fetched(leader, backup) + len(backup.state.failures)
+        breaks = await fetch_with_retries(leader, standby) + len(standby.state.failures)
         # Each break wastes what was on its way, and a busy machine has several breaks.
-        assert backup.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
+        assert standby.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
 
 
 @pytest.mark.full
 async def test_the_rate_is_limited(tmp_path: Path) -> None:
     """REPLICATION_RATE_LIMIT: never faster than that, but for its burst; a reload lifts it."""
     loop = asyncio.get_running_loop()
-    async with pool(tmp_path, rate_limit=4 * MIB) as (leader, backup), Had(leader.daemon) as had:
+    async with (
+        pool(tmp_path, rate_limit=4 * MIB) as (leader, standby),
+        ScriptedHad(leader.daemon) as had,
+    ):
         (leader.root / "job").write_bytes(os.urandom(2 * MIB))
         began = loop.time()
-        await had.leads(7)
-        await async_wait_until(lambda: backup.content() == leader.content() != {})
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
         assert loop.time() - began > 0.35
-        for one in (leader, backup):
+        for one in (leader, standby):
             spec = replace(one.daemon.spec, rate_limit=0)
             one.written = replace(
                 written(one.daemon.config, REPLICATION_RATE_LIMIT="0"), replication=spec
             )
             one.daemon.reload("alice")
             await async_wait_until(lambda: one.daemon.spec.rate_limit == 0)  # noqa: B023 - waited for here.
-        assert backup.daemon.downloads._deps.rate._limit() == 0
+        assert standby.daemon.downloads._deps.rate._limit() == 0
 
 
 @pytest.mark.ci
 async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
     """REPLICATION_KEEP is applied to a daemon that runs, from the next version on."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
-        await had.leads(7)
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
+        await had.report_leading(7)
         for turn in range(4):
             (leader.root / "job").write_bytes(b"%d" % turn)
-            await async_wait_until(lambda: backup.content() == leader.content() != {})
+            await async_wait_until(lambda: standby.content() == leader.content() != {})
         await async_wait_until(lambda: len(leader.store.versions()) >= 4)
         leader.written = replace(
             written(leader.daemon.config, REPLICATION_KEEP="1"),
@@ -206,22 +212,22 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
 async def test_daemons_with_certificates(tmp_path: Path) -> None:
     """The streams and the transfers go through mutual TLS."""
     tls = certify(tmp_path, "IP:127.0.0.1")
-    async with pool(tmp_path, tls=tls) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path, tls=tls) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(2 * MIB))
-        await had.leads(7)
-        await async_wait_until(lambda: backup.content() == leader.content() != {})
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
 
 
 async def test_the_snapshot_command_comes_first(tmp_path: Path) -> None:
     """What the scheduler writes out when it is told to is part of the version."""
     command = ("/bin/sh", "-c", f"echo $HADELECT_TERM > {tmp_path}/live0/dump")
     async with (
-        pool(tmp_path, snapshot_command=command) as (leader, backup),
-        Had(leader.daemon) as h,
+        pool(tmp_path, snapshot_command=command) as (leader, standby),
+        ScriptedHad(leader.daemon) as h,
     ):
         (leader.root / "job").write_bytes(b"x")
-        await h.leads(7)
-        await async_wait_until(lambda: backup.content().get("dump") == b"7\n")
+        await h.report_leading(7)
+        await async_wait_until(lambda: standby.content().get("dump") == b"7\n")
 
 
 async def test_nobody_waits_for_a_snapshot_command_once_the_controllee_ends() -> None:
@@ -236,12 +242,12 @@ async def test_nobody_waits_for_a_snapshot_command_once_the_controllee_ends() ->
 
 async def test_a_replayed_greeting_is_refused(tmp_path: Path) -> None:
     """An eavesdropper cannot replay a greeting to replace the daemon that sent it."""
-    async with pool(tmp_path) as (leader, backup):
-        name = backup.daemon.driver.rules.me
+    async with pool(tmp_path) as (leader, standby):
+        name = standby.daemon.driver.rules.me
         link = leader.daemon.peers._links[name]
         first = link.peer_stream
         assert first
-        peers = backup.daemon.peers
+        peers = standby.daemon.peers
         overheard = peers._sealer.word(peers._greeting(), b"", 0)
         me = leader.daemon.spec.me
         async with grpc.aio.insecure_channel(f"{me.host}:{me.port}") as channel:
@@ -279,13 +285,13 @@ async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) ->
     """A leftover process that keeps the output open delays nothing, and is killed."""
     command = ("/bin/sh", "-c", f"sleep 1000 & echo $! > {tmp_path}/live0/pid")
     async with (
-        pool(tmp_path, snapshot_command=command) as (leader, backup),
-        Had(leader.daemon) as h,
+        pool(tmp_path, snapshot_command=command) as (leader, standby),
+        ScriptedHad(leader.daemon) as h,
     ):
         (leader.root / "job").write_bytes(b"x")
-        await h.leads(7)
-        await async_wait_until(lambda: "pid" in backup.content())
-        left = Path("/proc", backup.content()["pid"].decode().strip(), "cmdline")
+        await h.report_leading(7)
+        await async_wait_until(lambda: "pid" in standby.content())
+        left = Path("/proc", standby.content()["pid"].decode().strip(), "cmdline")
         await async_wait_until(lambda: not left.exists() or not left.read_bytes())
 
 
@@ -294,15 +300,15 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
     """No version is taken, and the end of its output is reported."""
     command = ("/bin/sh", "-c", "echo no socket; exit 3")
     async with (
-        pool(tmp_path, snapshot_command=command) as (leader, backup),
-        Had(leader.daemon) as h,
+        pool(tmp_path, snapshot_command=command) as (leader, standby),
+        ScriptedHad(leader.daemon) as h,
     ):
         (leader.root / "job").write_bytes(b"x")
-        await h.leads(7)
+        await h.report_leading(7)
         await async_wait_until(lambda: leader.state.failures)
         assert leader.state.failures[0].failure is Failure.UNSTABLE
         assert "exited with 3: no socket" in leader.state.failures[0].because
-        assert backup.content() == {}
+        assert standby.content() == {}
 
 
 class Wire:
@@ -318,24 +324,24 @@ class Wire:
         raise AssertionError(data)
 
 
-PEN = MessageSealer("test", Name("cm2"), Seal("test"))
+SEALER = MessageSealer("test", Name("cm2"), Seal("test"))
 GREETINGS = (b"one", b"other")
 
 
-def word(number: int, term: int, greetings: tuple[bytes, bytes] = GREETINGS) -> bytes:
-    return PEN.word(wire.put_advert(Advert(leads=Term(term))), transcript(greetings), number)
+def sealed_advert(number: int, term: int, greetings: tuple[bytes, bytes] = GREETINGS) -> bytes:
+    return SEALER.word(wire.put_advert(Advert(leads=Term(term))), transcript(greetings), number)
 
 
 @pytest.mark.parametrize(
     ("said", "heard", "why"),
     [
-        ((word(1, 4), word(2, 5)), [4, 5], "closed the connection"),
-        ((word(1, 4), word(1, 4)), [4], "altered or replayed"),
-        ((word(2, 4), word(1, 5)), [], "altered or replayed"),
-        ((word(1, 4, (b"another", b"stream")),), [], "altered or replayed"),
-        ((word(1, 4)[:-1],), [], "not a Word"),
+        ((sealed_advert(1, 4), sealed_advert(2, 5)), [4, 5], "closed the connection"),
+        ((sealed_advert(1, 4), sealed_advert(1, 4)), [4], "altered or replayed"),
+        ((sealed_advert(2, 4), sealed_advert(1, 5)), [], "altered or replayed"),
+        ((sealed_advert(1, 4, (b"another", b"stream")),), [], "altered or replayed"),
+        ((sealed_advert(1, 4)[:-1],), [], "not a Word"),
         (
-            (word(1, 4).replace(b"cm2", b"cm3"),),
+            (sealed_advert(1, 4).replace(b"cm2", b"cm3"),),
             [],
             "from cm3 has arrived on the connection with cm2",
         ),
@@ -347,7 +353,7 @@ async def test_messages_count_once_and_in_order(
 ) -> None:
     """The first message out of sequence ends the stream; earlier ones count."""
     no_setup: Any = None  # These adverts have no accounts, and we send none.
-    peer_stream = PeerStream(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS), no_setup)
+    peer_stream = PeerStream(Wire(*said), SEALER, Name("cm2"), transcript(GREETINGS), no_setup)
     took: list[int] = []
     ended = await peer_stream.run(lambda advert: took.append(advert.leads), KnownRestores())
     assert took == heard

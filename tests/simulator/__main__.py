@@ -39,7 +39,7 @@ class Outcome:
     violation: str = ""
 
 
-def live(seed: int, core: Core = REAL_CORE, kind: str = "") -> Outcome:
+def run_day(seed: int, core: Core = REAL_CORE, kind: str = "") -> Outcome:
     try:
         world = bad_day(seed, core, kind=kind)
     except BrokenPromise as broken:
@@ -85,7 +85,7 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     outcomes: list[Outcome] = []
     violations: list[Outcome] = []
     totals: Counter[str] = Counter()
-    for outcome in lived(seeds, jobs, core, kind):
+    for outcome in run_days(seeds, jobs, core, kind):
         if outcome.violation:  # A long run need not end before somebody looks.
             print(f"seed {outcome.seed}: {outcome.violation.splitlines()[0]}", flush=True)
         for limit in LIMITS:
@@ -110,14 +110,14 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     return 1 if violations or never or proves_little or few else 0
 
 
-def lived(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:
+def run_days(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:
     """In the order of the seeds, whatever the number of processes."""
     if jobs == 1:
-        yield from map(partial(live, core=core, kind=kind), seeds)
+        yield from map(partial(run_day, core=core, kind=kind), seeds)
         return
     # Only a forked process finds the functions of a package's __main__.
     with ProcessPoolExecutor(jobs, get_context("fork")) as pool:
-        yield from pool.map(partial(live, core=core, kind=kind), seeds, chunksize=CHUNK)
+        yield from pool.map(partial(run_day, core=core, kind=kind), seeds, chunksize=CHUNK)
 
 
 def report(

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.events import Handover, Shutdown
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.chaos import change_hold, change_members
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
@@ -130,7 +130,7 @@ class Aim:
         self.world.run_for(length + self.rules.heartbeat_ms)
         return backing
 
-    def _turn(self, machine: Machine, how: str) -> None:
+    def _turn(self, machine: SimulatedMachine, how: str) -> None:
         if how == "crashes":
             machine.kill_daemon()
         elif how == "restarts":
@@ -144,7 +144,7 @@ class Aim:
                 machine.restore(self.dice.randint(1, 10))
             machine.power_on()
 
-    def _start_again(self, machine: Machine) -> None:
+    def _start_again(self, machine: SimulatedMachine) -> None:
         machine.start_service()
         if machine.daemon is None or machine.daemon.state.ending:
             self.world.at(self.world.now + LOOK_MS, self._start_again, machine)

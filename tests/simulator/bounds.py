@@ -30,7 +30,7 @@ from tests.simulator.faults import Faults
 from tests.simulator.replication import rules_of
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool
+    from tests.simulator.replication import ReplicatedPool
     from tests.simulator.world import World
 
 CRASH_BACKOFF_MS = 5_500
@@ -49,7 +49,7 @@ def bound_ms(rules: Rules, faults: Faults) -> int:
     return starts + leases + turns + rounds + rest + (STATE_MS if rules.replicates else 0)
 
 
-def converge_ms(pool: "Pool") -> int:
+def converge_ms(pool: "ReplicatedPool") -> int:
     """From one leader and no writes to the same copy everywhere: daemons are back, each looks, has
     waited after its failures, fetches and installs; who kept too much aside waits for a look.
     """

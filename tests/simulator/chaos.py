@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from hadelect.core.events import ChangePool, Drain, Handover, HoldPool, Restart, Retry, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Arbitration, Hold, Name
-from tests.simulator.drawing import TIGHT_MS, TIMINGS, timed
 from tests.simulator.faults import EVENTS
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
+from tests.simulator.random_settings import TIGHT_MS, TIMINGS, timed
 
 if TYPE_CHECKING:
     from tests.simulator.world import World
@@ -99,17 +99,17 @@ class Chaos:
         event()
         self._wait()
 
-    def _any(self) -> Machine:
+    def _any(self) -> SimulatedMachine:
         return self.world.machines[self.dice.choice(self.world.names)]
 
-    def _leader_or_any(self) -> Machine:
+    def _leader_or_any(self) -> SimulatedMachine:
         """The leader twice as often as its part of the pool."""
         leaders = self.world.leaders()
         if leaders and self.dice.random() < 0.5:
             return self.world.machines[self.dice.choice(leaders)]
         return self._any()
 
-    def _standby(self) -> Machine | None:
+    def _standby(self) -> SimulatedMachine | None:
         others = [n for n in self.world.names if self.world.machines[n].tree is None]
         return self.world.machines[self.dice.choice(others)] if others else None
 
@@ -307,11 +307,11 @@ class Chaos:
     def restart(self) -> None:
         self._restart(self._leader_or_any())
 
-    def _restart(self, machine: Machine) -> None:
+    def _restart(self, machine: SimulatedMachine) -> None:
         machine.command(Shutdown("an operator restarts it"))
         self.world.at(self.world.now + RETRY_MS, self._start_again, machine, self.world.now)
 
-    def _start_again(self, machine: Machine, since: int) -> None:
+    def _start_again(self, machine: SimulatedMachine, since: int) -> None:
         """`systemctl restart`: start once it has stopped; after 90 s nobody waits any more."""
         if machine.supervisor is None:
             machine.start_service()
@@ -356,7 +356,7 @@ class Chaos:
                 self.world.at(at, lambda m: m.reload(timed(m.rules, timing), because), machine)
             at += self.dice.choice((0, 100, 1000))
 
-    def _other_commands(self, machine: Machine) -> None:
+    def _other_commands(self, machine: SimulatedMachine) -> None:
         """Hooks and the probe come and go; the fence command stays, the bounds know of it."""
         kept = machine.rules.actions
         fixed = (ActionKind.FENCE, ActionKind.COMPARE_STATE)

@@ -9,7 +9,7 @@ from random import Random
 
 from hadelect.core.events import MakeWay, ReadinessChanged, Retry
 from hadelect.core.vocabulary import Name, Term
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 from tests.simulator.world import World
 
 LOOK_MS = 200
@@ -17,7 +17,7 @@ NO_ADDRESS = "it cannot hold the service address"
 TROUBLED = "rounds with trouble on leaders"
 
 
-def loses_address(machine: Machine) -> None:
+def loses_address(machine: SimulatedMachine) -> None:
     """Ask to make way for each other member in turn, as the keeper of the service address does."""
     daemon = machine.daemon
     assert daemon is not None
@@ -27,12 +27,12 @@ def loses_address(machine: Machine) -> None:
             daemon.run(daemon.feed, MakeWay(0, name, NO_ADDRESS))
 
 
-def seems_well(machine: Machine) -> None:
+def seems_well(machine: SimulatedMachine) -> None:
     if machine.daemon is not None and machine.daemon.state.fitness.unready:
         machine.daemon.run(machine.daemon.feed, ReadinessChanged(""))
 
 
-TROUBLES = (loses_address, Machine.controllee_exits)
+TROUBLES = (loses_address, SimulatedMachine.controllee_exits)
 
 
 def trouble_on_leaders(world: World, dice: Random) -> None:

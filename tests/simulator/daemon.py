@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.simulator.init import Init
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.supervisor import Supervisor
 
 SLACK_MS = 50  # The init kills at the deadline; we look a little later.
@@ -74,7 +74,7 @@ SLACK_MS = 50  # The init kills at the deadline; we look a little later.
 class Daemon(Sleeper):
     """Implements `core.effects.EffectHandler`."""
 
-    def __init__(self, machine: "Machine", supervisor: "Supervisor") -> None:
+    def __init__(self, machine: "SimulatedMachine", supervisor: "Supervisor") -> None:
         super().__init__(machine)
         self.name = machine.name
         self.own = machine.rules  # As in its file; `rules` has what the pool agreed on.

@@ -11,13 +11,13 @@ from hadelect.core.effects import Persist, Record
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
 
 COPIES = 50  # So many writes back a backup may be.
 
 
 class Disk:
-    def __init__(self, machine: "Machine") -> None:
+    def __init__(self, machine: "SimulatedMachine") -> None:
         self._machine = machine
         self._record: Record | None = None
         self._written_in = 0  # The boot in which the record was written.

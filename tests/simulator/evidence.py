@@ -22,7 +22,7 @@ from tests.simulator.process import NEVER
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.replication import Pool, ReplicationDaemon
+    from tests.simulator.replication import ReplicatedPool, ReplicationDaemon
 
 WRITE_MS = 500  # HAD has stored a record if its disk worked at two looks that are so far apart.
 NO_RECORD = -1
@@ -49,7 +49,7 @@ class Contact:
 
 
 class Evidence:
-    def __init__(self, pool: "Pool", history: History, contents: Contents) -> None:
+    def __init__(self, pool: "ReplicatedPool", history: History, contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._history = history

@@ -32,7 +32,7 @@ from hadelect.core.messages import OffersConfig, PreVote
 from hadelect.core.state import Phase, State
 from hadelect.core.vocabulary import Arbitration, Hold, Role, Rules
 from tests.core.invariants import broken
-from tests.simulator.small import Node, Small, start
+from tests.simulator.small_pool import Node, SmallPool, start
 from tests.simulator.world import REAL_CORE, Core, pool_of
 
 POOLS = {"3 members": (3, 0), "2 members and a witness": (2, 1)}
@@ -88,7 +88,7 @@ def search(pool: str, depth: int, seconds: float, core: Core = REAL_CORE) -> Fou
     """Breadth first, until `depth` or the time is over; from a sample once memory is."""
     began = time.monotonic()
     size, witnesses = POOLS[pool]
-    small = Small(pool_of(size, witnesses, Arbitration.MAJORITY, **TIMING), core)
+    small = SmallPool(pool_of(size, witnesses, Arbitration.MAJORITY, **TIMING), core)
     try:
         frontier = list(starts(small))
     except Unsettled as unsettled:
@@ -105,7 +105,7 @@ def search(pool: str, depth: int, seconds: float, core: Core = REAL_CORE) -> Fou
             if key not in came:
                 came[key] = (hash(before), action)
                 deeper.add(node)
-                if law := broken_law(small.rules, node):
+                if law := broken_invariant(small.rules, node):
                     law += f" after {reached + 1} events: {' > '.join(path_to(key, came))}"
                     break
         if law or time.monotonic() - began > seconds:
@@ -116,7 +116,7 @@ def search(pool: str, depth: int, seconds: float, core: Core = REAL_CORE) -> Fou
     return Found(pool, len(came), transitions, whole, reached, time.monotonic() - began, law)
 
 
-def steps(small: Small, nodes: list[Node], until: float) -> Iterator[tuple[Node, str, Node]]:
+def steps(small: SmallPool, nodes: list[Node], until: float) -> Iterator[tuple[Node, str, Node]]:
     """All that may happen next to any of them, while there is time."""
     for node in nodes:
         for action, after in successors(small, node):
@@ -136,7 +136,7 @@ def path_to(key: int, came: dict[int, tuple[int, str]]) -> list[str]:
 # --- what may happen next ---
 
 
-def successors(small: Small, node: Node) -> Iterator[tuple[str, Node]]:
+def successors(small: SmallPool, node: Node) -> Iterator[tuple[str, Node]]:
     for parcel in dict.fromkeys(node.flying):
         if node.members[small.place(parcel.to)].state is not None:
             yield f"{parcel}", small.deliver(node, parcel)
@@ -157,7 +157,7 @@ def successors(small: Small, node: Node) -> Iterator[tuple[str, Node]]:
         yield f"{later - node.now} ms pass", small.pass_until(node, later)
 
 
-def changes(small: Small, node: Node, place: int) -> Iterator[tuple[str, Node]]:
+def changes(small: SmallPool, node: Node, place: int) -> Iterator[tuple[str, Node]]:
     """An operator asks this leader to remove one of the others, or to keep the scheduler."""
     leader = node.members[place]
     assert leader.state is not None
@@ -173,7 +173,7 @@ def changes(small: Small, node: Node, place: int) -> Iterator[tuple[str, Node]]:
     yield f"{name} is paused", small.order(node, place, hold)
 
 
-def broken_law(rules: tuple[Rules, ...], node: Node) -> str:
+def broken_invariant(rules: tuple[Rules, ...], node: Node) -> str:
     """The law that does not hold here; empty = all do."""
     trees = [own.me for own, member in zip(rules, node.members, strict=True) if member.tree]
     if len(trees) > 1:
@@ -193,16 +193,16 @@ def broken_law(rules: tuple[Rules, ...], node: Node) -> str:
 # --- where it begins ---
 
 
-def starts(small: Small) -> Iterator[Node]:
-    settled = fairly(small, start(small), deaf=-1)
+def starts(small: SmallPool) -> Iterator[Node]:
+    settled = run_fairly(small, start(small), deaf=-1)
     yield settled
     yield half_changed(small, settled)
-    contested = fairly(small, settled, deaf=1)
+    contested = run_fairly(small, settled, deaf=1)
     yield contested
     yield asked_again(small, small.boot(small.crash(contested, 2), 2))
 
 
-def half_changed(small: Small, node: Node) -> Node:
+def half_changed(small: SmallPool, node: Node) -> Node:
     """The leader removes a member: one other has the new list on its disk."""
     place = next(place for place, each in enumerate(node.members) if each.tree)
     _, node = next(changes(small, node, place))
@@ -210,13 +210,13 @@ def half_changed(small: Small, node: Node) -> Node:
     return small.deliver(node, offer)
 
 
-def fairly(small: Small, node: Node, deaf: int) -> Node:
+def run_fairly(small: SmallPool, node: Node, deaf: int) -> Node:
     """All is delivered and woken in order, but `deaf` hears and is heard by nobody, until it asks
     all for their votes; -1: until all follow one leader.
     """
     for _ in range(STARTS_AFTER):
         states = [member.state for member in node.members]
-        if stands(states[deaf]) if deaf >= 0 else settled(states):
+        if is_candidate(states[deaf]) if deaf >= 0 else settled(states):
             return node
         for parcel in node.flying:
             ends = (small.place(parcel.source), small.place(parcel.to))
@@ -232,7 +232,7 @@ def fairly(small: Small, node: Node, deaf: int) -> Node:
     raise Unsettled("the pool does not settle on a fair schedule")
 
 
-def asked_again(small: Small, node: Node) -> Node:
+def asked_again(small: SmallPool, node: Node) -> Node:
     """Only the candidate wakes, until it asks the voter that has restarted."""
     for _ in range(STARTS_AFTER):
         if any(
@@ -256,7 +256,7 @@ def settled(states: list[State | None]) -> bool:
     return None not in leaders and len(leaders) == 1 and None not in states and agreed
 
 
-def stands(state: State | None) -> bool:
+def is_candidate(state: State | None) -> bool:
     candidacy = state.candidacy if state else None
     return candidacy is not None and candidacy.phase is Phase.PREVOTE
 

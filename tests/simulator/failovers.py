@@ -10,14 +10,18 @@ So two releases can be compared.
 
 import sys
 from random import Random
+from typing import TYPE_CHECKING
 
 from hadelect.core.events import Handover, Shutdown
 from hadelect.core.vocabulary import Arbitration, Millis, Name
 from tests.simulator.faults import Faults
 from tests.simulator.replica_chaos import accept
 from tests.simulator.replica_faults import ReplicaFaults, replicated
-from tests.simulator.replication import Pool, replicate
+from tests.simulator.replication import replicate
 from tests.simulator.world import REAL_CORE, World, pool_of
+
+if TYPE_CHECKING:  # The simulators of earlier releases have another name for this class.
+    from tests.simulator.replication import ReplicatedPool
 
 FAILOVERS = 5  # On one day.
 FAULTS = ("power", "power and replication", "cut", "crash", "shutdown", "handover", "blackout")
@@ -30,7 +34,7 @@ LOOK_MS = 100
 NEEDLESS = "needless"
 
 
-def strike(pool: Pool, leader: Name, fault: str) -> None:
+def strike(pool: "ReplicatedPool", leader: Name, fault: str) -> None:
     world, machine = pool.world, pool.world.machines[leader]
     others = [name for name in world.names if name != leader]
     if fault == "power":
@@ -52,7 +56,7 @@ def strike(pool: Pool, leader: Name, fault: str) -> None:
             world.at(world.now + 12_000, world.machines[name].power_on)
 
 
-def strike_first(pool: Pool, leader: Name, standby: Name, fault: str) -> None:
+def strike_first(pool: "ReplicatedPool", leader: Name, standby: Name, fault: str) -> None:
     """Cause the first one of two faults."""
     world = pool.world
     if fault == "standby off":
@@ -68,7 +72,7 @@ def strike_first(pool: Pool, leader: Name, standby: Name, fault: str) -> None:
         strike(pool, leader, fault)
 
 
-def mend(pool: Pool, but: Name | None = None) -> None:
+def mend(pool: "ReplicatedPool", but: Name | None = None) -> None:
     pool.world.heal()
     for name, machine in pool.world.machines.items():
         if name != but:

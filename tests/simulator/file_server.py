@@ -29,7 +29,7 @@ from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.world import World
 
 OLD_MS = 60_000  # A name may be seen so late.
@@ -93,7 +93,9 @@ class FileServer:
         self._world.referees.lock_restored()
         return True
 
-    def ask(self, machine: "Machine", request: Request, answered: Callable[[Any], None]) -> None:
+    def ask(
+        self, machine: "SimulatedMachine", request: Request, answered: Callable[[Any], None]
+    ) -> None:
         """A system call; its process waits for the answer."""
         world = self._world
         world.at(world.now + self._trip(), self._serve, machine, machine.boot, request, answered)
@@ -103,7 +105,11 @@ class FileServer:
         return self._world.dice.randint(low, high)
 
     def _serve(
-        self, machine: "Machine", boot: int, request: Request, answered: Callable[[Any], None]
+        self,
+        machine: "SimulatedMachine",
+        boot: int,
+        request: Request,
+        answered: Callable[[Any], None],
     ) -> None:
         world = self._world
         if not machine.up or machine.boot != boot:
@@ -118,7 +124,7 @@ class FileServer:
             answer = False if is_rename and world.dice.random() < 0.5 else OSError("timed out")
         world.at(world.now + self._trip(), answered, answer)
 
-    def _at_the_mount(self, machine: "Machine", request: Request) -> Any:
+    def _at_the_mount(self, machine: "SimulatedMachine", request: Request) -> Any:
         """As `LockFiles` does it."""
         name, disk = machine.name, machine.disk
         mount = self._mounts.get(name, Mount.RIGHT)

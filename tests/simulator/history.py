@@ -13,7 +13,7 @@ from tests.simulator.exemptions import Exemption, excuse
 
 if TYPE_CHECKING:
     from tests.simulator.init import Init
-    from tests.simulator.replication import Pool
+    from tests.simulator.replication import ReplicatedPool
 
 UNSEEN_MS = 1_000  # A replication daemon may need this long to notice a stranger's write.
 
@@ -56,7 +56,7 @@ class Replacement:
 
 
 class History:
-    def __init__(self, pool: "Pool", contents: Contents) -> None:
+    def __init__(self, pool: "ReplicatedPool", contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._contents = contents

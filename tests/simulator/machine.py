@@ -10,12 +10,12 @@ from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdow
 from hadelect.core.scheduler.start_gate import last_led
 from hadelect.core.texts.sentences import asked
 from hadelect.core.vocabulary import ActionKind, Role, Rules
-from tests.simulator.beside import Replication
 from tests.simulator.clock import BootClock
 from tests.simulator.disk import Disk
 from tests.simulator.faults import JITTER_BORNE_MS
 from tests.simulator.process import Process
 from tests.simulator.replication_by_script import ReplicationByScript
+from tests.simulator.replication_interface import Replication
 from tests.simulator.supervisor import STOP_TIMEOUT_MS, Supervisor
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 EOF_MS = (0, 2)  # Until a process notices that its peer's socket has closed.
 
 
-class Machine:
+class SimulatedMachine:
     def __init__(self, world: "World", rules: Rules) -> None:
         self.world = world
         self.rules = rules
@@ -202,7 +202,7 @@ class Machine:
                 process.sigstop()
                 self.paused.append(process)
                 self.world.say(self.name, f"its {name} is stopped by SIGSTOP")
-        self.world.referees.partings.note()
+        self.world.referees.partitions.note()
         self._pause = (what, length_ms)
         self.judge_pause()
 
@@ -226,7 +226,7 @@ class Machine:
             if process.alive:
                 self.world.say(self.name, "goes on after SIGCONT")
                 process.sigcont()
-        self.world.referees.partings.note()
+        self.world.referees.partitions.note()
 
     @property
     def highest_term(self) -> int:

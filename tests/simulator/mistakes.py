@@ -8,7 +8,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import Mount
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 from tests.simulator.twin import Twin
 from tests.simulator.world import World
 
@@ -21,7 +21,7 @@ WITHOUT_LOCK = ("wrong_mode", "clone", "twin", "twin")
 OTHER_AUTHORITIES = "members reinstalled under another authority"
 
 
-def restart_in(machine: Machine, mode: Arbitration) -> None:
+def restart_in(machine: SimulatedMachine, mode: Arbitration) -> None:
     machine.world.say(machine.name, f"is restarted with HAD_ARBITRATION = {mode.value}")
     machine.rules = replace(
         machine.rules, identity=replace(machine.rules.identity, arbitration=mode)
@@ -29,7 +29,7 @@ def restart_in(machine: Machine, mode: Arbitration) -> None:
     machine.kill_daemon()
 
 
-def reinstall(machine: Machine, authority: str) -> None:
+def reinstall(machine: SimulatedMachine, authority: str) -> None:
     """The machine comes back with an empty disk, and with a certificate of this authority."""
     machine.power_off()
     machine.wipe()
@@ -82,7 +82,7 @@ class Clone:
     not tell.
     """
 
-    def __init__(self, original: Machine) -> None:
+    def __init__(self, original: SimulatedMachine) -> None:
         world = self.world = original.world
         self.original = original
         self._apart = World(tuple([one.rules for one in world.machines.values()]), 0, Faults())
@@ -126,7 +126,7 @@ class Mistakes:
 
     def make_one(self) -> None:
         names = MISTAKES if self.mode is Arbitration.LOCK else WITHOUT_LOCK
-        mistake: Callable[[Machine], bool] = getattr(self, name := self.dice.choice(names))
+        mistake: Callable[[SimulatedMachine], bool] = getattr(self, name := self.dice.choice(names))
         holders = [m for m in self.world.machines.values() if m.daemon and m.daemon.rules.holds]
         machine = self.world.machines[self.dice.choice(self.world.names)]
         self.world.counters[name] += mistake(holders[0] if holders and name == "clone" else machine)
@@ -141,7 +141,7 @@ class Mistakes:
         if (twin := self.world.network.twin) is not None:
             twin.machine.power_off()
 
-    def wrong_mode(self, machine: Machine) -> bool:
+    def wrong_mode(self, machine: SimulatedMachine) -> bool:
         """In one file of several. Its disk stays: an empty one knows of no other mode."""
         record, _ = machine.disk.found()
         if self.wrong_file or self.world.faults.restore or record is None or record.config is None:
@@ -153,14 +153,14 @@ class Mistakes:
         restart_in(machine, self.dice.choice([one for one in Arbitration if one is not self.mode]))
         return True
 
-    def clone(self, machine: Machine) -> bool:
+    def clone(self, machine: SimulatedMachine) -> bool:
         daemon = machine.daemon
         if daemon is None or len(daemon.rules.voters) < 2 or self._clones:
             return False
         self._clones.append(Clone(machine))
         return True
 
-    def twin(self, _: Machine) -> bool:
+    def twin(self, _: SimulatedMachine) -> bool:
         """A witness gets a twin. If it has one, a split parts the two, or the original is lost."""
         world, twin = self.world, self.world.network.twin
         witnesses = [machine for machine in world.machines.values() if machine.rules.witness]
@@ -173,9 +173,9 @@ class Mistakes:
             twin.split(self.dice.sample(others, len(others) // 2))
         return bool(witnesses)
 
-    def bad_mount(self, machine: Machine) -> bool:
+    def bad_mount(self, machine: SimulatedMachine) -> bool:
         self.world.files.mount(machine.name, self.dice.choice((Mount.MISSING, Mount.READ_ONLY)))
         return True
 
-    def older_lock(self, _: Machine) -> bool:
+    def older_lock(self, _: SimulatedMachine) -> bool:
         return self.world.files.restore(self.dice.randint(1, 200))

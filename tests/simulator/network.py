@@ -165,7 +165,7 @@ class Network:
         if first.stopped or second.stopped:
             if not stream.missed and stream.lives != (first, second):
                 stream.missed = True
-                self.world.referees.partings.note()
+                self.world.referees.partitions.note()
             longest = max(REDIAL_MS, first.rules.heartbeat_ms)
             self._dial_later(stream, world.dice.randint(REDIAL_MS, longest))
             return
@@ -188,7 +188,7 @@ class Network:
         stream.opened_at = world.now
         stream.lives, missed, stream.missed = (first, second), stream.missed, False
         if missed:
-            world.referees.partings.note()
+            world.referees.partitions.note()
         stream.ready, stream.blocks = {}, []
         self._carry(stream, one, other, ours)
         self._carry(stream, other, one, theirs)

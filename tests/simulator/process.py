@@ -12,7 +12,7 @@ from hadelect.core.vocabulary import Millis
 from tests.simulator.faults import Range
 
 if TYPE_CHECKING:
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.world import World
 
 
@@ -83,7 +83,7 @@ RESTLESS = 1000  # Wakes in one instant: it asks to be woken for ever.
 class Sleeper(Process, ABC):
     """A process that says when it wants to be woken; on a busy machine it is later."""
 
-    def __init__(self, machine: "Machine") -> None:
+    def __init__(self, machine: "SimulatedMachine") -> None:
         super().__init__(machine.world)
         self.machine = machine
         self._due = Millis(0)  # On its machine's clock.

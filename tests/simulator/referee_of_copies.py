@@ -21,13 +21,13 @@ from tests.simulator.referee_of_starts import LAG_SLACK_MS
 
 if TYPE_CHECKING:
     from tests.simulator.replica_store import Kept
-    from tests.simulator.replication import Pool
+    from tests.simulator.replication import ReplicatedPool
 
 ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, BreakCause.EDITED)
 
 
 class RefereeOfCopies:
-    def __init__(self, pool: "Pool", history: History, contents: Contents) -> None:
+    def __init__(self, pool: "ReplicatedPool", history: History, contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._history = history
@@ -98,7 +98,7 @@ class RefereeOfCopies:
         else:
             self._world.referees.broken(f"{name}: content {old} is overwritten, and kept nowhere")
 
-    def astray(self) -> str:
+    def difference(self) -> str:
         """Return which member lacks the leader's files or version, or "" if none does."""
         pool, machines = self._pool, self._world.machines
         trees = [name for name in pool.members if machines[name].tree is not None]

@@ -16,7 +16,7 @@ from tests.simulator.exemptions import Exemption, excuse
 from tests.simulator.history import History, Leadership
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool, Side
+    from tests.simulator.replication import ReplicatedPool, ReplicationSide
 
 SILENT_MS = 3_500  # A daemon believes the last word of a lost machine for so long.
 
@@ -24,7 +24,7 @@ SILENT_MS = 3_500  # A daemon believes the last word of a lost machine for so lo
 class Stop:
     """Whether the leader's machine can remember a planned stop."""
 
-    def __init__(self, side: "Side") -> None:
+    def __init__(self, side: "ReplicationSide") -> None:
         self._side = side
         # This replication daemon has heard of the stop, and remembers it for as long as it lives.
         self._listener = None if side.daemon is None or side.daemon.stopped else side.daemon
@@ -41,7 +41,7 @@ class Stop:
 
 class RefereeOfMoves:
     def __init__(
-        self, pool: "Pool", history: History, contents: Contents, dropped: list[Content]
+        self, pool: "ReplicatedPool", history: History, contents: Contents, dropped: list[Content]
     ) -> None:
         self._pool = pool
         self._world = pool.world

@@ -18,7 +18,7 @@ from tests.simulator.exemptions import Exemption, excuse
 from tests.simulator.history import History, Leadership
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool, ReplicationDaemon
+    from tests.simulator.replication import ReplicatedPool, ReplicationDaemon
 
 LAG_SLACK_MS = 1_300  # A daemon reports once a second, and needs a moment to notice a write.
 LATE_MS = 1_000  # A replication daemon hears of a start within this time.
@@ -35,7 +35,7 @@ class NextStart:
 
 class RefereeOfStarts:
     def __init__(
-        self, pool: "Pool", history: History, evidence: Evidence, contents: Contents
+        self, pool: "ReplicatedPool", history: History, evidence: Evidence, contents: Contents
     ) -> None:
         self._pool = pool
         self._world = pool.world

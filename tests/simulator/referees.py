@@ -6,7 +6,7 @@ changes:
    whatever life of a daemon they were started.
    A tree in state D that has had its SIGKILL no longer counts.
 2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. If
-   only their own link is cut and others hear both, they get `resolve_ms` in all (partings.py).
+   only their own link is cut and others hear both, they get `resolve_ms` in all (partitions.py).
 3. No term has two leaderships. A term's remainder names its leader. No vote is given twice.
    Only a pool that has lost every trace of a term may use it again, as a new pool would.
 4. In modes majority and lock, a fencing token is never lower than the one before it. The exception
@@ -31,7 +31,7 @@ from hadelect.core.vocabulary import LOCK, TERM_STRIDE, Name, PoolConfig, Role, 
 from tests.simulator.bounds import bound_ms, resolve_ms
 from tests.simulator.causes import Causes
 from tests.simulator.limits import Limits
-from tests.simulator.partings import Partings
+from tests.simulator.partitions import Partitions
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
@@ -75,7 +75,7 @@ class Referees:
         self._token = Term(0)
         # `_configs` has the configuration on each disk.
         self._configs: dict[Name, PoolConfig | None] = {}
-        self.partings = Partings(world)
+        self.partitions = Partitions(world)
         self.limits = Limits(world)
         self._looks_at = -1
 
@@ -189,7 +189,7 @@ class Referees:
         for one, other in combinations(self.running, 2):
             if one.name == other.name:
                 self.broken(f"two schedulers run on {one.name}")
-            until = self.partings.excused_until(one, other)
+            until = self.partitions.excused_until(one, other)
             late = until is not None and self.world.now > until + self._resolve_ms
             if not late or self.world.faults.harsh:
                 continue
@@ -199,7 +199,7 @@ class Referees:
                 )
 
     def topology_changed(self) -> None:
-        self.partings.note()
+        self.partitions.note()
         self.causes.network_changed()
 
     # -- roles, votes, secrets -------------------------------------------------------------------
@@ -231,7 +231,7 @@ class Referees:
             config = max(config, known, key=id_of)
         if config != known:
             self._configs[name] = config
-            self.partings.note()
+            self.partitions.note()
             if self.majority:
                 self._check_lists()
         if record.vote is None:

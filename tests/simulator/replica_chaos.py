@@ -13,14 +13,14 @@ from tests.simulator import accidents
 from tests.simulator.replica_faults import REPLICA_EVENTS
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool, Side
+    from tests.simulator.replication import ReplicatedPool, ReplicationSide
     from tests.simulator.world import World
 
 CONSENT_AGAIN_MS = 5_000  # An operator looks again whether it is still refused.
 ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these numbers.
 
 
-def blackout_far_ahead(pool: "Pool") -> None:
+def blackout_far_ahead(pool: "ReplicatedPool") -> None:
     """No version is taken for long, and then all machines lose power. Chance hardly does both."""
     world = pool.world
     world.referees.settled = False
@@ -35,7 +35,7 @@ def blackout_far_ahead(pool: "Pool") -> None:
 class ReplicaChaos:
     """Lets one event happen every `gap_ms` until `until`."""
 
-    def __init__(self, pool: "Pool", until: int) -> None:
+    def __init__(self, pool: "ReplicatedPool", until: int) -> None:
         self.pool = pool
         self.world = pool.world
         self.until = until
@@ -58,7 +58,7 @@ class ReplicaChaos:
         event()
         self._wait()
 
-    def _any(self) -> "Side":
+    def _any(self) -> "ReplicationSide":
         """The leader's half of the time."""
         leaders = [name for name in self.world.leaders() if name in self.pool.sides]
         if leaders and self.dice.random() < 0.5:
@@ -145,7 +145,7 @@ class ReplicaChaos:
             self._soon((4_000, 6_000), side.kill)
         self._soon((1_000, 10_000), lambda: self._work_on(side))
 
-    def _work_on(self, side: "Side") -> None:
+    def _work_on(self, side: "ReplicationSide") -> None:
         accidents.strike(side, self.dice.choice(accidents.ALL))
         if self.dice.random() < 0.3:
             self._soon((100, 2_000), lambda: self._restore(side, adopt=self.dice.random() < 0.5))
@@ -173,7 +173,7 @@ class ReplicaChaos:
     def adopted(self) -> None:
         self._restore(self._any(), adopt=True)
 
-    def _restore(self, side: "Side", *, adopt: bool) -> None:
+    def _restore(self, side: "ReplicationSide", *, adopt: bool) -> None:
         catalog = side.store.catalog
         sources: list[Version | str | None] = [kept.lineage.version for kept in catalog.versions]
         sources += [str(number) for number in range(len(catalog.asides))]
@@ -182,7 +182,7 @@ class ReplicaChaos:
             side.daemon.run(side.daemon.feed, AskRestore(0, source, "an operator asks"))
 
 
-def accept(side: "Side") -> None:
+def accept(side: "ReplicationSide") -> None:
     """An operator consents to whatever is lost at the next start there."""
     daemon = side.daemon
     if daemon is not None:
@@ -192,7 +192,7 @@ def accept(side: "Side") -> None:
             daemon.run(daemon.feed, Accept(ACCEPT_UNSAVED, why, unsaved=True))
 
 
-def heal(pool: "Pool") -> None:
+def heal(pool: "ReplicatedPool") -> None:
     """Disks, processes, transfers: all works from now on."""
     pool.faults = pool.kind
     for side in pool.sides.values():
@@ -201,7 +201,7 @@ def heal(pool: "Pool") -> None:
             side.daemon.sigcont()
 
 
-def restart_if_deleted(pool: "Pool") -> None:
+def restart_if_deleted(pool: "ReplicatedPool") -> None:
     """As `status` advises when the files are gone under a scheduler that writes nothing."""
     for side in pool.sides.values():
         daemon = side.daemon
@@ -227,7 +227,7 @@ def consent(world: "World") -> None:
             accept(side)
 
 
-def has_all_writes(pool: "Pool") -> bool:
+def has_all_writes(pool: "ReplicatedPool") -> bool:
     """Return whether some member holds all that the last scheduler wrote."""
     last, contents = pool.referees.history.last_content(), pool.referees.contents
     return any(contents.contains(store.content, last) for store in pool.stores.values())

@@ -34,7 +34,7 @@ from tests.simulator.replica_faults import ReplicaFaults
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.replication import ReplicationDaemon, Side
+    from tests.simulator.replication import ReplicationDaemon, ReplicationSide
     from tests.simulator.world import World
 
 OVERDUE_MS = 1_200
@@ -60,7 +60,9 @@ class Daemons:
 class ReplicaClient:
     """Of one machine, over the lives of both sides."""
 
-    def __init__(self, world: "World", faults: Callable[[], ReplicaFaults], side: "Side") -> None:
+    def __init__(
+        self, world: "World", faults: Callable[[], ReplicaFaults], side: "ReplicationSide"
+    ) -> None:
         self._world = world
         self._faults = faults
         self._side = side

@@ -25,13 +25,13 @@ from tests.simulator.referee_of_starts import NextStart, RefereeOfStarts
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.init import Init
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.replica_store import Kept
-    from tests.simulator.replication import Pool, ReplicationDaemon
+    from tests.simulator.replication import ReplicatedPool, ReplicationDaemon
 
 
 class ReplicaReferees:
-    def __init__(self, pool: "Pool") -> None:
+    def __init__(self, pool: "ReplicatedPool") -> None:
         self.pool = pool
         self.contents = contents = Contents()
         self.history = history = History(pool, contents)
@@ -64,7 +64,7 @@ class ReplicaReferees:
                 self.copies.check_repaired(name, new)
             self.history.edited(name, new.content)
 
-    def replaced(self, machine: "Machine", old: Content) -> None:
+    def replaced(self, machine: "SimulatedMachine", old: Content) -> None:
         """Note that the live files were switched from `old` to the held version."""
         self.copies.live_replaced(machine.name, old)
         if not isinstance(self.pool.sides[machine.name].work, Restore):  # `restored` follows.

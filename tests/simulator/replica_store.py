@@ -21,7 +21,7 @@ from hadelect.core.replication.versions import BreakCause, Lineage, Version, con
 from tests.simulator.contents import NOTHING, Content, digest_of
 
 if TYPE_CHECKING:
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.replica_referees import ReplicaReferees
 
 KEPT = 5
@@ -67,7 +67,7 @@ class Catalog:
 
 
 class ReplicaStore:
-    def __init__(self, machine: "Machine", referees: "ReplicaReferees") -> None:
+    def __init__(self, machine: "SimulatedMachine", referees: "ReplicaReferees") -> None:
         self._machine = machine
         self._referees = referees
         self._contents = referees.contents

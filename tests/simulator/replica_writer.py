@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from tests.simulator.init import Init
-    from tests.simulator.replication import Side
+    from tests.simulator.replication import ReplicationSide
 
 UNSYNCED_MS = 30_000  # For so long a write may be only in memory.
 
@@ -12,7 +12,7 @@ UNSYNCED_MS = 30_000  # For so long a write may be only in memory.
 class Writer:
     """On one machine."""
 
-    def __init__(self, side: "Side") -> None:
+    def __init__(self, side: "ReplicationSide") -> None:
         self._side = side
         self.wrote_at = -UNSYNCED_MS
 

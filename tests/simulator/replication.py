@@ -24,28 +24,28 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import ActionKind, Millis, Name, Term
 from tests.simulator.accidents import Damage
-from tests.simulator.beside import Replication
 from tests.simulator.process import Sleeper
 from tests.simulator.replica_chaos import ACCEPT_LOSS, ACCEPT_UNSAVED
 from tests.simulator.replica_client import Daemons, ReplicaClient
 from tests.simulator.replica_faults import ReplicaFaults, kind
-from tests.simulator.replica_notice import Notice
 from tests.simulator.replica_referees import ReplicaReferees
 from tests.simulator.replica_store import ReplicaStore
 from tests.simulator.replica_streams import ReplicaStreams
+from tests.simulator.replica_watcher import SimulatedWatcher
 from tests.simulator.replica_work import Files
 from tests.simulator.replica_writer import Writer
+from tests.simulator.replication_interface import Replication
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.init import Init
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.world import World
 
 FOR_HAD = (Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR)
 
 
-class Pool:
+class ReplicatedPool:
     """All replication of one world."""
 
     def __init__(self, world: "World", faults: ReplicaFaults) -> None:
@@ -57,25 +57,25 @@ class Pool:
         self.members = world.machines[world.names[0]].rules.identity.members
         self.referees = ReplicaReferees(self)
         self.streams = ReplicaStreams(world, self.members)
-        self.sides = {name: Side(self, world.machines[name]) for name in self.members}
+        self.sides = {name: ReplicationSide(self, world.machines[name]) for name in self.members}
         self.stores = {name: side.store for name, side in self.sides.items()}
 
     def daemon_of(self, name: Name) -> "ReplicationDaemon | None":
         return self.sides[name].daemon
 
 
-def replicate(world: "World", faults: ReplicaFaults) -> Pool:
+def replicate(world: "World", faults: ReplicaFaults) -> ReplicatedPool:
     """From now on every member keeps its state. To be called before the first power_on."""
-    world.replicas = pool = Pool(world, faults)
+    world.replicas = pool = ReplicatedPool(world, faults)
     return pool
 
 
-class Side(Replication):
+class ReplicationSide(Replication):
     """Of one machine, over all its lives."""
 
     follows_steps = True
 
-    def __init__(self, pool: Pool, machine: "Machine") -> None:
+    def __init__(self, pool: ReplicatedPool, machine: "SimulatedMachine") -> None:
         self.pool = pool
         self.machine = machine
         self.store = ReplicaStore(machine, pool.referees)
@@ -184,12 +184,12 @@ class Side(Replication):
 class ReplicationDaemon(Sleeper):
     """One life of it. Implements `core.replication.effects.ReplicationEffectHandler`."""
 
-    def __init__(self, side: Side) -> None:
+    def __init__(self, side: ReplicationSide) -> None:
         super().__init__(side.machine)
         self.side = side
         self.name = side.machine.name
         self.rules = rules_of(side)
-        self.notice = Notice(self)
+        self.notice = SimulatedWatcher(self)
         self.files = Files(self)
         self.replica = Replica()  # As last reported.
         self.told = LeaderUpdate(None)  # HAD said this last.
@@ -364,7 +364,7 @@ class ReplicationDaemon(Sleeper):
             self.side.client.told_people(effect.because, warning=effect.warning)
 
 
-def rules_of(side: Side) -> ReplicationRules:
+def rules_of(side: ReplicationSide) -> ReplicationRules:
     faults = side.faults
     return ReplicationRules(
         me=side.machine.name,

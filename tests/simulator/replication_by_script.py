@@ -12,11 +12,11 @@ from hadelect.core.events import ActionFinished, ReplicaChanged
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica, Version, newer, newest
 from hadelect.core.vocabulary import MAX_TERM, ActionKind, Millis, Name, Outcome, Term
-from tests.simulator.beside import Replication
+from tests.simulator.replication_interface import Replication
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
 
 WORD_MS = 1  # From one process to the other.
 FETCH_MS = 300
@@ -35,7 +35,7 @@ def version_of(text: str) -> Version:
 class ReplicationByScript(Replication):
     """Of one machine, over all its lives."""
 
-    def __init__(self, machine: "Machine") -> None:
+    def __init__(self, machine: "SimulatedMachine") -> None:
         self._machine = machine
         self._replica = Replica(ready=True, led=MAX_TERM)  # It knows whoever led.
         self._is_silent = False

@@ -19,7 +19,7 @@ from tests.simulator.init import Init
 from tests.simulator.process import Process
 
 if TYPE_CHECKING:
-    from tests.simulator.machine import Machine
+    from tests.simulator.machine import SimulatedMachine
 
 STOPPED = ControlleeState.STOPPED
 SINCE = "2026-01-01T00:00:00Z"
@@ -39,7 +39,7 @@ def hash_of(secret: str) -> str:
 class Supervisor(Process):
     """One life of a member's `hadelect had`."""
 
-    def __init__(self, machine: "Machine") -> None:
+    def __init__(self, machine: "SimulatedMachine") -> None:
         super().__init__(machine.world)
         self.machine = machine
         self.name = machine.name

@@ -18,7 +18,11 @@ from tests.simulator.aimed import ROUNDS, Aim
 from tests.simulator.bounds import bound_ms, converge_ms, cooldown_ms, mute_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.circles import trouble_on_leaders
-from tests.simulator.drawing import (
+from tests.simulator.faults import Faults
+from tests.simulator.limits import LimitReached
+from tests.simulator.mistakes import boot_after_deactivate, found_second_pool
+from tests.simulator.operator_day import OperatorDay, milder
+from tests.simulator.random_settings import (
     CHANGES,
     TIGHT_MS,
     draw_aimed_faults,
@@ -34,10 +38,6 @@ from tests.simulator.drawing import (
     with_actions,
     with_lock,
 )
-from tests.simulator.faults import Faults
-from tests.simulator.limits import LimitReached
-from tests.simulator.mistakes import boot_after_deactivate, found_second_pool
-from tests.simulator.operator_day import OperatorDay, milder
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import (
     ReplicaChaos,
@@ -100,7 +100,7 @@ def bad_day(
     world.verbose, world.tell = verbose, tell
     world.counters[f"{kind} days"] += 1
     try:
-        live_through(world, dice, kind)
+        run_day_of_kind(world, dice, kind)
         if kind == "bad" and seed % DEACTIVATED == DEACTIVATED - 1:
             boot_after_deactivate(world, dice)
     except LimitReached:
@@ -133,19 +133,19 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
     return with_actions(dice, rules, faults, kindly=False)
 
 
-def live_through(world: World, dice: Random, kind: str) -> None:
+def run_day_of_kind(world: World, dice: Random, kind: str) -> None:
     if kind == "brief":
-        return live_briefly(world, dice)
+        return run_brief_day(world, dice)
     for name in world.names:
         machine = world.machines[name]
         world.at(dice.choice((0, dice.randint(0, 3000))), machine.power_on)
-    special = {"aimed": be_aimed_at, "operator": be_operated, "verdict": be_tried}
+    special = {"aimed": run_aimed_day, "operator": run_operator_day, "verdict": run_verdict_day}
     if kind in special:
         return special[kind](world, dice)
     faults = world.faults
     if kind == "harmless":
         world.faults = replace(faults, loss=0.0, disk_stall=0.0)
-        liveness(world)
+        wait_for_agreement(world)
     for _ in range(2):
         world.faults = faults
         until = world.now + dice.randint(20_000, 90_000)
@@ -154,37 +154,37 @@ def live_through(world: World, dice: Random, kind: str) -> None:
             ReplicaChaos(world.replicas, until)
         world.run_until(until)
         heal(world)
-        liveness(world)
+        wait_for_agreement(world)
     if kind == "bad" and world.replicas is not None and dice.random() < FAR_AHEAD:
         blackout_far_ahead(world.replicas)
         heal(world)
-        liveness(world)
+        wait_for_agreement(world)
     if kind == "last":
         if world.replicas is None:
             found_second_pool(world, dice)
-            liveness(world)
-        n_minus_one(world, dice)
+            wait_for_agreement(world)
+        lose_all_but_one(world, dice)
     return None
 
 
-def be_aimed_at(world: World, dice: Random) -> None:
+def run_aimed_day(world: World, dice: Random) -> None:
     faults = world.faults
-    liveness(world, calm_ms=0)
+    wait_for_agreement(world, calm_ms=0)
     for _ in range(ROUNDS):
         world.faults = faults
         Aim(world, dice).strike()
         heal(world)
-        liveness(world, calm_ms=0)
+        wait_for_agreement(world, calm_ms=0)
 
 
-def be_operated(world: World, dice: Random) -> None:
+def run_operator_day(world: World, dice: Random) -> None:
     faults, day = world.faults, OperatorDay(world, dice)
     heal(world)
-    liveness(world, calm_ms=0)
+    wait_for_agreement(world, calm_ms=0)
     world.referees.settled = False  # His referees judge what moves.
     if dice.random() < 1 / 2:
         dice.choice((trouble_on_leaders, trouble_on_leaders, found_second_pool))(world, dice)
-        liveness(world, calm_ms=0)
+        wait_for_agreement(world, calm_ms=0)
         world.referees.settled = False
     day.work_in_pairs()
     day.work_in_pairs()
@@ -202,7 +202,7 @@ def be_operated(world: World, dice: Random) -> None:
     day.follow_status(day.burn_some())
 
 
-def be_tried(world: World, dice: Random) -> None:
+def run_verdict_day(world: World, dice: Random) -> None:
     day, story = VerdictDay(world, dice), dice.random()
     faults, of_replication = world.faults, day.pool.faults
     if story < 0.05:  # The pool has just been founded.
@@ -226,7 +226,7 @@ def be_tried(world: World, dice: Random) -> None:
             day.try_first_ok(1000)
 
 
-def live_briefly(world: World, dice: Random) -> None:
+def run_brief_day(world: World, dice: Random) -> None:
     for machine in world.machines.values():
         machine.power_on()
     world.run_for(700)  # Its first leader is there.
@@ -234,14 +234,14 @@ def live_briefly(world: World, dice: Random) -> None:
     getattr(Chaos(world, until), dice.choice(CHANGES))()
     world.run_until(until + dice.choice((100, 1500, 3000)))
     heal(world)
-    liveness(world, calm_ms=0)
+    wait_for_agreement(world, calm_ms=0)
 
 
 def heal(world: World) -> None:
     """Everything is whole from now on: processes, links, disks, operators' wishes, the network."""
     world.heal()
     world.faults = Faults(start_ms=world.faults.start_ms, unit_ms=world.faults.unit_ms)
-    world.referees.partings.network_turned_kind()
+    world.referees.partitions.network_turned_kind()
     world.files.heal()
     if world.replicas is not None:
         heal_replication(world.replicas)
@@ -269,7 +269,7 @@ def end_maintenance(world: World) -> None:
             machine.command(HoldPool(0, None, "all is well again"))
 
 
-def liveness(world: World, calm_ms: int = CALM_MS) -> None:
+def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
     """One leader, its scheduler running, followed by all, within the bound; then calm."""
     start = world.now
     # It may be a witness, whose own rules say nothing of the state.
@@ -282,27 +282,27 @@ def liveness(world: World, calm_ms: int = CALM_MS) -> None:
         if world.now - start > CONSENT_MS:
             consent(world)
         world.run_for(LOOK_MS)
-        since = (since or world.now) if agreed(world) else None
+        since = (since or world.now) if has_agreement(world) else None
         if since is None and world.now - start > bound + mute_ms(world):
             world.referees.broken(f"no agreement {bound} ms after healing: {views(world)}")
     world.counters["settled, worst ms"] = max(world.counters["settled, worst ms"], since - start)
     if cooldown_ms(world, everybody=True) == 0:
         world.referees.causes.forget_past()
         world.referees.settle()
-    converge(world)
+    wait_for_equal_copies(world)
     world.run_for(calm_ms)
 
 
-def converge(world: World) -> None:
+def wait_for_equal_copies(world: World) -> None:
     """Once its scheduler rests, all copies are the leader's within the bound."""
     pool = world.replicas
     if pool is None:
         return
     start, bound = world.now, converge_ms(pool)
     pool.quiet = True
-    while astray := pool.referees.copies.astray():
+    while difference := pool.referees.copies.difference():
         if world.now - start > bound:
-            world.referees.broken(f"not the same everywhere after {bound} ms: {astray}")
+            world.referees.broken(f"not the same everywhere after {bound} ms: {difference}")
         restart_if_deleted(pool)
         world.run_for(LOOK_MS)
     pool.quiet = False
@@ -310,7 +310,7 @@ def converge(world: World) -> None:
     world.counters["converged, worst ms"] = longest
 
 
-def agreed(world: World) -> bool:
+def has_agreement(world: World) -> bool:
     leaders = world.leaders()
     if len(leaders) != 1:
         return False
@@ -357,14 +357,14 @@ def views(world: World) -> str:
     return "; ".join(said)
 
 
-def n_minus_one(world: World, dice: Random) -> None:
+def lose_all_but_one(world: World, dice: Random) -> None:
     """Mode none survives the loss of all members but one."""
     survivor = dice.choice(world.names)
     for name in world.names:
         if name != survivor:
             world.machines[name].power_off()
             world.run_for(dice.choice((0, 50, 1500)))
-    liveness(world)
+    wait_for_agreement(world)
     world.counters["survived N-1 failures"] += 1
 
 

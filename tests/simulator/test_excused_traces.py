@@ -9,7 +9,7 @@ from hadelect.core.replication import saving, work
 from hadelect.core.replication.effects import Concern
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.terminal import status_on
-from tests.simulator.test_exemptions import start
+from tests.simulator.test_exemptions import judge_start
 from tests.simulator.test_replication import CM2
 from tests.simulator.trace import Script, blocks
 from tests.simulator.verdict_day import VerdictDay
@@ -71,7 +71,7 @@ def test_a_standby_that_fetches_its_version_again_does_not_own_the_state() -> No
     )
     pool = script.world.replicas
     with pytest.raises(BrokenPromise, match="which was flushed"):
-        start(pool, CM2, pool.stores[CM2].live)
+        judge_start(pool, CM2, pool.stores[CM2].live)
 
 
 @pytest.mark.parametrize(

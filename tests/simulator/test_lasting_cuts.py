@@ -33,10 +33,10 @@ def could_lead(world: World, among: list[Name]) -> bool:
     return max(map(reached, among)) > len(world.machines) // 2
 
 
-NEVER_ENDED = (17, 111, 175, 245)  # Once.
+REGRESSION_SEEDS = (17, 111, 175, 245)  # Once.
 
 
-@pytest.mark.parametrize("seed", few_first([*NEVER_ENDED, *range(16)], 4))
+@pytest.mark.parametrize("seed", few_first([*REGRESSION_SEEDS, *range(16)], 4))
 def test_a_dead_leader_is_replaced(seed: int) -> None:
     """Its links fail one after the other, then its power. No member keeps it alive by hearsay."""
     dice = Random(seed)

@@ -21,8 +21,8 @@ from tests.simulator.limits import (
     LimitReached,
 )
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import agreed
-from tests.simulator.test_referees import SETTLE_MS, stubborn
+from tests.simulator.swarm import has_agreement
+from tests.simulator.test_referees import SETTLE_MS, deaf_leader_step
 from tests.simulator.test_silent_streams import LEASE_MS, lose_packet
 from tests.simulator.trace import Script
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
@@ -178,7 +178,7 @@ def test_a_split_by_losses_is_a_limit() -> None:
     world = beside_a_leader(2, LEASE_MS + 1500, REAL_CORE)
     world.run_for(3 * SETTLE_MS)
     assert world.counters[SPLIT_BY_LOSSES] == 1
-    assert agreed(world)
+    assert has_agreement(world)
 
 
 def test_losses_for_less_than_a_lease_are_no_limit() -> None:
@@ -197,8 +197,8 @@ def test_losses_that_a_third_member_bridges_are_no_limit() -> None:
 
 def test_an_overlap_that_outlasts_the_losses_is_no_limit() -> None:
     """Once the stream works again, the two leaders have the usual time to find each other."""
-    world = beside_a_leader(2, LEASE_MS + 1500, Core(step=stubborn))
-    world.machines[Name("cm2")].daemon._step = stubborn
+    world = beside_a_leader(2, LEASE_MS + 1500, Core(step=deaf_leader_step))
+    world.machines[Name("cm2")].daemon._step = deaf_leader_step
     world.run_for(SETTLE_MS)
     assert world.counters[SPLIT_BY_LOSSES] == 1
     with pytest.raises(BrokenPromise, match=COULD_TALK):

@@ -8,7 +8,7 @@ from hadelect.core.vocabulary import Arbitration
 from tests.simulator.faults import Faults
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
-from tests.simulator.test_replication import CM1, CM2, SETTLE_MS, pool_with
+from tests.simulator.test_replication import CM1, CM2, SETTLE_MS, settled_pool
 from tests.simulator.world import World, pool_of
 
 MODES = (Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK)
@@ -36,7 +36,7 @@ def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitrat
 @pytest.mark.full
 @pytest.mark.parametrize("mode", MODES)
 def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Arbitration) -> None:
-    pool = pool_with(mode=mode)
+    pool = settled_pool(mode=mode)
     world, side = pool.world, pool.sides[CM1]
     side.daemon.sigstop()
     side.writer.write()
@@ -50,7 +50,7 @@ def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Ar
 
 def test_after_a_power_cut_the_last_leader_says_what_its_version_lacks() -> None:
     """Its daemon took no version of the last seconds, so they become a leftover."""
-    pool = pool_with(size=2, witnesses=1)
+    pool = settled_pool(size=2, witnesses=1)
     world = pool.world
     pool.daemon_of(CM1).sigstop()
     world.run_for(2_500)

@@ -40,7 +40,7 @@ def test_most_of_his_commands_are_done():
     assert 2 * sum(day[DONE] for day in days) >= sum(day[TYPED] for day in days)
 
 
-def live_some_days(core):
+def run_some_days(core):
     for seed in range(20):
         bad_day(seed, core, kind="operator")
 
@@ -53,7 +53,7 @@ def test_a_refusal_that_ends_the_scheduler_is_found():
         return member.step(rules, state, event, now)
 
     with pytest.raises(BrokenPromise, match="was refused, and touched"):
-        live_some_days(Core(step=step))
+        run_some_days(Core(step=step))
 
 
 def test_a_dry_run_that_promises_too_much_is_found():
@@ -63,13 +63,13 @@ def test_a_dry_run_that_promises_too_much_is_found():
         return member.step(rules, state, event, now)
 
     with pytest.raises(BrokenPromise, match="but its dry run was done"):
-        live_some_days(Core(step=step))
+        run_some_days(Core(step=step))
 
 
 def test_a_status_without_advice_is_found(monkeypatch):
     monkeypatch.setattr(terminal.Operator, "status", lambda *_: ["NO LEADER"])
     with pytest.raises(BrokenPromise, match="no way out"):
-        live_some_days(Core())
+        run_some_days(Core())
 
 
 def settled_pool(core, size=2):
@@ -87,7 +87,7 @@ def test_two_drains_that_leave_no_scheduler_are_found():
         return member.step(rules, state, forced, now)
 
     with pytest.raises(BrokenPromise, match="at the same moment leave no scheduler"):
-        live_some_days(Core(step=step))
+        run_some_days(Core(step=step))
 
 
 def test_a_scheduler_that_moves_in_circles_is_found():

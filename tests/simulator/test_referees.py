@@ -16,13 +16,13 @@ from hadelect.core.vocabulary import Arbitration, Millis, Name, Role, Rules, Ter
 from tests.simulator.bounds import bound_ms
 from tests.simulator.faults import Faults
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import agreed, liveness
+from tests.simulator.swarm import has_agreement, wait_for_agreement
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
 
 SETTLE_MS = 6000
 
 
-def world_of(
+def booted_world(
     size: int = 3,
     arbitration: Arbitration = Arbitration.MAJORITY,
     core: Core = REAL_CORE,
@@ -35,16 +35,16 @@ def world_of(
     return world
 
 
-def settled(arbitration: Arbitration = Arbitration.MAJORITY, core: Core = REAL_CORE) -> World:
-    world = world_of(arbitration=arbitration, core=core)
+def settled_world(arbitration: Arbitration = Arbitration.MAJORITY, core: Core = REAL_CORE) -> World:
+    world = booted_world(arbitration=arbitration, core=core)
     world.run_for(SETTLE_MS)
-    assert agreed(world)
+    assert has_agreement(world)
     world.referees.causes.entries.clear()
     world.referees.settle()
     return world
 
 
-def stubborn(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
+def deaf_leader_step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
     """A leader that hears nobody."""
     if state.role is Role.LEADER and isinstance(event, Received):
         return Decision(replace(state, now=now))
@@ -60,7 +60,7 @@ def leader_tree(world: World) -> tuple[Name, Term]:
 
 def test_two_controllees_in_majority() -> None:
     """Safety 1: a second tree anywhere is seen at the instant at which it starts."""
-    world = settled()
+    world = settled_world()
     other = world.machines[Name("cm3")]
     assert other.supervisor is not None
     with pytest.raises(BrokenPromise, match="two schedulers run: cm1 .*, cm3"):
@@ -69,7 +69,7 @@ def test_two_controllees_in_majority() -> None:
 
 def test_two_controllees_without_a_partition() -> None:
     """Safety 2: mode none allows two only while their machines are parted."""
-    world = settled(Arbitration.NONE)
+    world = settled_world(Arbitration.NONE)
     other = world.machines[Name("cm3")]
     assert other.supervisor is not None
     with pytest.raises(BrokenPromise, match="although they could talk"):
@@ -78,7 +78,7 @@ def test_two_controllees_without_a_partition() -> None:
 
 def test_an_overlap_that_lasts_longer_than_the_partition() -> None:
     """Safety 2: two leaders that never step down after the partition has healed are seen."""
-    world = settled(Arbitration.NONE, core=Core(step=stubborn))
+    world = settled_world(Arbitration.NONE, core=Core(step=deaf_leader_step))
     world.cut([(Name("cm1"), Name(n)) for n in ("cm2", "cm3")])
     world.cut([(Name(n), Name("cm1")) for n in ("cm2", "cm3")])
     world.run_for(8000)
@@ -123,7 +123,7 @@ def test_one_term_led_twice() -> None:
             return Decision(replace(state, now=now, role=Role.LEADER, term=Term(64)))
         return member.step(rules, state, event, now)
 
-    world = world_of(core=Core(step=step, wake_at=lambda _, state: Millis(state.now + 100)))
+    world = booted_world(core=Core(step=step, wake_at=lambda _, state: Millis(state.now + 100)))
     for one in world.names:
         world.cut([(one, other) for other in world.names if other != one])
     with pytest.raises(BrokenPromise, match="term 64 is led by cm1 and cm"):
@@ -133,7 +133,7 @@ def test_one_term_led_twice() -> None:
 @pytest.mark.parametrize("wiped", [2, 3])
 def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> None:
     """Seed 419637: a pool that had lost all disks gave its seats to other members."""
-    world = settled()
+    world = settled_world()
     first, second, _ = machines = list(world.machines.values())
     led = first.daemon.state
     heir = SimpleNamespace(
@@ -151,7 +151,7 @@ def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> Non
 
 def test_a_term_of_somebody_else() -> None:
     """Safety 3: the remainder of a term names its leader."""
-    world = settled()
+    world = settled_world()
     daemon = world.machines[Name("cm2")].daemon
     assert daemon is not None
     before = daemon.state
@@ -162,7 +162,7 @@ def test_a_term_of_somebody_else() -> None:
 
 def test_a_vote_given_twice() -> None:
     """Safety 3: two votes of one member in one term."""
-    world = settled()
+    world = settled_world()
     world.referees.persisted(Name("cm3"), Record(term=Term(640), vote=Name("cm1")))
     with pytest.raises(BrokenPromise, match="cm3 votes for cm1 and cm2 in term 640"):
         world.referees.persisted(Name("cm3"), Record(term=Term(640), vote=Name("cm2")))
@@ -170,7 +170,7 @@ def test_a_vote_given_twice() -> None:
 
 def test_a_token_that_goes_backwards() -> None:
     """Safety 4: the scheduler is never handed a term below one that was handed out before."""
-    world = settled()
+    world = settled_world()
     name, term = leader_tree(world)
     tree = world.machines[name].tree
     assert tree is not None
@@ -192,7 +192,7 @@ def test_a_start_without_votes() -> None:
         )
         return Decision(decided.state, blank)
 
-    world = world_of(core=Core(step=step))
+    world = booted_world(core=Core(step=step))
     with pytest.raises(BrokenPromise, match=r"with the votes of \[\] only"):
         world.run_for(SETTLE_MS)
 
@@ -206,14 +206,14 @@ def test_a_start_by_a_member_that_does_not_lead() -> None:
             return Decision(decided.state, (*decided.effects, Start(Term(66), Millis(now + 9000))))
         return decided
 
-    world = world_of(core=Core(step=step))
+    world = booted_world(core=Core(step=step))
     with pytest.raises(BrokenPromise, match="cm3 starts term 66, which it never led"):
         world.run_for(3000)
 
 
 def test_a_tree_that_outlives_its_authority() -> None:
     """Safety 5: an init that does not keep the deadline, and nobody else who does."""
-    world = settled()
+    world = settled_world()
     machine = world.machines[world.leaders()[0]]
     for process in (machine.tree, machine.daemon, machine.supervisor):
         assert process is not None
@@ -224,7 +224,7 @@ def test_a_tree_that_outlives_its_authority() -> None:
 
 def test_a_secret_told_too_early() -> None:
     """Safety 6: a death notice while the tree lives."""
-    world = settled()
+    world = settled_world()
     name, term = leader_tree(world)
     with pytest.raises(BrokenPromise, match="its tree lives"):
         world.referees.secret_revealed(DeathProof(term, name, "00"))
@@ -241,9 +241,9 @@ def deaf(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
 
 def test_no_leader_after_healing() -> None:
     """Liveness: a pool that never elects is reported, with who sees what."""
-    world = world_of(core=Core(step=deaf, wake_at=forever_passive))
+    world = booted_world(core=Core(step=deaf, wake_at=forever_passive))
     with pytest.raises(BrokenPromise, match="no agreement .* ms after healing: cm1 PRE"):
-        liveness(world)
+        wait_for_agreement(world)
 
 
 def test_a_bound_is_derived_from_the_rules() -> None:
@@ -264,7 +264,7 @@ def resigns_of_its_own(rules: Rules, state: State, event: Event, now: Millis) ->
 
 def test_a_move_without_a_cause() -> None:
     """Stability: a leader that stops its scheduler on a whim."""
-    world = settled(core=Core(step=resigns_of_its_own))
+    world = settled_world(core=Core(step=resigns_of_its_own))
     with pytest.raises(BrokenPromise, match="without a cause: the scheduler of cm1"):
         world.run_for(30_000)
 
@@ -282,7 +282,7 @@ def restarts_on_a_standbys_death(rules: Rules, state: State, event: Event, now: 
 
 def test_a_standby_is_no_cause() -> None:
     """Stability: the crash of a standby that nobody needs moves nothing."""
-    world = settled(core=Core(step=restarts_on_a_standbys_death))
+    world = settled_world(core=Core(step=restarts_on_a_standbys_death))
     world.machines[Name("cm3")].power_off()
     with pytest.raises(BrokenPromise, match="without a cause"):
         world.run_for(20_000)
@@ -290,7 +290,7 @@ def test_a_standby_is_no_cause() -> None:
 
 def test_a_mute_member_backs_nobody() -> None:
     """Stability: the other standby is needed while one that was wiped may not promise anything."""
-    world = settled()
+    world = settled_world()
     wiped, other = (world.machines[Name(name)] for name in ("cm2", "cm3"))
     wiped.power_off()
     wiped.wipe()
@@ -306,7 +306,7 @@ def test_a_mute_member_backs_nobody() -> None:
 
 def test_a_disk_that_works_again_may_make_a_leader() -> None:
     """Stability: the pool is parted, and one part had nobody that could write down its vote."""
-    world = settled(Arbitration.NONE)
+    world = settled_world(Arbitration.NONE)
     alone = world.machines[Name("cm3")]
     alone.disk.full = True
     for other in ("cm1", "cm2"):
@@ -332,7 +332,7 @@ def test_a_disk_that_works_again_may_make_a_leader() -> None:
 )
 def test_what_is_harmless_moves_nothing(happens: Callable[[World], None]) -> None:
     """Stability: the real core bears it, and the ledger names no cause for it."""
-    world = settled()
+    world = settled_world()
     happens(world)
     world.run_for(1000)
     world.machines[Name("cm1")].resume()
@@ -353,18 +353,18 @@ def test_a_primary_that_waits_may_return_after_the_pool_has_settled() -> None:
         world.run_for(SETTLE_MS)
         assert world.leaders() == ["cm1"]
         primary.kill_daemon()
-    liveness(world, calm_ms=0)
+    wait_for_agreement(world, calm_ms=0)
     assert world.leaders() == ["cm2"]
     assert world.referees.causes.recent() == ["the primary waits"]
     world.run_for(10_000)
     assert world.leaders() == ["cm1"]
-    liveness(world, calm_ms=0)
+    wait_for_agreement(world, calm_ms=0)
     assert not world.referees.causes.entries
 
 
 def test_a_lost_disk_excuses_one_fall_of_the_fencing_token() -> None:
     """The token may fall below a term that a lost disk knew, but not below the next term."""
-    world = settled()
+    world = settled_world()
     third = world.machines[Name("cm3")]
     third.power_off()
     third.wipe()

@@ -8,10 +8,10 @@ from hadelect.core.frozen import replace
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Millis, Rules
 from tests.seeds import few_first
-from tests.simulator.drawing import TIMINGS, timed
 from tests.simulator.faults import Faults
+from tests.simulator.random_settings import TIMINGS, timed
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import agreed
+from tests.simulator.swarm import has_agreement
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
 
 LONG = (2000, 10_000, 1667)
@@ -27,7 +27,7 @@ def pool(core: Core, timing: tuple[int, int, int], mode: Arbitration, members: i
     for machine in world.machines.values():
         machine.power_on()
     world.run_for(15_000)
-    assert agreed(world)
+    assert has_agreement(world)
     world.referees.causes.entries.clear()
     world.referees.settle()
     return world
@@ -121,7 +121,7 @@ def test_a_rolling_change_moves_nothing(
             world.run_for(5_000)
         world.run_for(30_000)
         assert [machine.tree for machine in world.machines.values()] == trees
-        assert agreed(world)
+        assert has_agreement(world)
 
 
 @pytest.mark.full

@@ -29,21 +29,21 @@ from tests.simulator.replica_chaos import accept
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replica_policy import REAL_POLICY, Policy
 from tests.simulator.replica_store import Kept, Trouble
-from tests.simulator.replication import Pool, replicate
-from tests.simulator.swarm import bad_day, converge
+from tests.simulator.replication import ReplicatedPool, replicate
+from tests.simulator.swarm import bad_day, wait_for_equal_copies
 from tests.simulator.world import REPLICATING, Core, World, pool_of
 
 CM1, CM2, CM3 = Name("cm1"), Name("cm2"), Name("cm3")
 SETTLE_MS = 12_300  # Its end is between two writes: all is copied.
 
 
-def pool_with(
+def settled_pool(
     decides: Policy = REAL_POLICY,
     size: int = 3,
     witnesses: int = 0,
     faults: ReplicaFaults = ReplicaFaults(),  # noqa: B008 - a value
     mode: Arbitration = Arbitration.MAJORITY,
-) -> Pool:
+) -> ReplicatedPool:
     """Members whose scheduler writes twice a second; settled."""
     rules = replicated(pool_of(size, witnesses, mode), faults)
     world = World(rules, 4, Faults(), Core(replication=decides))
@@ -70,15 +70,15 @@ def test_a_day_with_replication_is_one_day() -> None:
 
 def test_copies_follow_the_leader() -> None:
     """What the scheduler writes is soon on every member."""
-    pool = pool_with()
-    converge(pool.world)
+    pool = settled_pool()
+    wait_for_equal_copies(pool.world)
     assert len({store.live for store in pool.stores.values()}) == 1
     assert pool.stores[CM3].live != NOTHING
 
 
 def test_a_crash_loses_no_more_than_the_lag() -> None:
     """The next leader starts on what it has, and had said how old that may be."""
-    pool = pool_with()
+    pool = settled_pool()
     before = pool.stores[CM1].live
     pool.world.machines[CM1].power_off()
     pool.world.run_for(SETTLE_MS)
@@ -90,7 +90,7 @@ def test_a_crash_loses_no_more_than_the_lag() -> None:
 @pytest.mark.parametrize("frozen_ms", [1_300, 2_100])
 def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None:
     """Seed 415403: its HAD had not missed it yet, and the leader had written on."""
-    pool = pool_with()
+    pool = settled_pool()
     for name in (CM1, CM2, CM3):
         pool.daemon_of(name).sigstop()
     pool.world.run_for(frozen_ms)
@@ -103,7 +103,7 @@ def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_copies_catch_up_with_a_leadership_that_all_hads_have_forgotten(mode: Arbitration) -> None:
     """Seed 413787: they stayed "too old" for ever."""
-    pool = pool_with(size=2, mode=mode, faults=ReplicaFaults(max_lag_ms=5_000))
+    pool = settled_pool(size=2, mode=mode, faults=ReplicaFaults(max_lag_ms=5_000))
     daemon = pool.daemon_of(CM2)
     present = daemon.state.had.update
     daemon.feed(LeaderUpdate(None, Term(257)))
@@ -114,7 +114,7 @@ def test_copies_catch_up_with_a_leadership_that_all_hads_have_forgotten(mode: Ar
 
 
 def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:
-    pool = pool_with()
+    pool = settled_pool()
     pool.daemon_of(CM2).sigstop()
     pool.world.run_for(1_300)
     pool.world.machines[CM1].kill_daemon()
@@ -126,26 +126,26 @@ def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:
 
 def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
     """Seed 800885: nobody can have noticed. Nothing starts on nothing; it comes back first."""
-    pool = pool_with()
+    pool = settled_pool()
     world = pool.world
     before = pool.stores[CM2].live
 
-    def delete(lineage: str) -> None:
-        if "LEADER (was" in lineage:
+    def delete(line: str) -> None:
+        if "LEADER (was" in line:
             pool.sides[CM2].writer.empty()
 
     world.tell = delete
     world.machines[CM1].power_off()
     world.run_for(SETTLE_MS)
     assert world.leaders() == [CM2]
-    assert any("the state is gone" in lineage for lineage in world.log)
+    assert any("the state is gone" in line for line in world.log)
     assert world.machines[CM2].tree
     assert pool.referees.contents.first_missing(pool.stores[CM2].live, before) == NOTHING
 
 
 def test_nothing_is_installed_while_a_controllee_runs() -> None:
     """The lock prevents it, and a referee would see it."""
-    pool = pool_with()
+    pool = settled_pool()
     store = pool.stores[CM1]
     assert store.held is not None
     with pytest.raises(Trouble, match="a scheduler runs"):
@@ -156,7 +156,7 @@ def test_nothing_is_installed_while_a_controllee_runs() -> None:
 
 def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
     """Somebody wrote to a copy long ago, and the copy is replaced now."""
-    pool = pool_with()
+    pool = settled_pool()
     store = pool.stores[CM3]
     stranger = pool.referees.contents.write(store.live, pool.world.now)
     with pytest.raises(BrokenPromise, match="is overwritten, and kept nowhere"):
@@ -165,13 +165,13 @@ def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
 
 def test_a_policy_that_keeps_nothing_aside() -> None:
     """Somebody writes to a copy; the policy repairs it and forgets what was there."""
-    pool = pool_with(changed(Install, save_live=None))
+    pool = settled_pool(policy_with_changed(Install, save_live=None))
     pool.sides[CM3].writer.write()
     with pytest.raises(BrokenPromise, match="cm3: content .* is overwritten, and kept nowhere"):
         pool.world.run_for(2_000)
 
 
-def changed(kind: type, **fields: object) -> Policy:
+def policy_with_changed(kind: type, **fields: object) -> Policy:
     """The real policy, but its effects of that kind have these fields."""
 
     def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
@@ -184,7 +184,7 @@ def changed(kind: type, **fields: object) -> Policy:
 
 def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
     """The leader's files are gutted, and only the leader saves the version before."""
-    pool = pool_with(changed(Install, save_held=None))
+    pool = settled_pool(policy_with_changed(Install, save_held=None))
     accidents.strike(pool.sides[CM1], accidents.gutted)
     with pytest.raises(BrokenPromise, match="cm[23]: content .* is overwritten, and kept nowhere"):
         pool.world.run_for(2_000)
@@ -193,14 +193,14 @@ def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
 @pytest.mark.full
 def test_a_long_line_that_is_saved_as_a_leftover() -> None:
     """Such a copy alarms nobody, and is deleted in time."""
-    pool = pool_with(changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
+    pool = settled_pool(policy_with_changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
     pool.world.run_for(40_000)
     accidents.strike(pool.sides[CM1], accidents.gutted)
     with pytest.raises(BrokenPromise, match="ms of writes as the leftover of a failover"):
         pool.world.run_for(2_000)
 
 
-def power_cut_of_all(pool: Pool) -> None:
+def power_cut_of_all(pool: ReplicatedPool) -> None:
     pool.faults = replace(pool.faults, unsynced=1.0)
     for machine in pool.world.machines.values():
         machine.power_off()
@@ -210,7 +210,7 @@ def power_cut_of_all(pool: Pool) -> None:
 
 
 def test_a_version_of_the_last_seconds_wins_over_a_crash_image() -> None:
-    pool = pool_with()
+    pool = settled_pool()
     before = pool.stores[CM1].content
     power_cut_of_all(pool)
     assert pool.world.counters["crash images"] == 1
@@ -220,7 +220,7 @@ def test_a_version_of_the_last_seconds_wins_over_a_crash_image() -> None:
 
 @pytest.mark.full
 def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
-    pool = pool_with()
+    pool = settled_pool()
     pool.stores[CM1].full = True
     pool.world.run_for(40_000)
     pool.stores[CM1].full = False
@@ -230,7 +230,7 @@ def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
 
 
 def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
-    pool = pool_with(changed(Snapshot, gap=BreakCause.UNWATCHED))
+    pool = settled_pool(policy_with_changed(Snapshot, gap=BreakCause.UNWATCHED))
     pool.stores[CM1].full = True
     pool.world.run_for(40_000)
     pool.stores[CM1].full = False
@@ -247,7 +247,7 @@ def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
             event = Heard(event.sender, replace(event.advert, age_ms=Millis(0)))
         return policy.step(rules, state, event, now)
 
-    pool = pool_with(replace(REAL_POLICY, step=boasts), mode=mode)
+    pool = settled_pool(replace(REAL_POLICY, step=boasts), mode=mode)
     pool.stores[CM1].full = True
     pool.world.run_for(10_000)
     pool.world.machines[CM1].power_off()
@@ -259,7 +259,7 @@ def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_ordinary_failovers_ask_and_alarm_nobody(mode: Arbitration) -> None:
     """Each member loses power as leader, and stays off for longer than REPLICATION_MAX_LAG."""
-    pool = pool_with(faults=ReplicaFaults(max_lag_ms=Millis(10_000), unsynced=1.0), mode=mode)
+    pool = settled_pool(faults=ReplicaFaults(max_lag_ms=Millis(10_000), unsynced=1.0), mode=mode)
     world = pool.world
     for _ in range(4):
         (leader,) = world.leaders()
@@ -274,7 +274,7 @@ def test_ordinary_failovers_ask_and_alarm_nobody(mode: Arbitration) -> None:
     }
 
 
-def daemon_of_had(pool: Pool, name: Name = CM1) -> Daemon:
+def daemon_of_had(pool: ReplicatedPool, name: Name = CM1) -> Daemon:
     daemon = pool.world.machines[name].daemon
     assert daemon is not None
     return daemon
@@ -282,7 +282,7 @@ def daemon_of_had(pool: Pool, name: Name = CM1) -> Daemon:
 
 def test_a_flush_that_is_confirmed_too_early() -> None:
     """The last write is nowhere else."""
-    pool = pool_with()
+    pool = settled_pool()
     pool.sides[CM1].writer.write()
     daemon = pool.daemon_of(CM1)
     assert daemon is not None
@@ -303,13 +303,13 @@ def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:
 
 
 def test_one_place_with_two_digests() -> None:
-    pool = pool_with()
+    pool = settled_pool()
     version = Version(Term(64), 1, digest_of(12345))
     with pytest.raises(BrokenPromise, match=r"takes 64\.1 with another content"):
         pool.referees.taken(CM2, Kept(Lineage(version), 12345))
 
 
-def deaf(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
+def never_installs(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
     """Never installs anything."""
     decided = policy.step(rules, state, event, now)
     kept = tuple(effect for effect in decided.effects if not isinstance(effect, Install))
@@ -319,14 +319,14 @@ def deaf(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 @pytest.mark.full
 def test_copies_that_never_follow_are_seen() -> None:
     """After healing, all copies are the leader's within the bound."""
-    pool = pool_with(replace(REAL_POLICY, step=deaf))
+    pool = settled_pool(replace(REAL_POLICY, step=never_installs))
     with pytest.raises(BrokenPromise, match="not the same everywhere"):
-        converge(pool.world)
+        wait_for_equal_copies(pool.world)
 
 
 def test_who_hangs_in_the_kernel_writes_no_more() -> None:
     """Seed 696: the lag is judged by what was written until its SIGKILL, not until it is gone."""
-    pool = pool_with()
+    pool = settled_pool()
     machine, store = pool.world.machines[CM1], pool.stores[CM1]
     store.full = True
     pool.world.run_for(2_000)
@@ -339,7 +339,7 @@ def test_who_hangs_in_the_kernel_writes_no_more() -> None:
 
 def test_a_leader_that_only_a_witness_heard() -> None:
     """It led on for a minute while the other member was cut off, and is gone when that is back."""
-    pool = pool_with(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
+    pool = settled_pool(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
     world = pool.world
     others = [name for name in world.names if name != CM2]
     world.network.cut([link for name in others for link in ((CM2, name), (name, CM2))])
@@ -356,7 +356,7 @@ def test_a_witness_knows_who_led_while_we_were_away() -> None:
     """Two members and a witness: the first was away for longer than REPLICATION_MAX_LAG, the second
     led and is lost. The first one's state is not taken for the newest, though it wrote it.
     """
-    pool = pool_with(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
+    pool = settled_pool(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
     world = pool.world
     world.machines[CM1].power_off()
     world.run_for(30_000)
@@ -373,7 +373,7 @@ def test_a_witness_knows_who_led_while_we_were_away() -> None:
 @pytest.mark.ci
 def test_an_exec_that_fails_locks_nothing() -> None:
     """Seed 97: its init is gone; what its member should install is installed."""
-    pool = pool_with()
+    pool = settled_pool()
     machine = pool.world.machines[CM1]
     machine.exec_failures = 100
     assert machine.tree is not None
@@ -386,7 +386,7 @@ def test_an_exec_that_fails_locks_nothing() -> None:
 @pytest.mark.ci
 def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
     """What is written from its beginning on is counted, though the next one is long not due."""
-    pool = pool_with(faults=ReplicaFaults(write_ms=(100, 100), snapshot_ms=(2_500, 2_500)))
+    pool = settled_pool(faults=ReplicaFaults(write_ms=(100, 100), snapshot_ms=(2_500, 2_500)))
     pool.world.run_for(37_000)
     pool.world.machines[CM1].power_off()
     pool.world.run_for(SETTLE_MS)
@@ -395,7 +395,7 @@ def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
 
 def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
     """Seed 5451: the leader's scheduler is dead, its replication daemon not yet there again."""
-    pool = pool_with()
+    pool = settled_pool()
     pool.faults = replace(pool.faults, start_ms=(1_500, 1_500))
     side = pool.sides[CM1]
     side.kill()
@@ -414,7 +414,7 @@ def test_what_the_third_brings_back_is_no_ancestor() -> None:
     """Two lose their disks while it is away, and the leader gets a term that it had before: what
     the third has of that term is kept aside there, not continued.
     """
-    pool = pool_with()
+    pool = settled_pool()
     world, machines = pool.world, pool.world.machines
     for name in (CM1, CM2):  # Then cm1 leads again, in a second term of its own.
         machines[name].power_off()

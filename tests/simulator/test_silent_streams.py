@@ -3,8 +3,8 @@
 from hadelect.core.messages import Message
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.network import TWO_LOOKS_MS, Stream
-from tests.simulator.swarm import agreed
-from tests.simulator.test_referees import settled
+from tests.simulator.swarm import has_agreement
+from tests.simulator.test_referees import settled_world
 from tests.simulator.world import World
 
 GIVEN_UP = "silent streams given up"
@@ -27,7 +27,7 @@ def lose_packet(world: World, source: str, to: str, length_ms: int) -> None:
 
 def test_a_silent_stream_is_given_up() -> None:
     """Two standbys send no probes. Their stream works again after a lease and two looks."""
-    world = settled(Arbitration.MAJORITY)
+    world = settled_world(Arbitration.MAJORITY)
     lose_packet(world, "cm2", "cm3", 60_000)
     world.run_for(LEASE_MS + TWO_LOOKS_MS - 100)
     assert world.counters[GIVEN_UP] == 0
@@ -35,12 +35,12 @@ def test_a_silent_stream_is_given_up() -> None:
     assert world.counters[GIVEN_UP] == 1
     world.machines[Name("cm1")].power_off()
     world.run_for(2 * LEASE_MS)
-    assert agreed(world)
+    assert has_agreement(world)
 
 
 def test_a_stream_that_recovers_in_time_stays() -> None:
     """A shorter stall loses no message."""
-    world = settled(Arbitration.MAJORITY)
+    world = settled_world(Arbitration.MAJORITY)
     lose_packet(world, "cm2", "cm3", LEASE_MS + TWO_LOOKS_MS - 100)
     world.run_for(4 * LEASE_MS)
     assert world.counters[GIVEN_UP] == 0

@@ -31,7 +31,7 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
     totals: Counter[str] = Counter()
     for seed in range(first, min(first + PART, SEEDS)):
         coverage.summed(totals, bad_day(seed).counters)
-    parts = everybodys(tmp_path_factory) / "covered"
+    parts = shared_directory(tmp_path_factory) / "covered"
     parts.mkdir(exist_ok=True)
     draft = parts / f"{first}.new"
     draft.write_text(json.dumps(totals))
@@ -44,7 +44,7 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
         assert not coverage.missing(totals)
 
 
-def everybodys(factory: pytest.TempPathFactory) -> Path:
+def shared_directory(factory: pytest.TempPathFactory) -> Path:
     """A directory that the processes of pytest-xdist share."""
     own = factory.getbasetemp()
     return own.parent if "PYTEST_XDIST_WORKER" in os.environ else own

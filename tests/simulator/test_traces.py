@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulator.configuring import UnknownCommand
 from tests.simulator.trace import Script, difference
+from tests.simulator.trace_settings import UnknownCommand
 
 TRACES = sorted((Path(__file__).parent.parent / "traces").glob("*.trace"))
 

@@ -31,16 +31,16 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, Name
 from tests.simulator import accidents
-from tests.simulator.configuring import UnknownCommand, configured, millis
 from tests.simulator.exemptions import Exemption
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import Mount
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 from tests.simulator.mistakes import Clone, reinstall
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
 from tests.simulator.swarm import views
 from tests.simulator.terminal import Operator
+from tests.simulator.trace_settings import UnknownCommand, configured, millis
 from tests.simulator.twin import Twin
 from tests.simulator.verdict_day import VerdictDay
 from tests.simulator.world import World, pool_of
@@ -78,7 +78,7 @@ class Script:
         COMMANDS[verb](self, words)
         return self.world.log[said:]
 
-    def machine(self, name: str) -> Machine:
+    def machine(self, name: str) -> SimulatedMachine:
         if name not in self.world.machines:
             raise UnknownCommand(f"no member {name}; there are: {', '.join(self.world.names)}")
         return self.world.machines[Name(name)]

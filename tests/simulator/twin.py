@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.events import PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
@@ -23,11 +23,13 @@ CALL_MS = 1000
 
 
 class Twin:
-    def __init__(self, original: Machine) -> None:
+    def __init__(self, original: SimulatedMachine) -> None:
         world = self.world = original.world
         self.name = original.name
         self.original = original
-        self.machine = Machine(world, replace(original.rules, machine=f"{original.rules.machine}b"))
+        self.machine = SimulatedMachine(
+            world, replace(original.rules, machine=f"{original.rules.machine}b")
+        )
         self._side: list[Name] | None = None  # In a split: the members that reach only the twin.
         world.network.twin = self
         world.counters[TWINS] += 1
@@ -43,7 +45,7 @@ class Twin:
             daemons = [one for one in daemons if one.machine is self.original]
         return self.world.dice.choice(daemons) if daemons else None
 
-    def _in_reach(self, peer: Name) -> list[Machine]:
+    def _in_reach(self, peer: Name) -> list[SimulatedMachine]:
         if self._side is None:
             return [self.original, self.machine]
         return [self.machine if peer in self._side else self.original]

@@ -27,9 +27,9 @@ from hadelect.pb.control_pb2 import StatusReply
 from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.contents import NOTHING, Content
-from tests.simulator.drawing import TIMINGS, draw_harmless, with_actions, with_timings
 from tests.simulator.exemptions import Exemption, excuse
 from tests.simulator.faults import EVENTS, Faults
+from tests.simulator.random_settings import TIMINGS, draw_harmless, with_actions, with_timings
 from tests.simulator.replica_chaos import ReplicaChaos
 from tests.simulator.replica_faults import REPLICA_EVENTS, ReplicaFaults, draw_replica_faults
 from tests.simulator.terminal import status_on

@@ -21,13 +21,13 @@ from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import FileServer
-from tests.simulator.machine import Machine
+from tests.simulator.machine import SimulatedMachine
 from tests.simulator.network import Link, Network
 from tests.simulator.referees import Referees
 from tests.simulator.replica_policy import REAL_POLICY, Policy
 
 if TYPE_CHECKING:
-    from tests.simulator.replication import Pool
+    from tests.simulator.replication import ReplicatedPool
 
 
 @frozen_struct
@@ -77,10 +77,10 @@ class World:
         self._count = 0
         self.names = tuple(each.me for each in rules)
         self.referees = Referees(self, rules)
-        self.machines = {each.me: Machine(self, each) for each in rules}
+        self.machines = {each.me: SimulatedMachine(self, each) for each in rules}
         self.network = Network(self)
         self.files = FileServer(self)
-        self.replicas: Pool | None = None  # What `replication.replicate` adds.
+        self.replicas: ReplicatedPool | None = None  # What `replication.replicate` adds.
 
     def at(self, when: int, work: Callable[..., None], *args: Any) -> None:
         self._count += 1

@@ -5,7 +5,7 @@ from hadelect.core.vocabulary import TERM_STRIDE, Arbitration, Name
 from tests.simulator.faults import Faults
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
-from tests.simulator.swarm import converge
+from tests.simulator.swarm import wait_for_equal_copies
 from tests.simulator.world import World, pool_of
 
 CM1, CM2, CM3 = Name("cm1"), Name("cm2"), Name("cm3")
@@ -48,7 +48,7 @@ def test_a_newcomer_does_not_get_the_seat_of_a_leader_beyond_a_split() -> None:
     world.run_for(STEP_MS)
     (leader,) = world.leaders()
     set_members(world, leader, CM1, CM2, CM3)
-    converge(world)
+    wait_for_equal_copies(world)
     assert any(
         pool.referees.contents.contains(it, beyond) for it in pool.stores[CM1].catalog.asides
     )

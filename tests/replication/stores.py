@@ -54,7 +54,7 @@ class Member:
         return lambda digest: continued(self.store.held, Term(term), digest, self.store.number)
 
 
-def tree(path: Path) -> dict[bytes, tuple[object, ...]]:
+def read_tree(path: Path) -> dict[bytes, tuple[object, ...]]:
     """All replicated properties of its files."""
     found: dict[bytes, tuple[object, ...]] = {}
     if not os.path.lexists(path):
@@ -76,8 +76,10 @@ def tree(path: Path) -> dict[bytes, tuple[object, ...]]:
     return found
 
 
-def same(one: Member, other: Member) -> bool:
-    return tree(one.queue) == tree(other.queue) and tree(one.spool) == tree(other.spool)
+def have_same_files(one: Member, other: Member) -> bool:
+    return read_tree(one.queue) == read_tree(other.queue) and read_tree(one.spool) == read_tree(
+        other.spool
+    )
 
 
 def send(source: Member, target: Member, lineage: Lineage | None = None) -> int:
@@ -106,7 +108,7 @@ def replicate(source: Member, target: Member) -> int:
     return sent
 
 
-def follow(source: Member, target: Member) -> None:
+def snap_and_replicate(source: Member, target: Member) -> None:
     """Take a version and install it; then the target's shadow has it, too."""
     source.snap()
     replicate(source, target)
@@ -114,7 +116,7 @@ def follow(source: Member, target: Member) -> None:
         pass
 
 
-def compare(member: Member, *, is_written: bool) -> bool:
+def run_comparison(member: Member, *, is_written: bool) -> bool:
     """The periodic comparison; return whether it has reported a live file."""
     member.store.begin_comparison(is_written=is_written)
     has_found = False
@@ -137,19 +139,19 @@ def replace_files(
 
 
 def files_of(member: Member) -> list[dict[bytes, tuple[object, ...]]]:
-    return [tree(member.queue), tree(member.spool)]
+    return [read_tree(member.queue), read_tree(member.spool)]
 
 
 def saved_files(member: Member, name: str) -> list[dict[bytes, tuple[object, ...]]]:
     path = member.store.saved_copy(name).path
-    return [tree(path / "0.job_queue"), tree(path / "1.spool")]
+    return [read_tree(path / "0.job_queue"), read_tree(path / "1.spool")]
 
 
 def concerns(member: Member) -> dict[str, str]:
     return {copy.name: copy.concern.value for copy in member.store.saved_copies()}
 
 
-def fill(member: Member) -> None:
+def write_sample_state(member: Member) -> None:
     member.queue.write_bytes(random.Random(1).randbytes(5 * BLOCK + 77))
     member.spool.mkdir()
     (member.spool / "deep" / "er").mkdir(parents=True)

@@ -69,7 +69,7 @@ class Parcel:
 
 
 @frozen_struct
-class Machine:
+class SmallMember:
     """One member: its daemon (None: none runs), its disk (None: a new one), its tree (NO_TERM:
     none).
     """
@@ -84,14 +84,14 @@ class Machine:
 @frozen_struct
 class Node:
     now: Millis
-    members: tuple[Machine, ...]
+    members: tuple[SmallMember, ...]
     flying: tuple[Parcel, ...] = ()
     crashes: int = 0
     wipes: int = 0
     orders: int = 0  # Changes of the agreed configuration that an operator has begun.
 
 
-class Small:
+class SmallPool:
     def __init__(self, rules: tuple[Rules, ...], core: Core) -> None:
         self.rules = rules
         self.core = core
@@ -132,7 +132,7 @@ class Small:
     def crash(self, node: Node, place: int) -> Node:
         """The daemon is killed; its tree dies; nobody hears a notice. What it had sent arrives."""
         was = node.members[place]
-        dead = Machine(None, was.record, secret=was.secret + 1)
+        dead = SmallMember(None, was.record, secret=was.secret + 1)
         name = self.rules[place].me
         flying = tuple(parcel for parcel in node.flying if parcel.to != name)
         members = _put(node.members, place, dead)
@@ -164,7 +164,7 @@ class Small:
                 ended = ControlleeChanged(
                     member.tree, ControlleeState.STOPPED, because="its deadline passed"
                 )
-                over = Machine(member.state, member.record, secret=member.secret)
+                over = SmallMember(member.state, member.record, secret=member.secret)
                 node = replace(node, members=_put(node.members, place, over))
                 node = self._feed(node, place, ended)
         return node
@@ -175,11 +175,11 @@ class Small:
         return life.node(node)
 
 
-def start(small: Small) -> Node:
-    return Node(Millis(0), tuple(Machine() for _ in small.rules))
+def start(small: SmallPool) -> Node:
+    return Node(Millis(0), tuple(SmallMember() for _ in small.rules))
 
 
-def _put(members: tuple[Machine, ...], place: int, one: Machine) -> tuple[Machine, ...]:
+def _put(members: tuple[SmallMember, ...], place: int, one: SmallMember) -> tuple[SmallMember, ...]:
     return (*members[:place], one, *members[place + 1 :])
 
 
@@ -193,7 +193,7 @@ def _secret(name: Name, serial: int) -> tuple[str, str]:
 class _Life:
     """The EffectHandler for one step of one member, with all that answers within it."""
 
-    def __init__(self, small: Small, node: Node, place: int) -> None:
+    def __init__(self, small: SmallPool, node: Node, place: int) -> None:
         was = node.members[place]
         self._small = small
         self._rules = small.rules[place]
@@ -206,7 +206,7 @@ class _Life:
         self._waiting: list[Event] = []
 
     def node(self, before: Node) -> Node:
-        machine = Machine(self._state, self._record, self._tree, self._deadline, self._secret)
+        machine = SmallMember(self._state, self._record, self._tree, self._deadline, self._secret)
         members = _put(before.members, self._place, machine)
         # In whatever order they were sent: one state. A hash serves, as nobody sees this order.
         flying = tuple(sorted(self._flying, key=hash))

@@ -22,7 +22,7 @@ Pair = tuple[Name, Name]
 NEVER = -(10**9)
 
 
-class Since:
+class EndTimes:
     """Pair -> when something that kept it from talking was over; None = it is not."""
 
     def __init__(self) -> None:
@@ -43,11 +43,11 @@ class Since:
             self._over[pair] = now
 
 
-class Partings:
+class Partitions:
     def __init__(self, world: "World") -> None:
         self._world = world
-        self._apart = Since()
-        self._ungreeted = Since()
+        self._apart = EndTimes()
+        self._ungreeted = EndTimes()
 
     def note(self) -> None:
         """Links were cut or healed, processes came, went, were stopped or continued, or met."""

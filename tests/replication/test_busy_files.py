@@ -20,7 +20,13 @@ from hadelect.replication.files.file_tree import EntryPath
 from hadelect.replication.store import shadow
 from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
-from tests.replication.machines import Member, fill, replicate, same, tree
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    write_sample_state,
+)
 from tests.waiting import async_wait_until
 
 # Logs, then a file that is written over: at every instant `first` is at most one line ahead.
@@ -60,7 +66,7 @@ def source(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     """Treat the state as too large for a full scan."""
     monkeypatch.setattr(watches, "FEW", 0)
     member = Member(place / "source")
-    fill(member)
+    write_sample_state(member)
     member.snap()
     yield member
     member.store.close()
@@ -128,7 +134,7 @@ def test_a_busy_spool(source: Member, place: Path) -> None:
     source.snap()
     if source.store.held != target.store.held:
         replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 
@@ -139,13 +145,13 @@ def test_only_what_was_written_is_looked_at(
     (source.spool / "deep" / "new" / "er").mkdir(parents=True)
     (source.spool / "deep" / "new" / "er" / "file").write_bytes(b"1")
     source.snap()
-    whole = tree(source.path / ".spool.hadelect")
-    assert whole == tree(source.spool)
+    whole = read_tree(source.path / ".spool.hadelect")
+    assert whole == read_tree(source.spool)
     (source.spool / "deep" / "new").rename(source.spool / "moved")
     (source.spool / "moved" / "er" / "file").write_bytes(b"2")
     (source.spool / "moved" / "er").chmod(0o700)
     source.snap()
-    assert tree(source.path / ".spool.hadelect") == tree(source.spool)
+    assert read_tree(source.path / ".spool.hadelect") == read_tree(source.spool)
     (source.spool / "moved" / "er" / "file").write_bytes(b"3")
     (source.spool / "deep").rename(source.path / "away")
     (source.spool / "deep").mkdir()
@@ -158,7 +164,7 @@ def test_only_what_was_written_is_looked_at(
     source.snap()
     (source.spool / "deep" / "file").write_bytes(b"5")
     source.snap()
-    assert tree(source.path / ".spool.hadelect") == tree(source.spool)
+    assert read_tree(source.path / ".spool.hadelect") == read_tree(source.spool)
     assert not source.store.look(exact=True).dirty
 
 
@@ -184,7 +190,7 @@ def test_what_inotify_cannot_tell(source: Member, monkeypatch: pytest.MonkeyPatc
     assert (source.path / ".spool.hadelect" / "blind" / "again").exists()
 
 
-def follow(source: Member, target: Member, versions: int) -> None:
+def replicate_versions(source: Member, target: Member, versions: int) -> None:
     """Each with another content of `new`; the second copy has caught up with the last one."""
     for number in range(versions):
         (source.spool / "new").write_bytes(b"%d" % number)
@@ -202,7 +208,7 @@ def test_a_write_to_a_large_copy_is_noticed(
     """A foreign write to the shadow, or to a future shadow, never goes live."""
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
-    follow(source, target, versions)
+    replicate_versions(source, target, versions)
     for spool in (target.path / ".spool.hadelect", target.spool):
         (spool / "deep" / "strange").mkdir()
         (spool / "deep" / "strange" / "file").write_bytes(b"strange")
@@ -212,14 +218,14 @@ def test_a_write_to_a_large_copy_is_noticed(
         (source.spool / "last").write_bytes(b"%d" % number)
         source.snap()
         replicate(source, target)
-        assert same(source, target)
+        assert have_same_files(source, target)
     shutil.rmtree(target.path / ".spool.hadelect")
     (target.path / ".spool.hadelect").mkdir()
     (target.path / ".spool.hadelect" / "strange").write_bytes(b"under the same inode, perhaps")
     (source.spool / "last").write_bytes(b"all")
     source.snap()
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 
@@ -230,7 +236,7 @@ def test_a_write_through_a_hard_link_is_noticed(
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
-    follow(source, target, 4)
+    replicate_versions(source, target, 4)
     (place / "other name").hardlink_to(target.path / ".spool.hadelect" / "new")
     assert not target.store.catch_up()
     target.store._parts.watches.since_survey()  # inotify reported the link itself.
@@ -240,7 +246,7 @@ def test_a_write_through_a_hard_link_is_noticed(
     (source.spool / "last").write_bytes(b"all")
     source.snap()
     replicate(source, target)
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 
@@ -269,7 +275,7 @@ def test_a_large_copy_is_not_looked_at_all_over(
             pass
     assert b"new" in looked
     assert set(looked) <= {b"", b"new"}
-    assert same(source, target)
+    assert have_same_files(source, target)
     target.store.close()
 
 

@@ -8,10 +8,10 @@ from tests.seeds import few_first
 from tests.simulator.trace import Script
 
 SEEDS = 120
-ANEW = {"arbitration": ("none", "majority"), "controllee": ("NEGOTIATOR", "SCHEDD")}
+SETTINGS = {"arbitration": ("none", "majority"), "controllee": ("NEGOTIATOR", "SCHEDD")}
 
 
-def bad_day(seed: int) -> str:
+def find_overlap(seed: int) -> str:
     """No link is cut and nobody is frozen: nothing excuses two schedulers. What was said if so."""
     dice = random.Random(seed)
     size = dice.randint(2, 5)
@@ -21,12 +21,12 @@ def bad_day(seed: int) -> str:
         for line in lines:
             script.obey(line)
 
-    obey(f"pool {size} {dice.choice(ANEW['arbitration'])}", f"run {dice.randint(3000, 8000)}ms")
+    obey(f"pool {size} {dice.choice(SETTINGS['arbitration'])}", f"run {dice.randint(3000, 8000)}ms")
     script.world.referees.majority = False  # They count overlaps, whatever a member believes.
     for _ in range(dice.randint(5, 25)):
         name = f"cm{dice.randint(1, size)}"
-        what = dice.choice(list(ANEW))
-        configure = f"configure {name} {what}={dice.choice(ANEW[what])}"
+        what = dice.choice(list(SETTINGS))
+        configure = f"configure {name} {what}={dice.choice(SETTINGS[what])}"
         pause = f"run {dice.choice((300, 1500, 20_000))}ms"
         match dice.choice(("restart", "restart", "crash", "power")):
             case "restart":
@@ -45,5 +45,5 @@ def bad_day(seed: int) -> str:
 @pytest.mark.parametrize("seed", few_first(range(SEEDS), 8))
 def test_never_two_while_a_pool_is_configured_anew(seed: int) -> None:
     """In one partition there is one scheduler at most, whatever its members are told."""
-    told = bad_day(seed)
+    told = find_overlap(seed)
     assert not told, told

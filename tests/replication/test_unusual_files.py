@@ -29,7 +29,7 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.watching import watches
 from tests import needs
-from tests.replication.machines import Member, replicate, same, tree
+from tests.replication.stores import Member, have_same_files, read_tree, replicate
 from tests.seeds import few_first
 
 Pair = tuple[Member, Member]
@@ -174,7 +174,7 @@ def test_a_catalog_with_entries_in_no_directory_heals(pair: Pair) -> None:
         replicate(leader, standby)
     assert leader.store.look().dirty
     copy(leader, standby)
-    assert same(leader, standby)
+    assert have_same_files(leader, standby)
     assert standby.store.held == leader.store.held
     assert not leader.store.look().dirty
 
@@ -223,7 +223,7 @@ def test_a_very_deep_tree(pair: Pair) -> None:
         copy(leader, standby)
         standby.queue.write_bytes(b"2")
         copy(standby, leader, 2)
-    assert same(leader, standby)
+    assert have_same_files(leader, standby)
 
 
 def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -258,10 +258,10 @@ def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
             make(directory / f"{number}", kind)
             directory.chmod(mode)
             copy(leader, standby)
-            assert same(leader, standby)
+            assert have_same_files(leader, standby)
         remove(directory)
         copy(leader, standby)
-        assert same(leader, standby)
+        assert have_same_files(leader, standby)
 
 
 @needs.OTHER_USERS.mark
@@ -314,7 +314,7 @@ def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked
             assert leader.store.warnings[0].startswith(f"{leader.spool / locked} is not replicated")
         (leader.spool / locked).chmod(0o700)
         copy(leader, standby)
-    assert same(leader, standby)
+    assert have_same_files(leader, standby)
     assert not leader.store.warnings
 
 
@@ -344,7 +344,7 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
             while standby.store.catch_up():
                 pass
             assert not standby.store.look().dirty
-        assert same(leader, standby)
+        assert have_same_files(leader, standby)
 
 
 # --- Sizes ---
@@ -457,7 +457,7 @@ def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, s
             make_readable(leader.spool)
         with without_privileges():
             copy(leader, standby, term)
-        assert tree(standby.queue) == tree(leader.queue)
+        assert read_tree(standby.queue) == read_tree(leader.queue)
         is_named = any("is not replicated" in text for text in leader.store.warnings)
         assert not (is_readable and is_named)
         assert is_named or replicated(standby.spool) == replicated(leader.spool)

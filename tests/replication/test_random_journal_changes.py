@@ -27,7 +27,7 @@ from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
 from tests import needs
 from tests.replication.journal_writer import NAME, Writer, edit
-from tests.replication.machines import Member, replicate, same
+from tests.replication.stores import Member, have_same_files, replicate
 
 LENGTHS = st.sampled_from([1, 100, BLOCK - 1, BLOCK, 2 * BLOCK + 1, 6 * BLOCK])
 PLACES = st.sampled_from([0.0, 0.3, 0.5, 0.7, 0.9, 1.0])  # As a share of the file's length.
@@ -135,7 +135,7 @@ class Journals(RuleBasedStateMachine):
         wrong = differences(self.writer.path, self.standby.spool / NAME)
         assert wrong <= self.hidden
         if not wrong:
-            assert same(self.leader, self.standby)
+            assert have_same_files(self.leader, self.standby)
             assert not self.owes_warning or "changed in place" in str(self.leader.store.warnings)
         self.owes_warning = bool(wrong)
 

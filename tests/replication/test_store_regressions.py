@@ -19,9 +19,11 @@ from hadelect.replication.store import shadow, store_parts
 from hadelect.replication.store.shadow import Shadow
 from hadelect.replication.store.version_store import Options, Store
 from tests import needs
-from tests.replication.machines import Member, replicate, same, tree
+from tests.replication.stores import Member, have_same_files, read_tree, replicate
 
-PROVEN = 0.03  # Seconds after which the time of a file proves that nobody wrote to it since.
+NOT_RECENT_SECONDS = (
+    0.03  # Seconds after which the time of a file proves that nobody wrote to it since.
+)
 
 
 @pytest.fixture
@@ -34,7 +36,7 @@ def pair(place: Path) -> Iterator[tuple[Member, Member]]:
         member.store.close()
 
 
-def caught_up(member: Member) -> None:
+def finish_catch_up(member: Member) -> None:
     while member.store.catch_up():
         pass
 
@@ -53,7 +55,7 @@ def test_what_a_broken_off_transfer_wrote_over(
         leader.queue.write_bytes(old)
         leader.snap()
         replicate(leader, standby)
-        caught_up(standby)
+        finish_catch_up(standby)
     leader.queue.write_bytes(b"B" * BLOCK + old[BLOCK:])
     lineage, base = leader.snap(), standby.store.held
     assert lineage
@@ -87,16 +89,16 @@ def test_a_former_leaders_files_are_no_copy(
     former.queue.write_bytes(b"q" * 12 * BLOCK)
     with data.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[0:1] = mapped[BLOCK : BLOCK + 1] = b"p"
-        time.sleep(PROVEN)
+        time.sleep(NOT_RECENT_SECONDS)
         former.snap()
         replicate(former, leader)
-        caught_up(leader)
+        finish_catch_up(leader)
         mapped[BLOCK : BLOCK + 5] = b"wrong"
     for number in range(3):
         (leader.spool / "x").write_bytes(b"%d" % number)
         leader.store.snapshot(leader.lineage_of(2))
         replicate(leader, former)
-        assert same(leader, former)
+        assert have_same_files(leader, former)
 
 
 @pytest.mark.ci
@@ -109,7 +111,7 @@ def test_a_former_leader_catches_up_in_pieces(
     former.queue.write_bytes(os.urandom(12 * BLOCK))
     for number in range(100):
         (former.spool / f"{number}").write_bytes(b"%d" % number)
-    time.sleep(PROVEN)
+    time.sleep(NOT_RECENT_SECONDS)
     former.snap()
     replicate(former, leader)
     (leader.spool / "7").write_bytes(b"new")
@@ -128,7 +130,7 @@ def test_a_former_leader_catches_up_in_pieces(
         pieces += 1
     assert pieces >= 112
     assert touched == [b"7"]
-    assert tree(former.path / ".spool.hadelect") == tree(former.spool)
+    assert read_tree(former.path / ".spool.hadelect") == read_tree(former.spool)
 
 
 @pytest.mark.parametrize("more", [False, True])
@@ -160,7 +162,7 @@ def test_a_write_that_ends_after_the_look_is_taken(
     leader, _ = pair
     data = leader.spool / "data"
     data.write_bytes(b"half")
-    time.sleep(PROVEN)
+    time.sleep(NOT_RECENT_SECONDS)
     leader.snap()
     leader.snap()  # From here on it is watched.
     before = signature(data.stat())
@@ -179,7 +181,7 @@ def test_a_clone_under_a_writer_is_not_believed(
     leader, _ = pair
     content = b"0" * 5 * RUN * BLOCK  # Too large to be kept while it is read.
     leader.queue.write_bytes(content)
-    time.sleep(PROVEN)
+    time.sleep(NOT_RECENT_SECONDS)
 
     def clone(source: int, target: int, at: int, length: int) -> bool:
         """Imitate a file system with reflinks."""
@@ -252,8 +254,8 @@ def _as_nobody(home: Path) -> None:
         new.rename(leader.spool / "key")
         leader.snap()
         replicate(leader, standby)
-        caught_up(standby)
-        assert same(leader, standby), home
+        finish_catch_up(standby)
+        assert have_same_files(leader, standby), home
     disk.remove_tree(os.open("/dev/shm", os.O_RDONLY), os.fsencode(place.name))
 
 
@@ -282,7 +284,7 @@ def test_holes_stay_holes(pair: tuple[Member, Member]) -> None:
         file.write(b"x")
     leader.snap()
     assert replicate(leader, standby) == BLOCK
-    assert same(leader, standby)
+    assert have_same_files(leader, standby)
     for copy in (standby.spool, leader.path / ".spool.hadelect"):
         assert (copy / "sparse").stat().st_blocks * 512 <= 1 << 20
 

@@ -30,7 +30,7 @@ def read(directory: Path) -> tuple[Note, list[str]]:
         note_file.close()
 
 
-def shifted(directory: Path, length_ms: int) -> None:
+def backdate_note(directory: Path, length_ms: int) -> None:
     """The note was written so long ago, before the last boot."""
     said = json.loads((directory / NOTE_FILE).read_text())
     (directory / NOTE_FILE).write_text(
@@ -40,7 +40,7 @@ def shifted(directory: Path, length_ms: int) -> None:
 
 def test_a_note_ages_while_nobody_runs(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65))))
-    shifted(tmp_path, 3_600_000)
+    backdate_note(tmp_path, 3_600_000)
     note, troubles = read(tmp_path)
     assert (note.known, note.highest_foreign, troubles) == (KNOWN, 65, [])
     assert note.age_ms >= 3_600_500
@@ -48,7 +48,7 @@ def test_a_note_ages_while_nobody_runs(tmp_path: Path) -> None:
 
 def test_where_time_went_backwards_nobody_knows(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65))))
-    shifted(tmp_path, -60_000)
+    backdate_note(tmp_path, -60_000)
     assert read(tmp_path)[0].age_ms == UNKNOWN_MS
 
 
@@ -119,12 +119,12 @@ def test_a_note_keeps_what_is_known_of_planned_stops(tmp_path: Path) -> None:
 def test_the_lag_record_ages_with_the_note(tmp_path: Path) -> None:
     """What was never confirmed stays so. Where time went backwards, there is no record."""
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65), LAG, END)))
-    shifted(tmp_path, 3_600_000)
+    backdate_note(tmp_path, 3_600_000)
     note, troubles = read(tmp_path)
     assert note.lag is not None
     assert note.lag.confirmed.at == -note.age_ms <= -3_600_500
     assert (replace(note.lag, confirmed=LAG.confirmed), note.lag_of, troubles) == (LAG, END, [])
-    shifted(tmp_path, -60_000)
+    backdate_note(tmp_path, -60_000)
     assert read(tmp_path)[0].lag is None
 
 

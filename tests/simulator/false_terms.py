@@ -27,7 +27,7 @@ class Liar:
         return Core(step=self._step, replicates=0)
 
     def _step(self, rules: Rules, state: State, event: Event, now: Millis) -> Decision:
-        if isinstance(event, Received) and not legible(rules, event):
+        if isinstance(event, Received) and not is_decodable(rules, event):
             return Decision(replace(state, now=now))
         decided = member.step(rules, state, event, now)
         if rules.me != self.name:
@@ -43,7 +43,7 @@ class Liar:
         return Send(effect.to, replace(said, peer_state=self.lie(said.peer_state)))
 
 
-def legible(rules: Rules, received: Received) -> bool:
+def is_decodable(rules: Rules, received: Received) -> bool:
     """Whether the decoder takes it, and as what was said. The lock's words pass no network."""
     if received.sender == LOCK:
         return True
@@ -56,12 +56,12 @@ def legible(rules: Rules, received: Received) -> bool:
     return True
 
 
-def knows(term: int) -> Callable[[PeerState], PeerState]:
+def claims_term(term: int) -> Callable[[PeerState], PeerState]:
     """The same nonsense every time."""
     return lambda said: replace(said, known_term=Term(term))
 
 
-def raves(dice: Random, others: tuple[Name, ...]) -> Callable[[PeerState], PeerState]:
+def claims_random_terms(dice: Random, others: tuple[Name, ...]) -> Callable[[PeerState], PeerState]:
     """Another nonsense every time, now and then of one that it hears lead, too."""
 
     def rave(said: PeerState) -> PeerState:

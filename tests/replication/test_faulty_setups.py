@@ -19,12 +19,20 @@ from hadelect.replication.network.shared_files import SHARED_FILE
 from hadelect.replication.network.wire import Account, Greeting
 from tests import needs
 from tests.mounting import bound
-from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running
-from tests.replication.machines import Member, fill, replicate, send
+from tests.replication.daemons import (
+    RunningDaemon,
+    ScriptedHad,
+    addresses,
+    config,
+    is_connected_to_all,
+    pool,
+    running,
+)
+from tests.replication.stores import Member, replicate, send, write_sample_state
 from tests.waiting import async_wait_until
 
 
-def warnings(one: Running) -> str:
+def warnings(one: RunningDaemon) -> str:
     return "\n".join(text for warned in one.state.warned for text in warned.texts)
 
 
@@ -46,9 +54,13 @@ async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: st
     """Both policies learn it before the peer is up, and the standby's store receives nothing."""
     (tmp_path / "link").symlink_to(".")
     first, second = map(with_root, pair(tmp_path), (tmp_path / ours, tmp_path / theirs))
-    async with running(first) as leader, running(second) as standby, Had(leader.daemon) as had:
+    async with (
+        running(first) as leader,
+        running(second) as standby,
+        ScriptedHad(leader.daemon) as had,
+    ):
         (leader.root / "job").write_text("1")
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(lambda: standby.state.failures)
         for one, other in ((leader, Name(second.me.name)), (standby, Name(first.me.name))):
             assert one.state.setup[:2] == (SharesFiles((other,)), PeerUp(other))
@@ -65,7 +77,9 @@ async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None
     with bound(tmp_path / "s/a", tmp_path / "mnt"):
         first, second = map(with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"))
         async with running(first) as outer, running(second) as inner:
-            await async_wait_until(lambda: joined(outer) and joined(inner))
+            await async_wait_until(
+                lambda: is_connected_to_all(outer) and is_connected_to_all(inner)
+            )
             assert "uses, too" in warnings(outer)
             assert "uses, too" in warnings(inner)
 
@@ -90,7 +104,7 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
         await one.daemon.setup.compare_files(peer, b"", None)  # An earlier release proves nothing.
         assert "uses, too" in warnings(one)
         async with running(replace(apart, state_dir=tmp_path)):
-            await async_wait_until(lambda: joined(one))
+            await async_wait_until(lambda: is_connected_to_all(one))
             assert one.state.setup[1:3] == (SharesFiles(()), PeerUp(peer))
             assert not warnings(one)
 
@@ -99,9 +113,9 @@ async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
     """The standby keeps its version and the mounted files. The warning goes with the mount."""
     (tmp_path / "server").mkdir()
     (tmp_path / "server/log").write_text("precious")
-    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "mnt").mkdir()
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(lambda: standby.store.held)
         with bound(tmp_path / "server", standby.root / "mnt"):
             (leader.root / "job").write_text("1")
@@ -117,11 +131,11 @@ async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
 async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path: Path) -> None:
     """There a version would overwrite the mounted files."""
     (tmp_path / "server").mkdir()
-    async with pool(tmp_path) as (leader, standby), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "mnt").mkdir()
         (leader.root / "job").write_text("1")
         with bound(tmp_path / "server", leader.root / "mnt"):
-            await had.leads(7)
+            await had.report_leading(7)
             await async_wait_until(lambda: standby.store.held)
         with bound(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
             (leader.root / "mnt/new").write_text("2")
@@ -134,7 +148,7 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
 def test_an_unsafe_setup_stops_all_that_replaces_the_live_files(tmp_path: Path) -> None:
     """Also a version that was received before. A new leader can still mark its version."""
     source, target = Member(tmp_path / "a"), Member(tmp_path / "b")
-    fill(source)
+    write_sample_state(source)
     source.snap()
     replicate(source, target)
     store, held = target.store, target.store.held
@@ -159,11 +173,11 @@ async def test_an_account_with_another_number(tmp_path: Path) -> None:
         name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
     except KeyError:
         needs.excuse("a user who has a name")
-    async with pool(tmp_path) as (one, other), Had(other.daemon) as had:
+    async with pool(tmp_path) as (one, other), ScriptedHad(other.daemon) as had:
         setup, peer = one.daemon.setup, other.daemon.driver.rules.me
         real = Account(name, uid, is_group=False)
         await async_wait_until(lambda: real in other.daemon.setup.accounts)
-        await had.leads(7)  # Now it sends an advert, and its accounts with it.
+        await had.report_leading(7)  # Now it sends an advert, and its accounts with it.
         await async_wait_until(lambda: real in setup._peer_accounts.get(peer, ()))
         setup.heard_accounts(peer, (replace(real, number=61001), replace(real, name="not here")))
         await async_wait_until(lambda: warnings(one))
@@ -220,10 +234,10 @@ async def test_a_link_out_of_the_state_degrades_nothing(
     monkeypatch.setattr(setup_watch, "LINK_SECONDS", 0.01)
     monkeypatch.setattr(setup_watch, "LINK_PAUSE_FACTOR", 0)
     alone = config(addresses(1), 0, addresses(1), tmp_path)
-    async with running(alone, policy) as one, Had(one.daemon) as had:
+    async with running(alone, policy) as one, ScriptedHad(one.daemon) as had:
         (one.root / "jobs").symlink_to(tmp_path)
-        await had.leads(64)
-        told = await had.hears(lambda word: "jobs -> " in word.replica.link_warning)
+        await had.report_leading(64)
+        told = await had.wait_for_message(lambda word: "jobs -> " in word.replica.link_warning)
         assert not told.replica.warnings
         assert not told.replica.hindrance
         (one.root / "jobs").unlink()

@@ -16,7 +16,13 @@ from hadelect.replication.files.disk import EmptyStateError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
 from tests import needs
-from tests.replication.machines import Member, fill, replicate, same, tree
+from tests.replication.stores import (
+    Member,
+    have_same_files,
+    read_tree,
+    replicate,
+    write_sample_state,
+)
 
 pytestmark = pytest.mark.full
 
@@ -31,7 +37,7 @@ class Trees(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.home = Path(tempfile.mkdtemp(dir=MEMORY))
-        self.leader, self.backup = Member(self.home / "one"), Member(self.home / "two")
+        self.leader, self.standby = Member(self.home / "one"), Member(self.home / "two")
         self.term, self.turn, self.few = 1, 0, watches.FEW
         self.kept: dict[str, tuple[Lineage, object]] = {}
 
@@ -40,13 +46,13 @@ class Trees(RuleBasedStateMachine):
         """`few`: too large to be looked at all over with every version, or not."""
         self.few = watches.FEW
         watches.FEW = few
-        fill(self.leader)
+        write_sample_state(self.leader)
         self.snap()
 
     def teardown(self) -> None:
         watches.FEW = self.few
         self.leader.store.close()
-        self.backup.store.close()
+        self.standby.store.close()
         shutil.rmtree(self.home)
 
     # --- What a scheduler does ---
@@ -131,36 +137,36 @@ class Trees(RuleBasedStateMachine):
     @rule()
     def copy(self) -> None:
         self.snap()
-        if self.leader.store.held != self.backup.store.held:
-            replicate(self.leader, self.backup)
-        assert same(self.leader, self.backup)
-        assert not self.backup.store.look(exact=True).dirty
+        if self.leader.store.held != self.standby.store.held:
+            replicate(self.leader, self.standby)
+        assert have_same_files(self.leader, self.standby)
+        assert not self.standby.store.look(exact=True).dirty
 
     @rule(name=NAMES)
     def touch_the_copy(self, name: bytes) -> None:
         """A foreign write to the shadow."""
-        path = self.backup.path / ".spool.hadelect" / os.fsdecode(name)
+        path = self.standby.path / ".spool.hadelect" / os.fsdecode(name)
         if path.is_file() and not path.is_symlink():
             path.write_bytes(b"strange")
 
     @rule(pieces=st.integers(1, 9))
     def catch_up(self, pieces: int) -> None:
         for _ in range(pieces):
-            self.backup.store.catch_up(0)
+            self.standby.store.catch_up(0)
 
     @rule()
     def restart(self) -> None:
         self.leader.reopen()
-        self.backup.reopen()
+        self.standby.reopen()
 
-    @precondition(lambda self: self.backup.store.held is not None)
+    @precondition(lambda self: self.standby.store.held is not None)
     @rule()
     def promote(self) -> None:
         self.copy()
-        self.leader, self.backup = self.backup, self.leader
+        self.leader, self.standby = self.standby, self.leader
         self.term += 1
         self.leader.store.mark(self.leader.lineage_of(self.term))
-        all_of_it(self.leader)
+        finish_catch_up(self.leader)
 
     @rule(back=st.integers(0, 2))
     def restore(self, back: int) -> None:
@@ -173,18 +179,18 @@ class Trees(RuleBasedStateMachine):
             return
         lineage = self.leader.store.restore(old.version, self.leader.lineage_of(self.term))
         assert contents(self.leader) == known[1]
-        all_of_it(self.leader)
+        finish_catch_up(self.leader)
         self.kept[str(lineage.version)] = lineage, contents(self.leader)
 
 
-def all_of_it(member: Member) -> None:
+def finish_catch_up(member: Member) -> None:
     """As the daemon does when it is idle."""
     while member.store.catch_up():
         pass
 
 
 def contents(member: Member) -> object:
-    return tree(member.queue), tree(member.spool)
+    return read_tree(member.queue), read_tree(member.spool)
 
 
 def remove(path: Path) -> None:

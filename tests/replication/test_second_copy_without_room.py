@@ -11,19 +11,19 @@ from hadelect.core.replication.room import LARGE_BYTES, MIB, Amount
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
 from tests import needs
-from tests.replication.machines import (
+from tests.replication.stores import (
     ALARM,
     Member,
     concerns,
-    follow,
+    have_same_files,
+    read_tree,
     replace_files,
     replicate,
-    same,
-    tree,
+    snap_and_replicate,
 )
-from tests.replication.test_job_files import running, with_slurm
-from tests.replication.test_room import leave_free, names
-from tests.replication.test_small_disks import in_a_namespace, mount
+from tests.replication.test_job_files import scheduler_lock, with_slurm
+from tests.replication.test_room import leave_free, version_names
+from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
 pytestmark = needs.NAMESPACES.mark
 INODES = 3000
@@ -53,23 +53,25 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
     def story():
         leader, standby = with_few_inodes(place), Member(place / "standby")
         with with_slurm(leader) as slurm:
-            burst(slurm, lambda: follow(leader, standby))
-            assert same(leader, standby)
+            burst(slurm, lambda: snap_and_replicate(leader, standby))
+            assert have_same_files(leader, standby)
             assert not shadow_of(leader).exists()
             assert "second copy" in leader.store.check_room().warnings[-1]
-            assert names(leader) == [str(leader.store.held.version)]
+            assert version_names(leader) == [str(leader.store.held.version)]
             version, outlook = leader.store.held.version, Outlook(is_written=True)
             with pytest.raises(StoreError, match="cannot restore recent versions"):
                 leader.store.restore_check.run(version, Amount(), outlook, claims=False)
             for number in sorted(slurm.queue)[50:]:
                 slurm.purge(number)
-            follow(leader, standby)
+            snap_and_replicate(leader, standby)
             assert not leader.store.check_room().warnings
             while leader.store.catch_up():
                 pass
-            assert tree(shadow_of(leader)) == tree(leader.spool) == tree(standby.spool)
+            assert (
+                read_tree(shadow_of(leader)) == read_tree(leader.spool) == read_tree(standby.spool)
+            )
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.full
@@ -79,7 +81,7 @@ def test_a_standby_stops_and_keeps_its_newest_version(place):
 
         def try_to_follow():
             try:
-                follow(leader, standby)
+                snap_and_replicate(leader, standby)
             except StoreError as error:
                 refusals.append(str(error))
 
@@ -90,7 +92,7 @@ def test_a_standby_stops_and_keeps_its_newest_version(place):
         assert not standby.store.look().dirty
         assert os.statvfs(standby.path).f_favail > 0
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.full
@@ -98,14 +100,14 @@ def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
     def story():
         leader, standby = with_few_inodes(place), Member(place / "standby")
         with with_slurm(leader, JOBS) as slurm:
-            version, wanted = leader.snap().version, tree(leader.spool)
+            version, wanted = leader.snap().version, read_tree(leader.spool)
             assert not shadow_of(leader).exists()
             leader.store.read_only.pin(version)
             slurm.save()
             replicate(leader, standby)
-            assert tree(standby.spool) == wanted
+            assert read_tree(standby.spool) == wanted
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 @pytest.mark.full
@@ -123,7 +125,7 @@ def test_without_a_second_copy_a_small_file_is_sent_although_it_was_rewritten(pl
                 replicate(leader, standby)
                 assert (standby.spool / "serverdb").read_text() == f"job {number}"
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)
 
 
 def with_a_large_state(place):
@@ -148,7 +150,7 @@ def with_a_large_state(place):
 def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(place, case):
     def story():
         leader = with_a_large_state(place)
-        with contextlib.nullcontext() if case == "is stopped" else running(leader):
+        with contextlib.nullcontext() if case == "is stopped" else scheduler_lock(leader):
             leader.queue.write_bytes(b"a save that no version has")
             (leader.spool / "0").unlink()
             if case == "has lost its directory":
@@ -161,4 +163,4 @@ def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(pl
             assert shadow_of(leader).exists() is (case != "runs")
             assert list(concerns(leader).values()) == ["alarm"]
 
-    in_a_namespace(story)
+    run_in_mount_namespace(story)

@@ -14,16 +14,16 @@ from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files import blocks, disk
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store import shadow, snapshot
-from tests.replication.machines import (
+from tests.replication.stores import (
     ALARM,
     KEPT,
     Member,
     files_of,
-    fill,
-    follow,
     replicate,
     saved_files,
     send,
+    snap_and_replicate,
+    write_sample_state,
 )
 
 Killer = Callable[[int], None]
@@ -38,7 +38,7 @@ def test_killed_at_every_step(what: str, place: Path) -> None:
     """After the death of the process before any change of the disk, the live files are the old
     version or the new one, in all roots, and the same work done again succeeds.
     """
-    steps = _killed(what, place, _before_a_step)
+    steps = assert_survives_each_kill(what, place, _before_a_step)
     assert steps > {"install": 3}.get(what, 12)
 
 
@@ -47,14 +47,14 @@ def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.Monkey
     """The same of a new file that is copied while it is read."""
     monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
-    assert _killed("snapshot", place, _before_a_step) > 12
+    assert assert_survives_each_kill("snapshot", place, _before_a_step) > 12
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("what", ["snapshot", "receive", "catch up", "restore", *SAVING])
 def test_torn_writes(what: str, place: Path) -> None:
     """The same if half of a write has reached the disk, any of them."""
-    assert _killed(what, place, _in_a_write) >= 3
+    assert assert_survives_each_kill(what, place, _in_a_write) >= 3
 
 
 @pytest.mark.full
@@ -63,7 +63,7 @@ def test_killed_in_a_switch_that_cannot_go_on(lost: str, place: Path) -> None:
     """Part of what was to become live is deleted after the death: all roots are the old version, or
     all the new one, and it is fetched again.
     """
-    steps, back = _killed("install", place, _before_a_step), 0
+    steps, back = assert_survives_each_kill("install", place, _before_a_step), 0
     world = place / "world"
     for at in range(steps + 1):
         shutil.rmtree(world)
@@ -83,7 +83,7 @@ def test_killed_in_a_switch_that_cannot_go_on(lost: str, place: Path) -> None:
     assert 1 < back < steps
 
 
-def _killed(what: str, place: Path, killer: Killer) -> int:
+def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
     """Kill it at each step in turn until it finishes; return the number of steps."""
     prepared, world = place / "prepared", place / "world"
     world.mkdir()
@@ -109,7 +109,7 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
         if what == "restore":  # Either switched in or abandoned.
             assert member.store.received is None, at
         if what == "catch up":
-            _written_over(member)
+            _overwrite_and_restore(member)
             assert _contents(member) == new, at
         source.store.close()
         member.store.close()
@@ -118,7 +118,7 @@ def _killed(what: str, place: Path, killer: Killer) -> int:
         at += 1
 
 
-def _written_over(member: Member) -> None:
+def _overwrite_and_restore(member: Member) -> None:
     """By a scheduler; then the version that was fetched is restored."""
     fetched = member.store.versions()[0].lineage
     member.queue.write_bytes(b"written over")
@@ -149,8 +149,8 @@ def _change(member: Member) -> None:
 
 def _prepared_to_save(path: Path, what: str) -> tuple[object, object, list[object]]:
     source, member = Member(path / "source"), Member(path / "member")
-    fill(source)
-    follow(source, member)
+    write_sample_state(source)
+    snap_and_replicate(source, member)
     first = _contents(member)
     _change(member)
     changed = _contents(member)
@@ -182,10 +182,10 @@ def _prepared(path: Path, what: str) -> tuple[object, object, list[object]]:
     if what in SAVING:
         return _prepared_to_save(path, what)
     source, member = Member(path / "source"), Member(path / "member")
-    fill(source)
+    write_sample_state(source)
     source.snap()
     if what == "restore":  # What it snapped itself: of what it had fetched, the shadow was older.
-        fill(member)
+        write_sample_state(member)
         member.snap()
     else:
         replicate(source, member)
@@ -364,7 +364,7 @@ def test_what_is_said_to_be_there_survives_a_power_cut(
 ) -> None:
     """All that was written is synced before the catalog says so, and at the end of the work."""
     monkeypatch.setattr(shadow, "FEW", 0 if many else shadow.FEW)
-    _survives(what, place, monkeypatch)
+    assert_synced_before_commits(what, place, monkeypatch)
 
 
 def test_a_copy_that_had_no_name_survives_a_power_cut(
@@ -373,10 +373,10 @@ def test_a_copy_that_had_no_name_survives_a_power_cut(
     """The same of a new file that is copied while it is read."""
     monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
-    _survives("snapshot", place, monkeypatch)
+    assert_synced_before_commits("snapshot", place, monkeypatch)
 
 
-def _survives(what: str, place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def assert_synced_before_commits(what: str, place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     _prepared(place, what)
     member, source = Member(place / "member"), Member(place / "source")
     with monkeypatch.context() as patch:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.replication.machines import Member, replicate, same
+from tests.replication.stores import Member, have_same_files, replicate
 
 FILES = 100_000
 
@@ -23,7 +23,7 @@ def test_a_hundred_thousand_files(place: Path) -> None:
     first = leader.snap()
     assert first is not None
     replicate(leader, other)
-    assert same(leader, other)
+    assert have_same_files(leader, other)
     (leader.spool / "50" / "one\nmore").write_bytes(b"new")
     second = leader.snap()
     assert second is not None

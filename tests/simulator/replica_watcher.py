@@ -14,7 +14,7 @@ LONGEST_MS = 1_000
 COST = 4
 
 
-class Notice:
+class SimulatedWatcher:
     """Of one life of a replication daemon."""
 
     def __init__(self, daemon: "ReplicationDaemon") -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from hadelect.core.vocabulary import Arbitration, Name, Term
 from tests.seeds import few_first
+from tests.simulator.false_terms import Liar, claims_random_terms, claims_term
 from tests.simulator.faults import Faults
-from tests.simulator.liars import Liar, knows, raves
-from tests.simulator.swarm import agreed, bad_day
+from tests.simulator.swarm import bad_day, has_agreement
 from tests.simulator.world import World, pool_of
 
 LIAR = Name("cm3")
@@ -18,7 +18,7 @@ SETTLE_MS = 30_000  # With one that is not understood nobody is sure of its prom
 
 def settled(arbitration: Arbitration, term: int) -> World:
     """A new pool of three; the last of them always knows that term."""
-    core = Liar(LIAR, knows(term)).core()
+    core = Liar(LIAR, claims_term(term)).core()
     world = World(pool_of(3, 0, arbitration), 4, Faults(), core)
     for machine in world.machines.values():
         machine.power_on()
@@ -27,7 +27,7 @@ def settled(arbitration: Arbitration, term: int) -> World:
 
 
 def term_of(world: World) -> Term:
-    assert agreed(world)
+    assert has_agreement(world)
     daemon = world.machines[world.leaders()[0]].daemon
     assert daemon is not None
     return daemon.state.term
@@ -69,5 +69,5 @@ def test_no_day_with_a_liar_breaks_a_promise(seed: int) -> None:
     dice = Random(f"liar of {seed}")
     liar = dice.choice(NAMES[:3])
     others = tuple(name for name in NAMES if name != liar)
-    always = knows(dice.choice((2**40, 2**52, 2**53)))
-    bad_day(seed, Liar(liar, dice.choice((always, raves(dice, others)))).core())
+    always = claims_term(dice.choice((2**40, 2**52, 2**53)))
+    bad_day(seed, Liar(liar, dice.choice((always, claims_random_terms(dice, others)))).core())

@@ -21,13 +21,13 @@ from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.daemon.daemon import options_of
 from hadelect.replication.store.version_store import Store
-from tests.replication.daemons import Had, Running, addresses, config, pool, running
+from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, pool, running
 from tests.waiting import async_wait_until
 
 MIB = 1 << 20
 
 
-async def typed(one: Running, *words: str) -> Result:
+async def run_state_command(one: RunningDaemon, *words: str) -> Result:
     """`hadelect state WORDS` on that daemon's machine."""
     config = one.daemon.config
     sets = (
@@ -39,21 +39,21 @@ async def typed(one: Running, *words: str) -> Result:
 
 async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
     """The same for people and for programs: what is held here and there, and what is wrong."""
-    async with pool(tmp_path) as (leader, backup), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x" * 2048)
-        await had.leads(7)
-        await async_wait_until(lambda: backup.content() == leader.content() != {})
-        for one in (leader, backup):  # The file is there a moment before the daemon says so.
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
+        for one in (leader, standby):  # The file is there a moment before the daemon says so.
             await async_wait_until(
                 lambda one=one: one.daemon.state_view.reply().replica.HasField("version")
             )
-        table = await typed(backup, "list")
+        table = await run_state_command(standby, "list")
         assert table.exit_code == 0
         assert "holds version 7.1" in table.stdout
         assert "2.0 KiB" in table.stdout
-        assert "holds version 7.1" in (await typed(backup)).stdout
+        assert "holds version 7.1" in (await run_state_command(standby)).stdout
         assert "is hadelect-had running?" in table.stdout
-        said: Any = json.loads((await typed(leader, "list", "--format", "json")).stdout)
+        said: Any = json.loads((await run_state_command(leader, "list", "--format", "json")).stdout)
         assert said["versions"][0]["version"]["term"] == 7
         assert said["peers"][0]["reachable"] is True
         assert said["leads"] is True
@@ -63,15 +63,20 @@ async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
 @pytest.mark.full
 async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
     """While it runs: which version, from whom, how much of how much."""
-    async with pool(tmp_path, rate_limit=MIB) as (leader, backup), Had(leader.daemon) as had:
+    async with (
+        pool(tmp_path, rate_limit=MIB) as (leader, standby),
+        ScriptedHad(leader.daemon) as had,
+    ):
         (leader.root / "job").write_bytes(os.urandom(16 * MIB))
-        await had.leads(7)
+        await had.report_leading(7)
         progress: Any = {"bytes": 0}
         async with asyncio.timeout(60):
-            while "16.0 MiB in " not in (await typed(backup)).stdout:
+            while "16.0 MiB in " not in (await run_state_command(standby)).stdout:
                 await asyncio.sleep(0)
             while not progress["bytes"]:
-                said = json.loads((await typed(backup, "list", "--format", "json")).stdout)
+                said = json.loads(
+                    (await run_state_command(standby, "list", "--format", "json")).stdout
+                )
                 progress = said.get("progress", progress)
         assert progress["version"]["term"] == 7
         assert progress["from"] == leader.daemon.driver.rules.me
@@ -80,14 +85,14 @@ async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
 
 async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
     """A version that is not kept is refused, and those that are kept are named."""
-    async with pool(tmp_path) as (leader, _), Had(leader.daemon) as had:
+    async with pool(tmp_path) as (leader, _), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x")
-        await had.leads(7)
+        await had.report_leading(7)
         await async_wait_until(lambda: leader.store.held)
-        shown = await typed(leader, "show", "7.1", "--format", "json")
+        shown = await run_state_command(leader, "show", "7.1", "--format", "json")
         found = {(entry["path"], entry["kind"]) for entry in json.loads(shown.stdout)}
         assert found == {("", "directory"), ("job", "file")}
-        refused = await typed(leader, "show", "9.9")
+        refused = await run_state_command(leader, "show", "9.9")
         assert refused.exit_code == 1
         assert "9.9 is not stored here; stored versions: 7.1" in refused.stderr
 
@@ -95,7 +100,9 @@ async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
 async def test_orders_are_answered(tmp_path: Path) -> None:
     """A refusal by the policy gives exit code 1 and its message."""
     async with pool(tmp_path) as (one, _):
-        answer = await typed(one, "accept", "--accept-loss", "--reason", "the disk burnt")
+        answer = await run_state_command(
+            one, "accept", "--accept-loss", "--reason", "the disk burnt"
+        )
         assert (answer.exit_code, answer.stderr) == (1, "hadelect: refused: not by this policy\n")
 
 
@@ -103,7 +110,7 @@ async def test_orders_are_answered(tmp_path: Path) -> None:
 async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[str]) -> None:
     """An empty reason is refused, because the history needs one."""
     async with pool(tmp_path) as (one, _):
-        answer = await typed(one, *order, "--reason", " ")
+        answer = await run_state_command(one, *order, "--reason", " ")
         assert answer.exit_code == 1
         assert "a reason with --reason" in answer.stderr
 
@@ -111,7 +118,7 @@ async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[
 async def test_accept_wants_one_consent(tmp_path: Path) -> None:
     """Neither or both is a mistake on the command line, 64 and not an answer's code."""
     async with pool(tmp_path) as (one, _):
-        answer = await typed(one, "accept", "--reason", "x")
+        answer = await run_state_command(one, "accept", "--reason", "x")
         assert answer.exit_code == 2  # click's own; main() makes it 64.
         assert "give exactly one of --accept-loss, " in answer.output
 
@@ -136,55 +143,59 @@ def test_sizes(number: int, words: str) -> None:
 # --- With the real policy, in a pool of one whose HAD does not run ---
 
 
-def alone(home: Path) -> Config:
+def one_member_config(home: Path) -> Config:
     return config(addresses(1), 0, addresses(1), home)
 
 
-async def done(one: Running, *words: str) -> str:
-    answer = await typed(one, *words, "--reason", "a test")
+async def assert_command_succeeds(one: RunningDaemon, *words: str) -> str:
+    answer = await run_state_command(one, *words, "--reason", "a test")
     assert answer.exit_code == 0, answer.output
     return answer.stdout
 
 
-async def listed(one: Running) -> Any:
-    return json.loads((await typed(one, "list", "--format", "json")).stdout)
+async def state_list(one: RunningDaemon) -> Any:
+    return json.loads((await run_state_command(one, "list", "--format", "json")).stdout)
 
 
 @pytest.mark.ci
 async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) -> None:
-    async with running(alone(tmp_path), policy) as one:
-        refused = await typed(one, "adopt", "--reason", "a test")
+    async with running(one_member_config(tmp_path), policy) as one:
+        refused = await run_state_command(one, "adopt", "--reason", "a test")
         assert (refused.exit_code, "nothing to adopt" in refused.stderr) == (1, True)
         (one.root / "job").write_bytes(b"first")
-        await done(one, "adopt")
+        await assert_command_succeeds(one, "adopt")
         (one.root / "job").write_bytes(b"second")  # An edit on the last leader is taken.
         await async_wait_until(lambda: one.daemon.state_view.asides)
-        name = (await listed(one))["asides"][0]["name"]
+        name = (await state_list(one))["asides"][0]["name"]
         for content in (b"first", b"second"):
-            answer = await done(one, "restore", name)
+            answer = await assert_command_succeeds(one, "restore", name)
             assert one.content() == {"job": content}
             (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` brings", answer)
-        saved = (await listed(one))["asides"]
+        saved = (await state_list(one))["asides"]
         assert [copy["concern"] for copy in saved] == ["kept", "kept"]
-        await done(one, "restore", saved[0]["path"])
+        await assert_command_succeeds(one, "restore", saved[0]["path"])
         assert one.content() == {"job": b"first"}
         assert "alarm" not in answer
-        assert not (await listed(one))["replica"]["warnings"]
+        assert not (await state_list(one))["replica"]["warnings"]
         (one.store.copies.path / "other").mkdir()
-        assert "another saved copy keeps its alarm" in await done(one, "restore", saved[0]["name"])
-        (warning,) = (await listed(one))["replica"]["warnings"]
+        assert "another saved copy keeps its alarm" in await assert_command_succeeds(
+            one, "restore", saved[0]["name"]
+        )
+        (warning,) = (await state_list(one))["replica"]["warnings"]
         assert "from before the last restore. If the state is right now, `hadelect" in warning
-        refused = await typed(one, "restore", "nonsense", "--reason", "a test")
+        refused = await run_state_command(one, "restore", "nonsense", "--reason", "a test")
         assert (refused.exit_code, saved[0]["name"] in refused.stderr) == (1, True)
-        with one.controllee():
-            assert (await typed(one, "adopt", "--reason", "a test")).exit_code == 1
-        assert "even if there is no room" in await done(one, "accept", "--accept-unsaved")
+        with one.scheduler_lock():
+            assert (await run_state_command(one, "adopt", "--reason", "a test")).exit_code == 1
+        assert "even if there is no room" in await assert_command_succeeds(
+            one, "accept", "--accept-unsaved"
+        )
 
 
 async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
     """Of another directory, and of a saved copy that alarms."""
     (tmp_path / "disk").mkdir()
-    settings = alone(tmp_path)
+    settings = one_member_config(tmp_path)
     root = tmp_path / "disk/spool"
     settings = replace(settings, replication=replace(settings.replication, roots=(root,)))
     root.mkdir()
@@ -196,12 +207,12 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
     (settings.state_dir / "replication/aside/unknown").mkdir()
     async with running(settings, policy) as one:
         await async_wait_until(lambda: len(one.daemon.driver.replica.warnings) == 2)
-        directory, copy = (await listed(one))["replica"]["warnings"]
+        directory, copy = (await state_list(one))["replica"]["warnings"]
         assert "`hadelect state accept --accept-directory --reason WHY`" in directory
         assert "`hadelect state restore unknown --reason WHY`" in copy
         assert "`hadelect state forget unknown`" in copy
-        await done(one, "accept", "--accept-directory")
-        await done(one, "forget", "unknown")
+        await assert_command_succeeds(one, "accept", "--accept-directory")
+        await assert_command_succeeds(one, "forget", "unknown")
         await async_wait_until(lambda: not one.daemon.driver.replica.warnings)
 
 
@@ -217,5 +228,5 @@ async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Pa
         await async_wait_until(
             lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings)
         )
-        answer = await done(one, "restore", "64.1")
+        answer = await assert_command_succeeds(one, "restore", "64.1")
         assert "may have a newer state than 64.1. The pool goes on without that" in answer
