@@ -210,3 +210,15 @@ class ScriptedHad:
     async def wait_for_message(self, holds: Callable[[pb.ToHad], bool]) -> pb.ToHad:
         await async_wait_until(lambda: any(holds(word) for word in self.heard))
         return next(word for word in self.heard if holds(word))
+
+
+def one_member_config(home: Path) -> Config:
+    return config(addresses(1), 0, addresses(1), home)
+
+
+def name_of(one: RunningDaemon) -> str:
+    return one.daemon.driver.rules.me
+
+
+def saved_copy_root(one: RunningDaemon, copy: str) -> Path:
+    return one.store.copies.path / copy / f"0.{one.root.name}"

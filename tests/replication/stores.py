@@ -1,12 +1,15 @@
 """Machines with a state and a store, without any network."""
 
+import contextlib
+import fcntl
 import os
 import random
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from hadelect.core.replication.effects import Concern, Save
+from hadelect.core.replication.room import MIB
 from hadelect.core.replication.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files.manifest import BLOCK
@@ -14,6 +17,7 @@ from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
 from hadelect.schedulers.habits import Habits
 from tests import needs
+from tests.replication.slurm_writer import SlurmWriter
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)
@@ -112,8 +116,7 @@ def snap_and_replicate(source: Member, target: Member) -> None:
     """Take a version and install it; then the target's shadow has it, too."""
     source.snap()
     replicate(source, target)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
 
 
 def run_comparison(member: Member, *, is_written: bool) -> bool:
@@ -163,3 +166,36 @@ def write_sample_state(member: Member) -> None:
     if needs.OTHER_USERS.is_met:
         os.chown(member.queue, 12, 34)
     member.queue.chmod(0o640)
+
+
+def rewrite_queue(member: Member, size: int = MIB) -> None:
+    """As HTCondor writes its job_queue.log anew."""
+    (member.path / "new").write_bytes(os.urandom(size))
+    (member.path / "new").replace(member.queue)
+
+
+def version_names(member: Member) -> list[str]:
+    return [str(one.lineage.version) for one in member.store.versions()]
+
+
+@contextlib.contextmanager
+def scheduler_lock(member: Member) -> Iterator[None]:
+    with member.lock.open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        yield
+
+
+@contextlib.contextmanager
+def with_slurm(member: Member, jobs: int = 5) -> Iterator[SlurmWriter]:
+    member.spool.mkdir()
+    slurm = SlurmWriter(member.spool)
+    for _ in range(jobs):
+        slurm.submit()
+    slurm.save()
+    with contextlib.closing(member.store), scheduler_lock(member):
+        yield slurm
+
+
+def finish_catch_up(member: Member) -> None:
+    while member.store.catch_up():
+        pass

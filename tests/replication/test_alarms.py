@@ -13,9 +13,16 @@ from hadelect.core.replication.versions import BreakCause, as_break, continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.store.restorations import position_of
-from tests.replication.daemons import RunningDaemon, addresses, config, pool, running
-from tests.replication.test_fetch_copy import name_of, saved_copy_root
-from tests.replication.test_state_commands import assert_command_succeeds, run_state_command
+from tests.replication.daemons import (
+    RunningDaemon,
+    addresses,
+    config,
+    name_of,
+    pool,
+    running,
+    saved_copy_root,
+)
+from tests.replication.state_commands import assert_command_succeeds, run_state_command
 from tests.waiting import async_wait_until
 
 

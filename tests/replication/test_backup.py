@@ -28,14 +28,16 @@ from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
 from hadelect.replication.store.restore_check import UNSAVED
 from tests import needs
-from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, running
-from tests.replication.test_backup_file import ITEMS, backup_of
-from tests.replication.test_fetch_copy import write_unusual_files
-from tests.replication.test_state_commands import (
-    assert_command_succeeds,
+from tests.replication.daemons import (
+    RunningDaemon,
+    ScriptedHad,
+    addresses,
+    config,
     one_member_config,
-    run_state_command,
+    running,
 )
+from tests.replication.sample_backups import ITEMS, backup_of, write_unusual_files
+from tests.replication.state_commands import assert_command_succeeds, run_state_command
 from tests.waiting import async_wait_until
 
 OLDER = b"an older backup"

@@ -4,9 +4,7 @@ import io
 import os
 import subprocess
 import tarfile
-from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
 
 import pytest
 from blake3 import blake3
@@ -14,41 +12,12 @@ from blake3 import blake3
 from hadelect.core.frozen import replace
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
-from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
-from hadelect.replication.store.named_copy import Item, Tally
+from hadelect.replication.store.backup_file import CHECKSUM, Backup
+from hadelect.replication.store.named_copy import Item
+from tests.replication.sample_backups import ITEMS, backup_of
 from tests.seeds import RELEASE
 
 SAMPLE = Path(__file__).parents[1] / "formats/backup-1.tar"
-SECOND = 1_798_503_611 * 10**9
-ITEMS: list[Item] = [
-    EntryChange(0, b"", EntryKind.DIRECTORY, 0o700, 64030, 64030),
-    EntryChange(0, b"job", EntryKind.FILE, 0o4750, 3_000_000, 7, size=3, mtime_ns=SECOND),
-    b"abc",
-    EntryChange(0, b"odd\n\xff", EntryKind.SYMLINK, target=b"../" * 40),
-    EntryChange(1, b"", EntryKind.FILE, 0o600, mtime_ns=-SECOND),
-]
-
-
-def backup_of(items: Iterable[Item], **changes: Any) -> bytes:
-    tally = Tally()
-    for item in items:
-        tally.add(item)
-    content = tally.content()
-    fields = {
-        "release": "0.5.0",
-        "pool": "slurm",
-        "scheduler": "X",
-        "member": "cm1:51450",
-        "made_at": 1_798_503_700,
-        "version": "64.42",
-        "state_file": ("/var/lib/slurm/slurmctld", "/var/lib/journal"),
-        "users": {"hadelect-sample": 64030},
-        "groups": {},
-        "digest": content.digest,
-        "entries": content.entries,
-        "bytes": content.size,
-    }
-    return b"".join(archive(Manifest(**fields | changes), items))
 
 
 def read(data: bytes) -> list[Item]:

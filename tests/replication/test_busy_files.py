@@ -22,6 +22,7 @@ from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
 from tests.replication.stores import (
     Member,
+    finish_catch_up,
     have_same_files,
     read_tree,
     replicate,
@@ -196,8 +197,7 @@ def replicate_versions(source: Member, target: Member, versions: int) -> None:
         (source.spool / "new").write_bytes(b"%d" % number)
         source.snap()
         replicate(source, target)
-        while target.store.catch_up():
-            pass
+        finish_catch_up(target)
 
 
 @pytest.mark.full
@@ -271,8 +271,7 @@ def test_a_large_copy_is_not_looked_at_all_over(
                 last.setattr(file_tree.TreeScan, "everything", lambda _: pytest.fail("all over"))
                 last.setattr(file_tree.TreeScan, "at", noted)
             replicate(source, target)
-        while target.store.catch_up():
-            pass
+        finish_catch_up(target)
     assert b"new" in looked
     assert set(looked) <= {b"", b"new"}
     assert have_same_files(source, target)

@@ -1,7 +1,6 @@
 """A daemon finds the copy of a name on any member, fetches it, and believes only its digest."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -18,8 +17,9 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store import named_copy
-from hadelect.replication.store.named_copy import PIECE, Delivery, Item, Tally
-from tests.replication.daemons import RunningDaemon, pool
+from hadelect.replication.store.named_copy import Delivery, Item, Tally
+from tests.replication.daemons import RunningDaemon, name_of, pool, saved_copy_root
+from tests.replication.sample_backups import write_unusual_files
 
 Pair = list[RunningDaemon]
 
@@ -30,27 +30,9 @@ async def pair(tmp_path: Path) -> AsyncIterator[Pair]:
         yield daemons
 
 
-def name_of(one: RunningDaemon) -> str:
-    return one.daemon.driver.rules.me
-
-
-def saved_copy_root(one: RunningDaemon, copy: str) -> Path:
-    return one.store.copies.path / copy / f"0.{one.root.name}"
-
-
 def put_copy(one: RunningDaemon, copy: str, content: bytes) -> None:
     saved_copy_root(one, copy).mkdir(parents=True)
     (saved_copy_root(one, copy) / "job").write_bytes(content)
-
-
-def write_unusual_files(top: Path) -> None:
-    (top / "hash.1/job.1").mkdir(parents=True)
-    (top / "hash.1/job.1/script").write_bytes(os.urandom(PIECE + 7))
-    (top / "hash.1/job.1/script").chmod(0o750)
-    (top / "hash.1.old").touch()
-    (top / os.fsdecode(b"odd\n\xff")).symlink_to("/nowhere")
-    with (top / "sparse").open("wb") as sparse:
-        sparse.truncate(3 * PIECE + 1)
 
 
 def modes_and_contents(top: Path) -> dict[Path, object]:

@@ -15,7 +15,7 @@ from hadelect.core.replication.events import Changed, Checked, Warned
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.watching import inotify, unseen_writes, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
-from tests.replication.stores import Member, replicate
+from tests.replication.stores import Member, finish_catch_up, replicate
 from tests.waiting import async_wait_until
 
 
@@ -268,8 +268,7 @@ async def test_a_switch_is_no_write_and_keeps_the_watches(
         source.store.watches.since_survey()
         made.clear()
         replicate(source, standby.member)
-        while standby.member.store.catch_up():
-            pass
+        finish_catch_up(standby.member)
         standby.member.store.scan_ahead()
         await standby.trigger.check()
         assert not standby.told

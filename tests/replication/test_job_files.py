@@ -1,11 +1,9 @@
 """A running Slurm gets versions, however fast it takes jobs, and each job in them has its files."""
 
 import contextlib
-import fcntl
 import itertools
 import os
 import random
-from collections.abc import Iterator
 
 import pytest
 
@@ -22,26 +20,10 @@ from tests.replication.stores import (
     have_same_files,
     read_tree,
     replicate,
+    scheduler_lock,
     snap_and_replicate,
+    with_slurm,
 )
-
-
-@contextlib.contextmanager
-def scheduler_lock(member: Member) -> Iterator[None]:
-    with member.lock.open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_SH)
-        yield
-
-
-@contextlib.contextmanager
-def with_slurm(member: Member, jobs: int = 5) -> Iterator[SlurmWriter]:
-    member.spool.mkdir()
-    slurm = SlurmWriter(member.spool)
-    for _ in range(jobs):
-        slurm.submit()
-    slurm.save()
-    with contextlib.closing(member.store), scheduler_lock(member):
-        yield slurm
 
 
 @pytest.fixture

@@ -7,8 +7,7 @@ import pytest
 from hadelect.core.replication.effects import Note
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.store.json_files import JsonFile
-from tests.replication.daemons import running
-from tests.replication.test_state_commands import one_member_config
+from tests.replication.daemons import one_member_config, running
 
 
 async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):

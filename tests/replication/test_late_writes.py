@@ -7,7 +7,14 @@ import pytest
 from hadelect.core.replication import room
 from hadelect.replication.store.switch import Switch
 from hadelect.replication.watching import watches
-from tests.replication.stores import ALARM, Member, have_same_files, replicate, send
+from tests.replication.stores import (
+    ALARM,
+    Member,
+    finish_catch_up,
+    have_same_files,
+    replicate,
+    send,
+)
 
 LATE = b"written late"
 
@@ -74,8 +81,7 @@ def _in_step(request, source: Member, target: Member, monkeypatch) -> None:
         (source.spool / "job").write_bytes(b"job %d" % number)
         source.snap()
         replicate(source, target)
-        while target.store.catch_up():
-            pass
+        finish_catch_up(target)
 
 
 def just_before_the_switch(monkeypatch, write) -> None:

@@ -19,7 +19,7 @@ from hadelect.replication.watching import watches
 from tests import needs
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
-from tests.replication.stores import Member, have_same_files, replicate
+from tests.replication.stores import Member, finish_catch_up, have_same_files, replicate
 from tests.seeds import few_first
 
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
@@ -68,11 +68,6 @@ def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[MemberO
     machine.store.close()
     other.store.close()
     disk.close()
-
-
-def finish_catch_up(member: Member) -> None:
-    while member.store.catch_up():
-        pass
 
 
 def submit(member: Member, job: int) -> None:

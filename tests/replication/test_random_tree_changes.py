@@ -18,6 +18,7 @@ from hadelect.replication.watching import watches
 from tests import needs
 from tests.replication.stores import (
     Member,
+    finish_catch_up,
     have_same_files,
     read_tree,
     replicate,
@@ -181,12 +182,6 @@ class Trees(RuleBasedStateMachine):
         assert contents(self.leader) == known[1]
         finish_catch_up(self.leader)
         self.kept[str(lineage.version)] = lineage, contents(self.leader)
-
-
-def finish_catch_up(member: Member) -> None:
-    """As the daemon does when it is idle."""
-    while member.store.catch_up():
-        pass
 
 
 def contents(member: Member) -> object:

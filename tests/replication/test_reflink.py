@@ -9,7 +9,15 @@ import pytest
 from hadelect.replication.files.manifest import BLOCK
 from tests import needs
 from tests.e2e.disks import Disk
-from tests.replication.stores import ALARM, KEPT, Member, have_same_files, replace_files, replicate
+from tests.replication.stores import (
+    ALARM,
+    KEPT,
+    Member,
+    finish_catch_up,
+    have_same_files,
+    replace_files,
+    replicate,
+)
 
 MIB = 1 << 20
 
@@ -42,8 +50,7 @@ def test_a_shadow_takes_no_room(disk: Path) -> None:
     assert used(disk) < before + 10 * MIB
     replicate(source, target)
     before = used(disk)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     assert replace_files(source, target, held=KEPT) == ["1.1"]
     (target.spool / "new").write_bytes(b"a stranger's")
     assert replace_files(source, target, ALARM) == ["1.1-files"]

@@ -11,14 +11,13 @@ from hadelect.core.replication.room import MIB, Amount
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.named_copy import Content
 from tests import needs
-from tests.replication.stores import Member, concerns, files_of
-from tests.replication.test_room import (
+from tests.replication.small_disks import (
     leave_free,
-    rewrite_queue,
-    version_names,
+    mount,
+    run_in_mount_namespace,
     with_versions_and_copies,
 )
-from tests.replication.test_small_disks import mount, run_in_mount_namespace
+from tests.replication.stores import Member, concerns, files_of, rewrite_queue, version_names
 
 # The count and the size of the files: first in the state to restore, and then in the present state.
 SHAPES = {

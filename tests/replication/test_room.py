@@ -10,50 +10,28 @@ from hadelect.core.replication.room import MIB, RESERVE_SHARE
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
 from tests import needs
+from tests.replication.small_disks import (
+    DISK,
+    free_bytes,
+    leave_free,
+    on_a_small_disk,
+    run_in_mount_namespace,
+    with_versions_and_copies,
+)
 from tests.replication.stores import (
-    ALARM,
-    KEPT,
     Member,
     concerns,
     files_of,
     have_same_files,
     replace_files,
+    rewrite_queue,
     saved_files,
     send,
     snap_and_replicate,
+    version_names,
 )
-from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
-DISK = 32 * MIB
 RESERVE = DISK // RESERVE_SHARE
-
-
-def on_a_small_disk(place: Path) -> Member:
-    member = Member(mount(place / "small", options=b"size=%d" % DISK))
-    member.store.keep = 10
-    return member
-
-
-def free_bytes(member: Member) -> int:
-    return shutil.disk_usage(member.path).free
-
-
-def leave_free(member: Member, size: int) -> None:
-    """Somebody else takes the rest of the disk."""
-    others = member.path / "others"
-    others.unlink(missing_ok=True)
-    with others.open("wb") as file:
-        os.posix_fallocate(file.fileno(), 0, free_bytes(member) - size)
-
-
-def rewrite_queue(member: Member, size: int = MIB) -> None:
-    """As HTCondor writes its job_queue.log anew."""
-    (member.path / "new").write_bytes(os.urandom(size))
-    (member.path / "new").replace(member.queue)
-
-
-def version_names(member: Member) -> list[str]:
-    return [str(one.lineage.version) for one in member.store.versions()]
 
 
 @pytest.mark.full
@@ -87,24 +65,6 @@ def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, 
         assert files_of(small) == contents[listed[-1]]
 
     run_in_mount_namespace(story)
-
-
-def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
-    """The small member has an old version, a copy with an alarm and one without, of 1 MiB each."""
-    leader, small = Member(place / "leader"), on_a_small_disk(place)
-    rewrite_queue(leader)
-    snap_and_replicate(leader, small)
-    for how in (ALARM, KEPT):
-        rewrite_queue(leader)
-        leader.snap()
-        replace_files(leader, small, held=how)
-        while small.store.catch_up():
-            pass
-    assert (version_names(small), concerns(small)) == (
-        ["1.3", "1.2", "1.1"],
-        {"1.1": "alarm", "1.2": "kept"},
-    )
-    return leader, small
 
 
 @pytest.mark.ci

@@ -11,19 +11,21 @@ from hadelect.core.replication.room import LARGE_BYTES, MIB, Amount
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
 from tests import needs
+from tests.replication.small_disks import leave_free, mount, run_in_mount_namespace
 from tests.replication.stores import (
     ALARM,
     Member,
     concerns,
+    finish_catch_up,
     have_same_files,
     read_tree,
     replace_files,
     replicate,
+    scheduler_lock,
     snap_and_replicate,
+    version_names,
+    with_slurm,
 )
-from tests.replication.test_job_files import scheduler_lock, with_slurm
-from tests.replication.test_room import leave_free, version_names
-from tests.replication.test_small_disks import mount, run_in_mount_namespace
 
 pytestmark = needs.NAMESPACES.mark
 INODES = 3000
@@ -65,8 +67,7 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
                 slurm.purge(number)
             snap_and_replicate(leader, standby)
             assert not leader.store.check_room().warnings
-            while leader.store.catch_up():
-                pass
+            finish_catch_up(leader)
             assert (
                 read_tree(shadow_of(leader)) == read_tree(leader.spool) == read_tree(standby.spool)
             )

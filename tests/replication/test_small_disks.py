@@ -3,9 +3,6 @@
 import contextlib
 import ctypes
 import os
-import signal
-import traceback
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -17,6 +14,7 @@ from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.provenance_file import MARK_FILE
 from hadelect.supervisor.linux import boot_id
 from tests import needs
+from tests.replication.small_disks import LIBC, mount, run_in_mount_namespace
 from tests.replication.stores import (
     ALARM,
     KEPT,
@@ -29,35 +27,9 @@ from tests.replication.stores import (
     write_sample_state,
 )
 
-CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
 NOBODY = 65534
-LIBC = ctypes.CDLL(None, use_errno=True)
 
 pytestmark = needs.NAMESPACES.mark
-
-
-def run_in_mount_namespace(story: Callable[[], None]) -> None:
-    """Run it in a child, whose mounts end with it."""
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            signal.alarm(200)  # Large files would wait for threads that a child does not have.
-            assert LIBC.unshare(CLONE_NEWNS) == 0
-            assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
-            story()
-            code = 0
-        except BaseException:  # noqa: BLE001 - it is a child: its traceback is its answer.
-            traceback.print_exc()
-        finally:
-            os._exit(code)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-
-
-def mount(path: Path, kind: bytes = b"tmpfs", options: bytes = b"") -> Path:
-    path.mkdir(exist_ok=True)
-    assert LIBC.mount(b"none", os.fsencode(path), kind, ctypes.c_ulong(0), options) == 0
-    return path
 
 
 def filled(path: Path) -> Member:

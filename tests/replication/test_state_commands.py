@@ -10,31 +10,29 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 
 from hadelect.cli.main import cli
 from hadelect.cli.replication import size
-from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.replication.daemon.daemon import options_of
 from hadelect.replication.store.version_store import Store
-from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, pool, running
+from tests.replication.daemons import (
+    RunningDaemon,
+    ScriptedHad,
+    addresses,
+    config,
+    one_member_config,
+    pool,
+    running,
+)
+from tests.replication.state_commands import assert_command_succeeds, run_state_command
 from tests.waiting import async_wait_until
 
 MIB = 1 << 20
-
-
-async def run_state_command(one: RunningDaemon, *words: str) -> Result:
-    """`hadelect state WORDS` on that daemon's machine."""
-    config = one.daemon.config
-    sets = (
-        *("--set", f"HAD_LIST={', '.join(member.name for member in config.members)}"),
-        *("--set", f"HAD_STATE_DIR={config.state_dir}", "--config", "/dev/null"),
-    )
-    return await asyncio.to_thread(CliRunner().invoke, cli, ["state", *words, *sets])
 
 
 async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
@@ -141,16 +139,6 @@ def test_sizes(number: int, words: str) -> None:
 
 
 # --- With the real policy, in a pool of one whose HAD does not run ---
-
-
-def one_member_config(home: Path) -> Config:
-    return config(addresses(1), 0, addresses(1), home)
-
-
-async def assert_command_succeeds(one: RunningDaemon, *words: str) -> str:
-    answer = await run_state_command(one, *words, "--reason", "a test")
-    assert answer.exit_code == 0, answer.output
-    return answer.stdout
 
 
 async def state_list(one: RunningDaemon) -> Any:

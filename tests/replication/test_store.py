@@ -30,6 +30,7 @@ from hadelect.supervisor import state_lock
 from tests.replication.stores import (
     ALARM,
     Member,
+    finish_catch_up,
     have_same_files,
     read_tree,
     replicate,
@@ -138,8 +139,7 @@ def test_a_file_that_a_power_cut_left_empty_is_brought_back(
     assert not source.store.look().missing
     monkeypatch.setattr(state_lock, "boot_id", lambda: "the next boot")
     source.reopen()
-    while source.store.catch_up():
-        pass
+    finish_catch_up(source)
     assert "has been empty since this machine rebooted" in source.store.look().missing
     with pytest.raises(EmptyStateError, match="rebooted"):
         source.store.mark(source.lineage_of(2))
@@ -430,8 +430,7 @@ def test_a_copy_that_was_deleted_is_not_kept_aside(
     """The new version has all that is left of it, unless it was also written to."""
     source.snap()
     replicate(source, target)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     if left in {"nothing", "directories"}:
         target.queue.unlink()
         shutil.rmtree(target.spool)
@@ -451,8 +450,7 @@ def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Membe
     """Though the same file has grown at the leader, too, and comes now."""
     source.snap()
     replicate(source, target)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     with source.queue.open("ab") as file:
         file.write(b"the leader's")
     source.snap()
@@ -473,8 +471,7 @@ def test_what_is_held_comes_back_beside_what_was_received(source: Member, target
     source.snap()
     replicate(source, target)
     held, before = target.store.held, read_tree(target.queue)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     source.queue.write_bytes(b"newer")
     newer = source.snap()
     send(source, target)
@@ -495,8 +492,7 @@ def test_a_repair_that_lost_its_shadow(
     """The held version stays held."""
     source.snap()
     replicate(source, target)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     held = target.store.held
     assert held is not None
     shutil.rmtree(target.spool / "deep", ignore_errors=True)
@@ -593,15 +589,13 @@ def test_rot_does_not_go_live(
     monkeypatch.setattr(shadow, "FILES", 3)
     source.snap()
     replicate(source, target)
-    while target.store.catch_up():
-        pass
+    finish_catch_up(target)
     rot(target, target.path / ".job_queue.hadelect", 4 * BLOCK)
     for turn in range(6):
         (source.spool / "fresh").write_bytes(b"%d" % turn)
         source.snap()
         replicate(source, target)
-        while target.store.catch_up():
-            pass
+        finish_catch_up(target)
     assert target.store.rotten() == [target.queue]
     assert have_same_files(source, target)
     target.reopen()

@@ -19,7 +19,7 @@ from hadelect.replication.store import shadow, store_parts
 from hadelect.replication.store.shadow import Shadow
 from hadelect.replication.store.version_store import Options, Store
 from tests import needs
-from tests.replication.stores import Member, have_same_files, read_tree, replicate
+from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
 
 NOT_RECENT_SECONDS = (
     0.03  # Seconds after which the time of a file proves that nobody wrote to it since.
@@ -34,11 +34,6 @@ def pair(place: Path) -> Iterator[tuple[Member, Member]]:
     yield both
     for member in both:
         member.store.close()
-
-
-def finish_catch_up(member: Member) -> None:
-    while member.store.catch_up():
-        pass
 
 
 @pytest.mark.parametrize("crowded", [True, False])

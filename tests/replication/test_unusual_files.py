@@ -29,7 +29,7 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.watching import watches
 from tests import needs
-from tests.replication.stores import Member, have_same_files, read_tree, replicate
+from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
 from tests.seeds import few_first
 
 Pair = tuple[Member, Member]
@@ -63,8 +63,7 @@ def copy(leader: Member, standby: Member, term: int = 1) -> None:
     leader.store.snapshot(leader.lineage_of(term))
     if leader.store.held != standby.store.held:
         replicate(leader, standby)
-    while standby.store.catch_up():
-        pass
+    finish_catch_up(standby)
 
 
 @contextlib.contextmanager
@@ -341,8 +340,7 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
                 incoming.block(ref, data)
             incoming.complete()
             standby.store.install(incoming.lineage)
-            while standby.store.catch_up():
-                pass
+            finish_catch_up(standby)
             assert not standby.store.look().dirty
         assert have_same_files(leader, standby)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from hadelect.config.model import Config, ControlleeSpec
+from hadelect.config.model import ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
@@ -19,15 +19,16 @@ from hadelect.replication.daemon.view_watch import ViewTiming
 from tests import needs
 from tests.mounting import bound
 from tests.ordinary_user import NOBODY, public_directory, users_container
-from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, running
+from tests.replication.daemons import (
+    RunningDaemon,
+    ScriptedHad,
+    one_member_config,
+    running,
+)
 from tests.replication.shell_scheduler import Shell, scheduler
 from tests.waiting import async_wait_until
 
 QUICK = ViewTiming(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
-
-
-def one_member_config(home: Path) -> Config:
-    return config(addresses(1), 0, addresses(1), home)
 
 
 def warned(one: RunningDaemon, topic: str) -> Warned | None:

@@ -8,9 +8,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import saving, work
 from hadelect.core.replication.effects import Concern
 from tests.simulator.referees import BrokenPromise
+from tests.simulator.sample_replicas import CM2, judge_start
 from tests.simulator.terminal import status_on
-from tests.simulator.test_exemptions import judge_start
-from tests.simulator.test_replication import CM2
 from tests.simulator.trace import Script, blocks
 from tests.simulator.verdict_day import VerdictDay
 

@@ -24,22 +24,11 @@ from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import accept
 from tests.simulator.replica_store import Kept
 from tests.simulator.replication import ReplicatedPool
+from tests.simulator.sample_replicas import CM1, CM2, CM3, judge_start, settled_pool
 from tests.simulator.swarm import wait_for_equal_copies
-from tests.simulator.test_replication import CM1, CM2, CM3, settled_pool
 
 W1 = Name("w1")
 LOSES = "loses .* ms of writes of cm1, it said lag 0 ms"
-
-
-def judge_start(
-    pool: ReplicatedPool,
-    name: Name,
-    content: Content,
-    said: Replica = Replica(),  # noqa: B008
-) -> None:
-    """Let the referee judge a first start on `content`. The history does not learn of it."""
-    pool.referees.reported(name, said)
-    pool.referees.starts.judge(pool.referees.history.leadership(name, Term(9_999)), content)
 
 
 @contextmanager

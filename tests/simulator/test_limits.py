@@ -21,9 +21,8 @@ from tests.simulator.limits import (
     LimitReached,
 )
 from tests.simulator.referees import BrokenPromise
+from tests.simulator.sample_worlds import LEASE_MS, SETTLE_MS, deaf_leader_step, lose_packet
 from tests.simulator.swarm import has_agreement
-from tests.simulator.test_referees import SETTLE_MS, deaf_leader_step
-from tests.simulator.test_silent_streams import LEASE_MS, lose_packet
 from tests.simulator.trace import Script
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
 

@@ -8,7 +8,7 @@ from hadelect.core.vocabulary import Arbitration
 from tests.simulator.faults import Faults
 from tests.simulator.replica_faults import ReplicaFaults, replicated
 from tests.simulator.replication import replicate
-from tests.simulator.test_replication import CM1, CM2, SETTLE_MS, settled_pool
+from tests.simulator.sample_replicas import CM1, CM2, SETTLE_MS, settled_pool
 from tests.simulator.world import World, pool_of
 
 MODES = (Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK)

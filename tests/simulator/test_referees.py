@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.core import member
 from hadelect.core.effects import EndLeadership, Persist, Record, Start
-from hadelect.core.events import ControlleeChanged, Event, Received, Tick
+from hadelect.core.events import ControlleeChanged, Event, Tick
 from hadelect.core.frozen import replace
 from hadelect.core.messages import DeathProof
 from hadelect.core.state import Decision, State
@@ -16,39 +16,9 @@ from hadelect.core.vocabulary import Arbitration, Millis, Name, Role, Rules, Ter
 from tests.simulator.bounds import bound_ms
 from tests.simulator.faults import Faults
 from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import has_agreement, wait_for_agreement
-from tests.simulator.world import REAL_CORE, Core, World, pool_of
-
-SETTLE_MS = 6000
-
-
-def booted_world(
-    size: int = 3,
-    arbitration: Arbitration = Arbitration.MAJORITY,
-    core: Core = REAL_CORE,
-    faults: Faults | None = None,
-) -> World:
-    world = World(pool_of(size, 0, arbitration), 4, faults or Faults())
-    world.core = core
-    for machine in world.machines.values():
-        machine.power_on()
-    return world
-
-
-def settled_world(arbitration: Arbitration = Arbitration.MAJORITY, core: Core = REAL_CORE) -> World:
-    world = booted_world(arbitration=arbitration, core=core)
-    world.run_for(SETTLE_MS)
-    assert has_agreement(world)
-    world.referees.causes.entries.clear()
-    world.referees.settle()
-    return world
-
-
-def deaf_leader_step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
-    """A leader that hears nobody."""
-    if state.role is Role.LEADER and isinstance(event, Received):
-        return Decision(replace(state, now=now))
-    return member.step(rules, state, event, now)
+from tests.simulator.sample_worlds import SETTLE_MS, booted_world, deaf_leader_step, settled_world
+from tests.simulator.swarm import wait_for_agreement
+from tests.simulator.world import Core, World, pool_of
 
 
 def leader_tree(world: World) -> tuple[Name, Term]:

@@ -23,36 +23,15 @@ from tests.simulator import accidents
 from tests.simulator.contents import NOTHING, Contents, digest_of
 from tests.simulator.daemon import Daemon
 from tests.simulator.exemptions import Exemption
-from tests.simulator.faults import Faults
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.replica_chaos import accept
-from tests.simulator.replica_faults import ReplicaFaults, replicated
+from tests.simulator.replica_faults import ReplicaFaults
 from tests.simulator.replica_policy import REAL_POLICY, Policy
 from tests.simulator.replica_store import Kept, Trouble
-from tests.simulator.replication import ReplicatedPool, replicate
+from tests.simulator.replication import ReplicatedPool
+from tests.simulator.sample_replicas import CM1, CM2, CM3, SETTLE_MS, settled_pool
 from tests.simulator.swarm import bad_day, wait_for_equal_copies
-from tests.simulator.world import REPLICATING, Core, World, pool_of
-
-CM1, CM2, CM3 = Name("cm1"), Name("cm2"), Name("cm3")
-SETTLE_MS = 12_300  # Its end is between two writes: all is copied.
-
-
-def settled_pool(
-    decides: Policy = REAL_POLICY,
-    size: int = 3,
-    witnesses: int = 0,
-    faults: ReplicaFaults = ReplicaFaults(),  # noqa: B008 - a value
-    mode: Arbitration = Arbitration.MAJORITY,
-) -> ReplicatedPool:
-    """Members whose scheduler writes twice a second; settled."""
-    rules = replicated(pool_of(size, witnesses, mode), faults)
-    world = World(rules, 4, Faults(), Core(replication=decides))
-    pool = replicate(world, faults)
-    for machine in world.machines.values():
-        machine.power_on()
-    world.run_for(SETTLE_MS)
-    assert world.leaders() == [CM1]
-    return pool
+from tests.simulator.world import REPLICATING
 
 
 @pytest.mark.ci

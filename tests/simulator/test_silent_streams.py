@@ -1,28 +1,11 @@
 """A member gives up a stream that losses keep silent, as a real one does."""
 
-from hadelect.core.messages import Message
 from hadelect.core.vocabulary import Arbitration, Name
-from tests.simulator.network import TWO_LOOKS_MS, Stream
+from tests.simulator.network import TWO_LOOKS_MS
+from tests.simulator.sample_worlds import LEASE_MS, lose_packet, settled_world
 from tests.simulator.swarm import has_agreement
-from tests.simulator.test_referees import settled_world
-from tests.simulator.world import World
 
 GIVEN_UP = "silent streams given up"
-LEASE_MS = 3000
-
-
-def lose_packet(world: World, source: str, to: str, length_ms: int) -> None:
-    """The next message in this direction is lost again and again, for so long."""
-    network = world.network
-    carry = network._carry
-
-    def carry_once_badly(stream: Stream, sender: Name, receiver: Name, message: Message) -> None:
-        if (sender, receiver) == (source, to):
-            network._carry, network.trip = carry, lambda: length_ms
-        carry(stream, sender, receiver, message)
-        vars(network).pop("trip", None)
-
-    network._carry = carry_once_badly
 
 
 def test_a_silent_stream_is_given_up() -> None:
