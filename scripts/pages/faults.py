@@ -9,37 +9,27 @@ from pathlib import Path
 
 import pytest
 
-from scripts.pages.fault_rows import SECTIONS
-from tests.e2e.faults import MARK, REMARKS, Fault
+from scripts.pages.fault_rows import SECTIONS, Row
+from tests.e2e.faults import MARK
 
 STORIES = Path(__file__).parents[2] / "tests/e2e"
-TRACES = STORIES.parent / "traces"
 
-HEAD = """# When something fails
-
-`make docs` generates this page from `scripts/pages/fault_rows.py` and the tests. Do not edit it.
+HEAD = """# Fault matrix
 
 Each row is a fault or an event that an [end-to-end test](testing.md#end-to-end) causes in a pool
-of real members. The [glossary](../reference/glossary.md) explains the words of the product.
-[Supervision](supervision.md#the-processes) explains the daemon, the supervisor, the init and the
-process tree. In the rows, "the daemon" is HAD's daemon, and not the replication daemon.
+of real members. Use this page to find the test, and the [trace](testing.md#traces) that replays
+the same fault in the simulator.
 
-The tests check that **two schedulers never run at once**. There are two exceptions:
+Only a few rows describe their result. [The election](election.md),
+[supervision](supervision.md) and [replication](replication.md) explain what hadelect does, and
+[Trouble](../admin/trouble.md) says what an administrator does. "The daemon" is HAD's daemon.
 
-- In mode `none`, each side of a split network may run a scheduler until the split ends.
-- A few rows say that two schedulers may run. The most important one is about
-  [a machine that is suspended as a whole](#freezes).
+The tests check that two schedulers never run at once, except during a split in mode `none`, or
+where a row says so. The **gap** is how long the pool may be without a scheduler. After a killed
+process or a planned move, the test checks that the gap is shorter than a lease. The other tests
+allow more time for a busy machine. [Performance](performance.md) has the usual times.
 
-The column "how long" says how long the test allows the pool to be without a scheduler.
-[Performance](performance.md) has the usual times. Two kinds of test check this time:
-
-- If a process of the leader is killed, or if the move is planned, the test measures the time. It
-  must be shorter than a [lease](../admin/configure.md#timing), including the scheduler's stop.
-- The other tests wait for the next scheduler for one lease and two rounds of an election. They
-  allow some more time for a busy machine.
-
-The column "modes" names the modes in which the test runs. The last column names the test, and the
-[trace](testing.md#traces) in `tests/traces` that replays the same fault in the simulator.
+<!-- `make docs` generates this page from scripts/pages/fault_rows.py and the stories. -->
 """
 
 
@@ -52,7 +42,7 @@ class Proof:
 
 
 class Collector:
-    """A pytest plug-in: which tests are marked with which keys, in which modes."""
+    """A plug-in of pytest that notes the stories and modes of each row."""
 
     def __init__(self) -> None:
         self.proofs: dict[str, Proof] = defaultdict(Proof)
@@ -77,7 +67,7 @@ class Collector:
 
 
 def collected() -> Collector:
-    """Ask pytest itself; nothing is run."""
+    """Let pytest collect the stories, without running them."""
     collector = Collector()
     said = io.StringIO()
     with contextlib.redirect_stdout(said):
@@ -92,15 +82,14 @@ def page(proofs: Mapping[str, Proof]) -> str:
     return HEAD + "".join(_section(title, rows, proofs) for title, rows in SECTIONS)
 
 
-def _section(title: str, rows: tuple[Fault, ...], proofs: Mapping[str, Proof]) -> str:
-    head = "| fault or event | what happens | how long | what you do | modes | proved by |\n"
-    rule = "|---|---|---|---|---|---|\n"
-    return f"\n## {title}\n\n{head}{rule}" + "".join(_line(row, proofs[row.key]) for row in rows)
+def _section(title: str, rows: tuple[Row, ...], proofs: Mapping[str, Proof]) -> str:
+    head = "| fault or event | gap | modes | tests |\n|---|---|---|---|\n"
+    return f"\n## {title}\n\n{head}" + "".join(_line(row, proofs[row.key]) for row in rows)
 
 
-def _line(row: Fault, proof: Proof) -> str:
-    tests = ", ".join(f"`{name}`" for name in sorted(proof.tests))
-    replay = row.trace if row.trace.startswith(REMARKS) else f"`{row.trace}.trace`"
-    modes = ", ".join(sorted(proof.modes))
-    cells = (row.what, row.happens, row.how_long.words, row.do, modes, f"{tests}; {replay}")
+def _line(row: Row, proof: Proof) -> str:
+    fault = f"{row.fault} **Result:** {row.note}" if row.note else row.fault
+    traces = [f"{row.trace}.trace"] if row.trace else []
+    tests = ", ".join(f"`{name}`" for name in (*sorted(proof.tests), *traces))
+    cells = (fault, row.how_long.words, ", ".join(sorted(proof.modes)), tests)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |\n"
