@@ -144,7 +144,7 @@ test-release:  ## Run every test that exists, which takes hours. Needs root.
 
 soak: dev  ## Run members on a bad network and busy cores, for SOAK=3600 seconds. Needs root.
 	scripts/debian-packages $(DEBIAN)
-	HADELECT_SOAK=$(SOAK) $(BIN)/python -m pytest tests/e2e/test_weather.py -rP --numprocesses=2 $(PYTEST)
+	HADELECT_SOAK=$(SOAK) $(BIN)/python -m pytest tests/e2e/test_lossy_network.py -rP --numprocesses=2 $(PYTEST)
 
 # SEED repeats a run. WITH names the scheduler; the default is slurm.
 soak-real: dev prepare-machines  ## Cause random faults around a real scheduler, for SOAK=3600 seconds. Needs root.

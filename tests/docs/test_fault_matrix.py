@@ -24,11 +24,11 @@ print(json.dumps([rows, sorted(found.unmarked), proving, page(found.proofs)]))
 # These stories need no row, although other stories of their files have one.
 NO_FAULT = {
     "test_disks.py::test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it",
-    "test_bad_input.py::test_all_errors_at_once",
+    "test_start_errors.py::test_all_errors_at_once",
     "test_junk.py::test_http_answers_nonsense_with_a_refusal",
-    "test_misfits.py::test_reset_membership_takes_the_new_list",
-    "test_operators.py::test_status_and_leader_tell_the_pool",
-    "test_operators.py::test_status_with_two_of_three_down",
+    "test_incompatible_members.py::test_reset_membership_takes_the_new_list",
+    "test_operator_commands.py::test_status_and_leader_tell_the_pool",
+    "test_operator_commands.py::test_status_with_two_of_three_down",
     "test_reload.py::test_a_restart_takes_what_was_reloaded",
 }
 

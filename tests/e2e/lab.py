@@ -265,6 +265,9 @@ class Lab:
         return "\n".join([told(self.journal.verdict()), *logs])
 
 
+Build = Callable[[Pool], Lab]  # The type of the fixture `build`.
+
+
 def _brief(view: dict[str, Any] | None) -> str:
     if view is None:
         return "  (no answer)"

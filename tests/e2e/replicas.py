@@ -10,7 +10,7 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -388,3 +388,6 @@ class Replicas:
             return int((self.state(host) / "last").read_text())
         except (OSError, ValueError):
             return -1
+
+
+Replicated = Callable[..., Replicas]  # The type of the fixtures `replicated` and `keyed`.

@@ -2,21 +2,14 @@
 
 import signal
 import time
-from collections.abc import Callable
 from datetime import UTC, datetime
-from pathlib import Path
-
-import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Pool
+from tests.e2e.wall_clock import set_clock, with_clock
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
-
-# Debian's faketime: it answers in place of the kernel when a process asks for the time of day.
-LIBRARIES = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
 HOUR = 3600
 
 
@@ -25,27 +18,6 @@ def has_its_hour(host: Host, ahead: int) -> bool:
     stamps = [line.split(" ")[0] for line in host.log.read_text().splitlines() if "Z " in line]
     newest = datetime.strptime(stamps[-1], "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=UTC)
     return abs((newest - datetime.now(UTC)).total_seconds() - ahead) < HOUR / 6
-
-
-def with_clock(lab: Lab, host: Host, clock: Path) -> None:
-    if not LIBRARIES:
-        pytest.skip("not installed: libfaketime (Debian: faketime)")
-    host.configure({**lab.settings(host), "NEGOTIATOR_ENVIRONMENT": "LD_PRELOAD="})
-    host.environment = {
-        "LD_PRELOAD": str(LIBRARIES[0]),
-        "FAKETIME_TIMESTAMP_FILE": str(clock),
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        "FAKETIME_DISABLE_SHM": "1",
-        # With the "fix" a timed wait for Python's lock ends at once, and all threads spin.
-        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
-    }
-
-
-def set_clock(clock: Path, ahead: int) -> None:
-    fresh = clock.with_suffix(".new")  # Exchanged at once: it is read all the time.
-    fresh.write_text(f"{ahead:+d}\n")
-    fresh.replace(clock)
 
 
 @proves("wall_clock")

@@ -5,7 +5,6 @@ import fcntl
 import os
 import signal
 import time
-from collections.abc import Callable
 
 import pytest
 
@@ -13,11 +12,9 @@ from hadelect.had.replication_client import SILENT_SECONDS
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.net.reflection_client import methods_at
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 EVERY_FAILURE = pytest.mark.parametrize(
     "failure",

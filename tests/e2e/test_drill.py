@@ -12,11 +12,10 @@ import pytest
 
 from tests.e2e.administrator import says, status_ok, typed
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool
+from tests.e2e.lab import SCHEDULER, STARTS, Build, Lab, Pool
 from tests.e2e.replicas import Replicas
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 DRILL = ("drill", "--yes", "--stay", "1")
 PASSED = "hadelect_drill_passed_timestamp_seconds"
 

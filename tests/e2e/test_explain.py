@@ -1,14 +1,11 @@
 """Why did it (not) fail over? Asked of real members, whose machines die."""
 
 import json
-from collections.abc import Callable
 from typing import Any
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 def explained(host: Host, *member: str) -> dict[str, Any]:

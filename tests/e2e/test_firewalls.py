@@ -7,10 +7,8 @@ import pytest
 
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 @pytest.mark.parametrize(

@@ -2,16 +2,13 @@
 
 import signal
 import time
-from collections.abc import Callable
 
 import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.processes import frozen, signal_each
-
-Build = Callable[[Pool], Lab]
 
 ANY_PART = pytest.mark.parametrize(
     "part", [Part.DAEMON, Part.SUPERVISOR, Part.INIT], ids=lambda part: part.value

@@ -25,11 +25,10 @@ from tests.e2e import junk_bytes as junk
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, Part
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Pool
 from tests.e2e.replicas import PORT, Replicas
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
 PIECES = 10_000  # Of each kind, at each of two members.
 OPEN = 50  # Connections that stay half open meanwhile.

@@ -1,13 +1,10 @@
 """The sample of HTCondor's HA tutorial works unchanged but for the path of the negotiator."""
 
 import sys
-from collections.abc import Callable
 
 from tests.e2e.host import CONSOLE_SCRIPT, Host
-from tests.e2e.lab import SCHEDULER, Lab, Pool
+from tests.e2e.lab import SCHEDULER, Build, Lab, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 # condor_config.local.ha_central_manager, slides 25 to 28.
 SAMPLE = """

@@ -4,16 +4,14 @@ import contextlib
 import json
 import random
 import socket
-from collections.abc import Callable
 from typing import Any
 
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, socket_to
-from tests.e2e.lab import PATIENCE, Lab, Pool
+from tests.e2e.lab import PATIENCE, Build, Lab, Pool
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 DICE = random.Random(51450)
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 

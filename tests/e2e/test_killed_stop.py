@@ -1,15 +1,13 @@
 """A planned stop that ends in SIGKILL is reported as such, wherever an administrator looks."""
 
 import json
-from collections.abc import Callable
 
 from tests.e2e.administrator import one_line, status_ok, typed
+from tests.e2e.external_managers import Outside
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Lab, Pool
-from tests.e2e.test_external import Outside
+from tests.e2e.lab import STARTS, Build, Lab, Pool
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 KILLED = "was killed during its stop"
 SHORT_STOP = ("NEGOTIATOR_STOP_TIMEOUT", 0.5)
 

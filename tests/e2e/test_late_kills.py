@@ -4,7 +4,6 @@ import json
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -14,16 +13,15 @@ import pytest
 from hadelect.had.admin.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.linux import children_of
 from tests import needs
+from tests.e2e.external_managers import Outside
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Lab, Pool
 from tests.e2e.releases import LAST_RELEASE, unpacked
-from tests.e2e.test_clocks import set_clock, with_clock
-from tests.e2e.test_external import Outside
-from tests.e2e.test_prometheus import moves, note_of
+from tests.e2e.split_reports import moves, note_of
+from tests.e2e.wall_clock import set_clock, with_clock
 from tests.processes import frozen, signal_each
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 GUARDS = (Part.INIT, Part.SUPERVISOR, Part.DAEMON)
 EXTERNAL = pytest.mark.parametrize("guard", ["kill", pytest.param("unit", marks=needs.CGROUP.mark)])
 

@@ -12,7 +12,7 @@ from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.nfs import Nfs
-from tests.e2e.test_bad_day import LENGTH, SEED, Day, cut, freeze_part, kill_part, one_fault, stop
+from tests.e2e.random_faults import LENGTH, SEED, Day, cut, freeze_part, kill_part, one_fault, stop
 from tests.waiting import wait_until
 
 

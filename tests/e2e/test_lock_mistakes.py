@@ -2,17 +2,14 @@
 
 import shutil
 import time
-from collections.abc import Callable
 
 import pytest
 
 from tests.e2e.administrator import follow, says, typed
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Pool
 from tests.e2e.share import Share, two_heads
-from tests.e2e.test_mistakes import SILENCE, WHY
+from tests.e2e.shared_steps import SILENCE, WHY
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 def test_a_head_alone_makes_no_lock(build: Build) -> None:

@@ -15,11 +15,10 @@ from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply, StatusRe
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.e2e.replicas import Replicas, replicating
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 ENOUGH = 20  # Jobs: a copy would have had some of them.
 
 

@@ -2,15 +2,12 @@
 
 import json
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 from tests.e2e.administrator import typed
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Lab, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 def mailing(home: Path) -> tuple[tuple[str, object], ...]:

@@ -1,7 +1,6 @@
 """Links that fail: mode majority never runs two, mode none never two within one partition."""
 
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -9,10 +8,8 @@ import pytest
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.judge import terms_rise
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 def judged(lab: Lab) -> None:

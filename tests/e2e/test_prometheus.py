@@ -1,39 +1,25 @@
 """A real Prometheus, with the rules and the dashboard's queries that we ship."""
 
-import http.client
 import json
 import shutil
 import subprocess
-import sys
 import time
-import urllib.parse
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.e2e import slurm
-from tests.e2e.host import Host, socket_to
-from tests.e2e.lab import CALM, STORY, Lab, Pool
+from tests.e2e.host import Host
+from tests.e2e.lab import CALM, STORY, Build, Lab, Pool
+from tests.e2e.prometheus_server import RULES, Prometheus, program, prometheus
 from tests.e2e.replicas import Replicas
+from tests.e2e.split_reports import moves, note_of
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
-RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
-UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"  # By `make test-all`.
-
-PORT = 9090
-
-
-def program(name: str) -> str:
-    found = shutil.which(name, path=f"{UNPACKED}:/usr/bin:/usr/local/bin")
-    if found is None:
-        pytest.skip(f"{name} is missing; `make test-all` unpacks Debian's package prometheus")
-    return found
 
 
 @pytest.mark.timeout(900)
@@ -51,75 +37,6 @@ def test_the_rules_are_right_and_proved() -> None:
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr
-
-
-class Prometheus:
-    """One that runs on a host of the lab."""
-
-    def __init__(self, host: Host) -> None:
-        self._host = host
-
-    def ask(self, path: str, **query: str) -> Any:
-        with socket_to(self._host, "127.0.0.1", PORT) as link:
-            connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=5)
-            connection.sock = link
-            connection.request("GET", f"/api/v1/{path}?{urllib.parse.urlencode(query)}")
-            answer = connection.getresponse()
-            if answer.status != http.HTTPStatus.OK:
-                raise OSError(f"it answers {answer.status}")  # It is starting.
-            return json.loads(answer.read())["data"]
-
-    def value(self, expression: str) -> float | None:
-        try:
-            found = self.ask("query", query=expression)["result"]
-        except OSError:
-            return None
-        return float(found[0]["value"][1]) if found else None
-
-    def labels(self, label: str, expression: str) -> set[str]:
-        return {one["metric"][label] for one in self.ask("query", query=expression)["result"]}
-
-    def firing(self) -> set[str]:
-        alerts = self.ask("alerts")["alerts"]  # Raises OSError.
-        return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
-
-    def fired(self) -> set[str]:
-        """All alerts that have ever fired, but the one about a busy test machine."""
-        query = 'last_over_time(ALERTS{alertstate="firing"}[1h])'
-        found = self.ask("query", query=query)["result"]
-        return {one["metric"]["alertname"] for one in found} - {"HadelectLoopStalled"}
-
-    def description(self, name: str) -> str:
-        alerts = self.ask("alerts")["alerts"]
-        return next(a for a in alerts if a["labels"]["alertname"] == name)["annotations"][
-            "description"
-        ]
-
-
-@contextmanager
-def prometheus(
-    home: Path, host: Host, targets: list[Host], *, hurried: bool = True, ports=(9460,)
-) -> Iterator[Prometheus]:
-    """Scrapes `targets` from `host`. If hurried, twice a second, and alerts hardly wait."""
-    home.mkdir()
-    rules = (RULES / "hadelect.rules.yml").read_text()
-    if hurried:
-        rules = rules.replace("for: 1m", "for: 1s").replace("for: 15s", "for: 1s")
-    (home / "rules.yml").write_text(rules)
-    every = "500ms" if hurried else "3s"
-    scraped = ", ".join(f'"{target.address}:{port}"' for target in targets for port in ports)
-    (home / "prometheus.yml").write_text(
-        f"global: {{scrape_interval: {every}, evaluation_interval: {every}}}\n"
-        f"rule_files: [{home}/rules.yml]\n"
-        f"scrape_configs: [{{job_name: pool, static_configs: [{{targets: [{scraped}]}}]}}]\n"
-    )
-    command = [*host.inside(), program("prometheus"), f"--config.file={home}/prometheus.yml"]
-    command += [f"--storage.tsdb.path={home}/data", f"--web.listen-address=127.0.0.1:{PORT}"]
-    with (home / "log").open("wb") as log, subprocess.Popen(command, stderr=log) as running:
-        try:
-            yield Prometheus(host)
-        finally:
-            running.terminate()
 
 
 def every_panel_has_data(seen: Prometheus) -> None:
@@ -358,14 +275,3 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
 def part(lab: Lab) -> None:
     lab.net.part(lab[0].number, lab[1].number)
     becomes(lambda: len(lab.journal.running()) == 2, "did a second scheduler start")
-
-
-def note_of(host: Host) -> str:
-    notes = (host.status() or {}).get("notes", [])
-    return next((note for note in notes if note.startswith("split brain")), "")
-
-
-def moves(host: Host, *options: str) -> list[dict[str, Any]]:
-    words = ("history", "--moves", "--format", "json", *options)
-    lines = host.cli(*words, within=ALERT_SECONDS).stdout.splitlines()
-    return [json.loads(line) for line in lines]

@@ -5,7 +5,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +15,10 @@ from tests.e2e import replicas
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.processes import ROOT
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 STORM = 100
 
 

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -11,12 +10,11 @@ from tests.e2e.administrator import typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, STARTS
-from tests.e2e.replicas import PORT, Replicas
+from tests.e2e.replicas import PORT, Replicas, Replicated
 from tests.waiting import wait_until
 
-Replicated = Callable[..., Replicas]
 # Seconds of jobs that a crash may cost: the wait for a pause between jobs, a copy, a busy machine.
-# test_log.py has it exactly: no more than the lag that was shown.
+# test_growing_log.py has it exactly: no more than the lag that was shown.
 LAG = 4.0
 ENOUGH = 50  # Jobs: more than that.
 

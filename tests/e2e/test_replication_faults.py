@@ -2,7 +2,6 @@
 
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,10 +10,9 @@ from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import PATIENCE
-from tests.e2e.replicas import PORT, Replicas
+from tests.e2e.replicas import PORT, Replicas, Replicated
 from tests.waiting import wait_until
 
-Replicated = Callable[..., Replicas]
 MAX_LAG = 2.0
 
 

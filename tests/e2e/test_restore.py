@@ -4,7 +4,6 @@ import fcntl
 import os
 import signal
 import subprocess
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,11 +12,10 @@ from tests.e2e.administrator import alarm_of, command_in, one_line, says, status
 from tests.e2e.host import Host, environment
 from tests.e2e.lab import STARTS
 from tests.e2e.releases import unpacked
-from tests.e2e.replicas import Replicas, delete_content, scripts_in, write_scripts
-from tests.e2e.test_saved_copies import end_scheduler
+from tests.e2e.replicas import Replicas, Replicated, delete_content, scripts_in, write_scripts
+from tests.e2e.shared_steps import end_scheduler
 from tests.waiting import wait_until
 
-Replicated = Callable[..., Replicas]
 SCRIPTS = 40
 UNFINISHED = "a restore of the state is not finished"
 

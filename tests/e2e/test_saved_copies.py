@@ -3,7 +3,7 @@
 import contextlib
 import shutil
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,10 +20,10 @@ from tests.e2e.administrator import (
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS
-from tests.e2e.replicas import Replicas, delete_content, needs_rsync, rsync, scripts_in
+from tests.e2e.replicas import Replicas, Replicated, delete_content, needs_rsync, rsync, scripts_in
+from tests.e2e.shared_steps import end_scheduler
 from tests.waiting import wait_until
 
-Replicated = Callable[..., Replicas]
 LEFTOVERS = 3  # That a member keeps.
 
 
@@ -71,18 +71,6 @@ def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, befo
     for host in pool.lab.hosts:
         alarm_of(host)
         assert scripts in [scripts_in(copy.files) for copy in pool.alarms(host)]
-
-
-def end_scheduler(leader: Host) -> None:
-    """In a pause, by hand."""
-    leader.kill(Part.CONTROLLEE)
-
-    def ended() -> bool:
-        view = leader.status() or {"members": []}
-        (me,) = [row for row in view["members"] if row["member"] == leader.name]
-        return me["controllee"]["state"] != "running"
-
-    wait_until(ended, STARTS, leader.tail)
 
 
 @proves("state_edited")

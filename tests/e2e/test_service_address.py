@@ -4,7 +4,6 @@ import signal
 import socket
 import subprocess
 import threading
-from collections.abc import Callable
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -19,11 +18,10 @@ from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.host import ROOT, Host, Part, environment
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Lab, Pool
 from tests.e2e.share import Share
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 V4, V6 = "10.77.0.100/24", "fd77::100/64"
 WHY = ("--reason", "a trial")
 

@@ -6,16 +6,14 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 
 from tests import needs
 from tests.docs.api_reader import Reader, wait_for_text
 from tests.e2e.administrator import status_ok, typed
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab, Pool
+from tests.e2e.lab import SCHEDULER, STARTS, Build, Lab, Pool
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
 
 

@@ -10,10 +10,9 @@ from tests.e2e.administrator import all_ok, command_in, forget_alarms, not_ok, t
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import STARTS
-from tests.e2e.replicas import Replicas
+from tests.e2e.replicas import Replicas, Replicated
 from tests.waiting import wait_until
 
-Replicated = Callable[..., Replicas]
 Accident = Callable[[Path], None]
 SCRIPTS = 100
 

@@ -2,15 +2,12 @@
 
 import sys
 import time
-from collections.abc import Callable
 
 from tests.e2e.administrator import one_line, typed
 from tests.e2e.faults import proves
-from tests.e2e.replicas import Replicas, write_scripts
-from tests.e2e.test_log import ON_ITS_WAY_NS, lag
+from tests.e2e.growing_log import ON_ITS_WAY_NS, lag
+from tests.e2e.replicas import Replicated, write_scripts
 from tests.waiting import wait_until
-
-Replicated = Callable[..., Replicas]
 
 
 @proves("idle_pool")

@@ -3,7 +3,6 @@
 import os
 import shutil
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -14,11 +13,9 @@ from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import STARTS
-from tests.e2e.replicas import Replicas, needs_rsync, rsync, scripts_in, write_scripts
+from tests.e2e.replicas import Replicas, Replicated, needs_rsync, rsync, scripts_in, write_scripts
 from tests.processes import QUOTED_PYTHON
 from tests.waiting import wait_until
-
-Replicated = Callable[..., Replicas]
 
 
 def adopt(host: Host) -> str:

@@ -1,14 +1,11 @@
 """A set-up that cannot work is refused before it does harm, and the scheduler still runs."""
 
 import subprocess
-from collections.abc import Callable
 
 from tests.e2e.administrator import all_ok, not_ok, one_line, typed
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.replicas import Replicas, scripts_in, write_scripts
-
-Replicated = Callable[..., Replicas]
+from tests.e2e.replicas import Replicated, scripts_in, write_scripts
 
 
 @proves("state_shared")

@@ -1,14 +1,11 @@
 """The scheduler sees other files at STATE_FILE than hadelect does, and nothing is lost."""
 
 import subprocess
-from collections.abc import Callable
 from pathlib import Path
 
 from tests.e2e.administrator import not_ok, one_line, status_ok, typed
 from tests.e2e.faults import proves
-from tests.e2e.replicas import Replicas
-
-Replicated = Callable[..., Replicas]
+from tests.e2e.replicas import Replicated
 
 
 @proves("state_detached", mode="majority")

@@ -8,20 +8,18 @@ import json
 import os
 import signal
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from hadelect.core.replication.events import UNKNOWN_MS
 from tests.e2e import lan
+from tests.e2e.growing_log import FRESH, Log, lag, whole
 from tests.e2e.host import END, Host, Part
-from tests.e2e.lab import Lab, Pool
-from tests.e2e.test_log import FRESH, Log, lag, whole
+from tests.e2e.lab import Build, Pool
 from tests.processes import command_of, is_alive
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
 APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`.
 
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.administrator import typed
+from tests.e2e.growing_log import Log, lag, whole
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
-from tests.e2e.test_log import Log, lag, whole
 from tests.waiting import wait_until
 
 EACH_RELEASE = [

@@ -50,8 +50,8 @@ from hadelect.setup import carried_file, certificates
 from hadelect.state_dir import activation, ledger, record_file, unfinished_restore
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
+from tests.e2e.growing_log import Log
 from tests.e2e.lab import Lab, Pool
-from tests.e2e.test_log import Log
 from tests.formats.samples import BOOT, CHANGING, MARK, MARKED, VOTERS
 from tests.replication.stores import Member
 from tests.waiting import async_wait_until

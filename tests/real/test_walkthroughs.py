@@ -16,7 +16,7 @@ from subprocess import PIPE, STDOUT
 
 import pytest
 
-from tests.e2e.test_prometheus import program
+from tests.e2e.prometheus_server import program
 from tests.real import firewall, get_htcondor, manual, slurm, torque
 from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.packages import CHECKOUT

@@ -1,33 +1,15 @@
 """`hadelect pause` and `disable`, with real processes: one member keeps the scheduler."""
 
 import time
-from collections.abc import Callable
 
 import pytest
 
 from tests.e2e.administrator import typed
 from tests.e2e.faults import HowLong, proves
-from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.host import Part
+from tests.e2e.lab import Build, Pool
+from tests.e2e.shared_steps import kept_by, running
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
-
-
-def kept_by(lab: Lab, holder: Host) -> None:
-    """Wait until all that are up follow it and its scheduler runs; they are not fit meanwhile."""
-    up = [host for host in lab.hosts if host.up]
-
-    def kept() -> bool:
-        views = [host.status() or {} for host in up]
-        return all(view.get("leader") == holder.name for view in views) and len(running(lab)) == 1
-
-    wait_until(kept, lab.pool.bound, lab.story)
-    assert running(lab) == [holder.name], lab.story()
-
-
-def running(lab: Lab) -> list[str]:
-    return [run.member for run in lab.journal.running()]
 
 
 @proves("paused")

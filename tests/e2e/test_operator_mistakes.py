@@ -4,7 +4,6 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,17 +12,11 @@ from tests.e2e.administrator import follow, one_line, says, typed
 from tests.e2e.disks import Failure
 from tests.e2e.host import Host, environment
 from tests.e2e.judge import never_two
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Pool
 from tests.e2e.releases import ROOT, WITHOUT_PROVENANCE, unpacked
 from tests.e2e.share import Share, two_heads
-from tests.e2e.test_hold import kept_by
-from tests.e2e.test_misfits import beside_three, comes_back_with
+from tests.e2e.shared_steps import SILENCE, WHY, beside_three, comes_back_with, kept_by
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
-SILENCE = 17  # Seconds after which a member has stopped waiting for the others.
-WHY = ("--reason", "a trial")
-
 
 # -- the mode ------------------------------------------------------------------------------------
 

@@ -18,8 +18,8 @@ from tests.e2e.administrator import one_line
 from tests.e2e.host import Host
 from tests.e2e.judge import never_two
 from tests.e2e.lab import Lab, Pool
+from tests.e2e.random_faults import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
 from tests.e2e.share import Share
-from tests.e2e.test_bad_day import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
 from tests.waiting import wait_until
 
 WHY = ["--reason", "he is tired"]

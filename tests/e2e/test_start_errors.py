@@ -2,14 +2,12 @@
 
 import re
 import subprocess
-from collections.abc import Callable
 from pathlib import Path
 
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, environment
-from tests.e2e.lab import STARTS, Lab, Pool
+from tests.e2e.lab import STARTS, Build, Pool
 
-Build = Callable[[Pool], Lab]
 CONFIGURATION = 78  # EX_CONFIG
 
 

@@ -4,7 +4,7 @@ import json
 import mmap
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -13,11 +13,9 @@ from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
 from tests.e2e.scheduler import HUGE
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 def resident(host: Host) -> int:

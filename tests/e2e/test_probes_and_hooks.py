@@ -3,27 +3,15 @@
 import signal
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Lab, Pool
+from tests.e2e.probe import PROBE, check_of
 from tests.waiting import wait_until
 
-Build = Callable[[Pool], Lab]
-
 HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP", "HAD_ON_LEADER_CHANGE")
-# Well while a line of this member's scheduler in the journal is younger than three seconds.
-PROBE = """
-import os, sys, time
-with open(sys.argv[1], "rb") as journal:
-    journal.seek(max(0, os.fstat(journal.fileno()).st_size - 65536))
-    mine = [line.split() for line in journal.read().decode().splitlines()[1:]]
-newest = max(int(l[0]) for l in mine if l[-1] == os.environ["HADELECT_MEMBER"])
-sys.exit(time.monotonic_ns() - newest > 3 * 10**9)
-"""
 HOOK = """#!/bin/sh
 echo "$HADELECT_HOOK $HADELECT_PLANNED $HADELECT_TERM $HADELECT_MEMBER" >> {told}
 case $HADELECT_HOOK in HAD_PRE_START) [ ! -e {veto} ];; esac
@@ -48,15 +36,6 @@ def with_hooks(lab: Lab) -> Path:
 def hooks_told(told: Path, *names: str) -> list[list[str]]:
     lines = [line.split() for line in told.read_text().splitlines()]
     return [line for line in lines if line[0] in names]
-
-
-def check_of(host: Host) -> dict[str, Any]:
-    """What this member's status says of its probe."""
-    view = host.status()
-    assert view is not None
-    (own,) = (row for row in view["members"] if row["member"] == host.name)
-    check: dict[str, Any] = own["controllee"]["check"]
-    return check
 
 
 @proves("controllee_frozen")

@@ -3,7 +3,6 @@
 import json
 import shutil
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -12,17 +11,9 @@ from tests.certificates import certify
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import never_two
-from tests.e2e.lab import PATIENCE, Lab, Pool
+from tests.e2e.lab import PATIENCE, Build, Lab, Pool
+from tests.e2e.shared_steps import beside_three, comes_back_with
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
-
-
-def comes_back_with(lab: Lab, host: Host, **changes: object) -> None:
-    """Stop a member, change its configuration, start it."""
-    assert host.end() == 0, host.tail()
-    host.configure({**lab.settings(host), **changes})
-    host.start()
 
 
 def warned(host: Host, *words: str) -> None:
@@ -189,19 +180,6 @@ def test_a_stranger_is_refused(build: Build, mode: str) -> None:
 
 def lines(host: Host) -> int:
     return len(host.log.read_text().splitlines())
-
-
-def beside_three(build: Build, mode: str, lease: float) -> tuple[Lab, list[Host], Host]:
-    """A pool that its first entry leads, and a host with its configuration that is not in it."""
-    lab = build(Pool(mode, hosts=4))
-    members, other = lab.hosts[:3], lab.hosts[3]
-    listed = ", ".join(host.name for host in members)
-    for host in lab.hosts:
-        host.configure({**lab.settings(host), "HAD_LIST": listed})
-    lab.start(*members)
-    lab.calm(lease=lease)
-    lab.led_by(members[0])
-    return lab, members, other
 
 
 @proves("twice_one_name")

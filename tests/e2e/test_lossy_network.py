@@ -6,17 +6,14 @@
 import contextlib
 import os
 import time
-from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Pool
 from tests.e2e.weather import BAD, StormyLan, saturated
-
-Build = Callable[[Pool], Lab]
 
 LENGTH = float(os.environ.get("HADELECT_SOAK", "30"))
 SEED = int(os.environ.get("HADELECT_SEED", "51450"))

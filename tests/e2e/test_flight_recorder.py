@@ -3,15 +3,12 @@
 import json
 import shutil
 import subprocess
-from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 
 from tests.e2e.host import Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Build, Pool
 from tests.processes import ROOT, typed
-
-Build = Callable[[Pool], Lab]
 
 
 def replay(flight: Path, code: Path = ROOT) -> subprocess.CompletedProcess[str]:

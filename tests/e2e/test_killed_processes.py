@@ -1,17 +1,14 @@
 """Processes that die: whoever of a member is killed, never two schedulers, and soon one again."""
 
 import signal
-from collections.abc import Callable
 
 import pytest
 
 from tests import needs
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
-from tests.e2e.lab import CALM, Lab, Pool
+from tests.e2e.lab import CALM, Build, Pool
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 @pytest.mark.ci

@@ -2,16 +2,13 @@
 
 import os
 import shutil
-from collections.abc import Callable
 
 import pytest
 
 from tests.e2e.administrator import all_ok, command_in, not_ok, typed
 from tests.e2e.lab import STARTS
-from tests.e2e.replicas import Replicas, delete_content, scripts_in
+from tests.e2e.replicas import Replicated, delete_content, scripts_in
 from tests.waiting import wait_until
-
-Replicated = Callable[..., Replicas]
 
 
 def test_short_room_is_a_warning_until_there_is_room(keyed: Replicated) -> None:

@@ -2,7 +2,6 @@
 
 import json
 import signal
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -12,11 +11,9 @@ from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, STARTS, Lab, Pool
+from tests.e2e.lab import PATIENCE, STARTS, Build, Pool
 from tests.e2e.scheduler import SLOW_STOP
 from tests.waiting import wait_until
-
-Build = Callable[[Pool], Lab]
 
 
 @proves("stopped")

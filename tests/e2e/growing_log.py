@@ -1,0 +1,76 @@
+"""A replicated log that log_scheduler.py writes, and the checks for lost lines."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+
+from tests.e2e.host import Host
+from tests.e2e.lab import Lab
+from tests.e2e.replicas import replicating
+
+SCHEDULER = Path(__file__).with_name("log_scheduler.py")
+FRESH = 2.0  # Seconds that a backup may be behind in a pool where nothing is wrong.
+# What a word cannot know of its own way, from the leader's daemon to the backup's HAD.
+ON_ITS_WAY_NS = 200_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """A line that was in the log at this instant."""
+
+    ns: int
+    number: int
+
+
+class Log:
+    """The log of each host, and the receipts for all lines of all lives of the scheduler."""
+
+    def __init__(self, lab: Lab, heads: Sequence[Host] = ()) -> None:
+        """`heads`: the hosts that are no witnesses, if the pool has witnesses."""
+        self._receipts = lab.journal.path.with_name("receipts")
+        for host in lab.hosts:
+            (host.home / "spool").mkdir()
+            arguments = f"{lab.journal.path} {self.of(host)} {self._receipts}"
+            host.configure(
+                {
+                    **lab.settings(host),
+                    "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {arguments}",
+                    **replicating(heads or lab.hosts, self.of(host)),
+                }
+            )
+
+    def of(self, host: Host) -> Path:
+        return host.home / "spool" / "job_queue.log"
+
+    def numbers(self, host: Host) -> list[int]:
+        """Of the whole lines of its copy."""
+        whole, _, _ = self.of(host).read_text().rpartition("\n")
+        return [int(line.split()[-1]) for line in whole.splitlines()]
+
+    def receipts(self) -> list[Receipt]:
+        whole, _, _ = self._receipts.read_text().rpartition("\n")
+        return [Receipt(*map(int, line.split())) for line in whole.splitlines()]
+
+    def saves(self) -> int:
+        """How often a scheduler was asked to stop, and had the time to write its last line."""
+        path = self._receipts.with_suffix(".saves")
+        return len(path.read_text().splitlines()) if path.exists() else 0
+
+    def lost(self) -> list[Receipt]:
+        """Receipts for lines that a later life of the scheduler did not find."""
+        receipts = self.receipts()
+        for number, (before, after) in enumerate(pairwise(receipts), 1):
+            if after.number <= before.number:
+                return [r for r in receipts[:number] if r.number >= after.number]
+        return []
+
+
+def lag(host: Host) -> float:
+    return host.metric("hadelect_replica_lag_seconds")
+
+
+def whole(log: Log, host: Host) -> None:
+    """Every number from 1 on stands in its copy, once."""
+    numbers = log.numbers(host)
+    assert numbers == list(range(1, len(numbers) + 1))

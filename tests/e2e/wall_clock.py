@@ -1,0 +1,32 @@
+"""Give a host a wall clock that a story can set."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.host import Host
+from tests.e2e.lab import Lab
+
+# Debian's faketime: it answers in place of the kernel when a process asks for the time of day.
+LIBRARIES = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+
+
+def with_clock(lab: Lab, host: Host, clock: Path) -> None:
+    if not LIBRARIES:
+        pytest.skip("not installed: libfaketime (Debian: faketime)")
+    host.configure({**lab.settings(host), "NEGOTIATOR_ENVIRONMENT": "LD_PRELOAD="})
+    host.environment = {
+        "LD_PRELOAD": str(LIBRARIES[0]),
+        "FAKETIME_TIMESTAMP_FILE": str(clock),
+        "FAKETIME_NO_CACHE": "1",
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        "FAKETIME_DISABLE_SHM": "1",
+        # With the "fix" a timed wait for Python's lock ends at once, and all threads spin.
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+    }
+
+
+def set_clock(clock: Path, ahead: int) -> None:
+    fresh = clock.with_suffix(".new")  # Exchanged at once: it is read all the time.
+    fresh.write_text(f"{ahead:+d}\n")
+    fresh.replace(clock)
