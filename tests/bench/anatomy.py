@@ -77,18 +77,18 @@ def stamps(host: Host) -> list[tuple[int, str]]:
 def trial(side: Side, events: ProcEvents, blow: str) -> None:
     lab = side.lab
     hosts.ROOT = side.root
-    old = lab.settled(within=SETTLING)
-    lab.journal.forget()
+    old = lab.wait_for_leader(within=SETTLING)
+    lab.journal.clear()
     for host in lab.hosts:
         host.config.with_name("stamps").unlink(missing_ok=True)
     part, number = BLOWS[blow]
     struck_pid = old.pid(part)
     time.sleep(DICE.uniform(0.3, 1.3))
-    before = lab.ran()
+    before = lab.newest_run()
     pid = old.pid(Part.CONTROLLEE)
     struck = time.monotonic_ns()
     os.kill(struck_pid, number)
-    heir = lab.host(lab.moved(before, within=SETTLING).member)
+    heir = lab.host(lab.wait_for_run_after(before, within=SETTLING).member)
     began, ended = events.began(heir.pid(Part.CONTROLLEE)), events.ended(pid)
     side.whole.append((began - struck) / 1e6)
     side.gap.append((began - ended) / 1e6)

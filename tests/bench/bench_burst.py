@@ -14,8 +14,8 @@ from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
 from tests.e2e.journals import with_module
-from tests.e2e.lab import Lab, Pool
-from tests.e2e.replicas import replicating
+from tests.e2e.lab import Lab, PoolSpec
+from tests.e2e.replicas import replication_settings
 from tests.replication.slurm_writer import SlurmWriter, directory_of
 from tests.waiting import wait_until
 
@@ -54,11 +54,11 @@ def measure(amount: Amount) -> list[Row]:
 @contextmanager
 def pool(stop: str = "", **more: object) -> Iterator[tuple[Lab, SlurmWriter, tuple[Host, Host]]]:
     """The shell command `stop` runs in the leader's directory when its scheduler is stopped."""
-    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
+    with built(PoolSpec("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
         leader, standby, witness = lab.hosts
         for host in lab.hosts:
             state_of(host).mkdir(parents=True)
-            settings = {**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))}
+            settings = {**lab.settings(host), **replication_settings(lab.hosts[:2], state_of(host))}
             if stop:
                 (host.home / "stop").write_text(f"cd {host.home} && {stop}\n")
                 settings["HAD_PRE_STOP"] = f"/bin/sh {host.home}/stop"
@@ -67,7 +67,7 @@ def pool(stop: str = "", **more: object) -> Iterator[tuple[Lab, SlurmWriter, tup
         writer.save()
         leader.start_replication(*with_own_watches(leader), *with_module("slurm"))
         lab.start(leader, witness)
-        lab.settled(leader, witness, within=SETTLING)
+        lab.wait_for_leader(leader, witness, within=SETTLING)
         standby.start_replication(*with_own_watches(standby), *with_module("slurm"))
         lab.start(standby)
         wait_until((state_of(standby) / "job_state").exists, PATIENCE, standby.tail)

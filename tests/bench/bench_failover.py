@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from tests.bench.blows import PLANNED, REVERSIBLE, Blow, Trial
 from tests.bench.contest import COMMIT, FLOOR, MODES, counterpart
 from tests.bench.table import NOTHING, ZERO, Goal, Row, main_goal, ratio, row
-from tests.e2e.lab import Pool
+from tests.e2e.lab import PoolSpec
 
 QUICKEST_PEER = "keepalived 0.1 s"
 FLOOR_GOALS = {Blow.DAEMON: Goal(median=5), Blow.HANDOVER: Goal(median=4)}
@@ -22,7 +22,7 @@ def goal(system: str, blow: Blow) -> Goal:
         return NOTHING
     if blow in {Blow.SUPERVISOR, Blow.INIT}:
         return Goal(median=100)
-    return Goal(median=round(Pool(preset=system.partition(", ")[2]).lease * 1010 + 25))
+    return Goal(median=round(PoolSpec(preset=system.partition(", ")[2]).lease * 1010 + 25))
 
 
 def overlap_goal(system: str, blow: Blow) -> Goal:

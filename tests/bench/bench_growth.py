@@ -53,7 +53,7 @@ def _size(members: int, seconds: float, trials: int) -> Size:
         closing(Hadelect(f"{members} members", Path(home) / "lab", pool)) as system,
     ):
         system.settle()
-        leader = system.lab.settled()
+        leader = system.lab.wait_for_leader()
         costs = dict(zip(system.lab.hosts, peace(system.lab.hosts, seconds), strict=True))
         led = costs.pop(leader)
         quiet = Quiet(Path(home))

@@ -28,7 +28,7 @@ class Usage:
 
 def usage(host: Host) -> Usage:
     schedulers = set(host.controllees())
-    pids = [pid for pid in lan.inhabitants(host.namespace) if pid not in schedulers]
+    pids = [pid for pid in lan.pids_in(host.namespace) if pid not in schedulers]
     return Usage(
         cpu_seconds=sum(map(_cpu, pids)),
         pss_mb=sum(_memory(pid, "Pss") for pid in pids),
@@ -94,7 +94,7 @@ def peace(hosts: Sequence[Host], seconds: float) -> list[Peace]:
 def idle(mode: str, seconds: float) -> list[Row]:
     """CPU, memory and packets of every member, and of a bare gRPC process in the same seconds."""
     with running(shipped(mode)) as lab, bare.running() as pid:
-        leader = lab.settled()
+        leader = lab.wait_for_leader()
         time.sleep(5)
         before = _cpu(pid)
         found = dict(zip(lab.hosts, peace(lab.hosts, seconds), strict=True))
@@ -122,7 +122,7 @@ def start(trials: int) -> list[Row]:
     """From the start of a standby to /ready saying 200."""
     took: list[float] = []
     with running(shipped("majority")) as lab:
-        leader = lab.settled()
+        leader = lab.wait_for_leader()
         standby = lab.peers(leader)[0]
         for _ in range(trials):
             standby.end()
@@ -130,7 +130,7 @@ def start(trials: int) -> list[Row]:
             standby.start()
             wait_until(lambda: _ready(standby), 30, lambda: "never ready")
             took.append((time.monotonic() - began) * 1000)
-            lab.settled(within=60)
+            lab.wait_for_leader(within=60)
     return [row("start -> /ready", "ms", took)]
 
 

@@ -100,11 +100,11 @@ def _await(is_done: Callable[[], bool], host: Host) -> None:
 
 def _restore(lab: Lab, leader: Host, backup: Path) -> tuple[float, float]:
     """Return the seconds of the whole command, and those without a scheduler."""
-    before = lab.ran().pid
+    before = lab.newest_run().pid
     whole = _typed(leader, "state", "restore", str(backup), "--yes", "--reason", "bench")
-    _await(lambda: lab.ran().pid != before, leader)
+    _await(lambda: lab.newest_run().pid != before, leader)
     runs = {run.pid: run for run in lab.journal.runs()}  # ran() reads only the journal's end.
-    return whole, (runs[lab.ran().pid].first - runs[before].last) / 1e9
+    return whole, (runs[lab.newest_run().pid].first - runs[before].last) / 1e9
 
 
 def _typed(host: Host, *words: str) -> float:

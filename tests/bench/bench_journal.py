@@ -22,8 +22,8 @@ from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, socket_to
 from tests.e2e.journals import JOURNAL, WITH_MODULE
-from tests.e2e.lab import Pool
-from tests.e2e.replicas import replicating
+from tests.e2e.lab import PoolSpec
+from tests.e2e.replicas import replication_settings
 from tests.waiting import wait_until
 
 HTTP_PORT = 9470
@@ -112,17 +112,17 @@ def _comparison_rows(amount: Amount) -> Iterator[Row]:
 @contextmanager
 def _pool(size: int, files: int, interval: int) -> Iterator[tuple[Host, Host]]:
     """Yield the leader and the standby, when both have the whole state."""
-    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
+    with built(PoolSpec("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
         leader, standby, witness = lab.hosts
         more = {"REPLICATION_INTERVAL": interval, "REPLICATION_HTTP_ADDRESS": f":{HTTP_PORT}"}
         for host in lab.hosts:
             state_of(host).mkdir(parents=True)
-            settings = {**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))}
+            settings = {**lab.settings(host), **replication_settings(lab.hosts[:2], state_of(host))}
             host.configure({**settings, **more})
         _fill(state_of(leader), size, files)
         leader.start_replication(*with_own_watches(leader), *WITH_MODULE)
         lab.start(leader, witness)
-        lab.settled(leader, witness, within=SETTLING + PATIENCE)
+        lab.wait_for_leader(leader, witness, within=SETTLING + PATIENCE)
         standby.start_replication(*with_own_watches(standby), *WITH_MODULE)
         lab.start(standby)
         wait_until((state_of(standby) / JOURNAL).exists, 2 * PATIENCE, standby.tail)

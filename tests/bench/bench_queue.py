@@ -14,8 +14,8 @@ from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool
-from tests.e2e.replicas import replicating
+from tests.e2e.lab import Lab, PoolSpec
+from tests.e2e.replicas import replication_settings
 from tests.waiting import wait_until
 
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
@@ -41,7 +41,7 @@ class Amount:
 def measure(amount: Amount) -> list[Row]:
     rows = list[Row]()
     for jobs in amount.jobs:
-        pool = Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)
+        pool = PoolSpec("majority", witnesses=1, preset="", more=AS_SHIPPED)
         with built(pool, IN_MEMORY.get(jobs)) as lab:
             _start(lab)
             rows += _rows(lab, jobs, amount)
@@ -58,7 +58,7 @@ def _start(lab: Lab) -> None:
             f"mv {state}/job_state.new {state}/job_state\n"
         )
         stop.chmod(0o755)
-        settings = {**lab.settings(host), **replicating(lab.hosts[:2], state)}
+        settings = {**lab.settings(host), **replication_settings(lab.hosts[:2], state)}
         host.configure({**settings, "HAD_PRE_STOP": stop})
     for host in lab.hosts[:2]:
         host.start_replication(*with_own_watches(host))
@@ -103,7 +103,7 @@ def _costs(lab: Lab, numbers: Iterator[int], jobs: int, changes: int) -> list[fl
 
 
 def _heads(lab: Lab) -> tuple[Host, Host]:
-    leader = lab.settled(within=SETTLING)
+    leader = lab.wait_for_leader(within=SETTLING)
     return leader, next(host for host in lab.hosts[:2] if host is not leader)
 
 
@@ -125,7 +125,7 @@ def _at_rest(lab: Lab) -> None:
         time.sleep(1)
         return sum(map(cpu_ms, lab.hosts[:2])) - before < 2 * IDLE_SHARE * 1000
 
-    time.sleep(max(0.0, 11 - (time.monotonic_ns() - lab.ran().first) / 1e9))
+    time.sleep(max(0.0, 11 - (time.monotonic_ns() - lab.newest_run().first) / 1e9))
     wait_until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
 
 
@@ -163,7 +163,7 @@ def _move(lab: Lab, jobs: int) -> float:
     written = os.urandom(jobs * JOB_STATE_BYTES // 8) * 8
     (leader.home / "job_state").write_bytes(written)
     with Schedulers([host.namespace for host in lab.hosts]) as schedulers:
-        before, asked = lab.ran(), time.monotonic_ns()
+        before, asked = lab.newest_run(), time.monotonic_ns()
         leader.cli("handover", "--reason", "bench", within=60).check_returncode()
         heir = schedulers.heir(asked, PATIENCE)
     assert heir is not None

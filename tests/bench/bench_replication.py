@@ -22,8 +22,8 @@ from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, built
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, environment
-from tests.e2e.lab import Lab, Pool
-from tests.e2e.replicas import PORT, replicating
+from tests.e2e.lab import Lab, PoolSpec
+from tests.e2e.replicas import PORT, replication_settings
 from tests.waiting import wait_until
 
 RSYNC_PORT = 41873
@@ -65,7 +65,7 @@ class Found:
 
 def measure(amount: Amount) -> list[Row]:
     found = Found(amount.size)
-    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
+    with built(PoolSpec("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
         _replicate(lab, amount, found)
     return _rows(amount, found)
 
@@ -105,18 +105,20 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     leader, standby, witness = lab.hosts
     for host in lab.hosts:
         (host.home / "spool").mkdir()
-        host.configure({**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))})
+        host.configure(
+            {**lab.settings(host), **replication_settings(lab.hosts[:2], state_of(host))}
+        )
     _large(state_of(leader) / "first", amount.size // SMALLER)
     _large(leader.home / "spool" / "made" / "large", amount.size)
     os.sync()
     leader.start_replication()
     lab.start(leader, witness)
-    lab.settled(leader, witness, within=SETTLING)
+    lab.wait_for_leader(leader, witness, within=SETTLING)
     wait_until(lambda: _version(leader), PATIENCE, leader.tail)
     standby.start_replication()
     lab.start(standby)
     _await(state_of(standby) / "first", amount.size // SMALLER * MIB)
-    lab.settled(within=SETTLING)
+    lab.wait_for_leader(within=SETTLING)
     found.small_memory += [peak_mb(host) for host in (leader, standby)]
     warmth = Warmth(2 * amount.size)
     warmth.give()

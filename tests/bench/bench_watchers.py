@@ -20,7 +20,7 @@ from tests.bench.system import SETTLING
 from tests.bench.system_hadelect import AS_SHIPPED, running
 from tests.bench.table import Goal, Row, row
 from tests.e2e.host import PORT, Host, Part, environment
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Lab, PoolSpec
 
 CROWD = Path(__file__).with_name("crowd.py")
 MEMBERS = 3
@@ -41,7 +41,9 @@ class Told:
 def measure(trials: int, watchers: int = 1000) -> list[Row]:
     found = Told()
     entries = ", ".join(f"10.77.0.{number}:{PORT}" for number in range(1, MEMBERS + 1))
-    pool = Pool("majority", hosts=MEMBERS + 1, preset="", more=(*AS_SHIPPED, ("HAD_LIST", entries)))
+    pool = PoolSpec(
+        "majority", hosts=MEMBERS + 1, preset="", more=(*AS_SHIPPED, ("HAD_LIST", entries))
+    )
     with running(pool, started=MEMBERS) as lab, crowd(lab, watchers) as sitting:
         for _ in range(trials):
             _round(lab, sitting, found)
@@ -81,14 +83,14 @@ def crowd(lab: Lab, watchers: int) -> Iterator[subprocess.Popen[str]]:
 def _round(lab: Lab, sitting: subprocess.Popen[str], found: Told) -> None:
     """Away from the watched member, and back to it by a crash."""
     watched, other, deaf_to = lab[0], lab[1], lab[MEMBERS].address
-    lab.settled(within=SETTLING)
+    lab.wait_for_leader(within=SETTLING)
     with (
         Listener(watched.namespace, watched.address, deaf_to) as by_watched,
         Listener(other.namespace, other.address, deaf_to) as by_other,
     ):
-        if lab.ran().member != watched.name:
+        if lab.newest_run().member != watched.name:
             watched.cli("handover", "--to", watched.name, "--reason", "bench").check_returncode()
-            lab.settled(within=SETTLING)
+            lab.wait_for_leader(within=SETTLING)
         before = _lags(watched)
         _expect(sitting, other)
         moved = time.time_ns()
@@ -97,7 +99,7 @@ def _round(lab: Lab, sitting: subprocess.Popen[str], found: Told) -> None:
         found.spread.append((max(told) - min(told)) / 1e6)
         time.sleep(AFTERMATH)
         calm = time.time_ns()
-        lab.settled(within=SETTLING)
+        lab.wait_for_leader(within=SETTLING)
         time.sleep(AFTERMATH)
         killed = time.time_ns()
         _expect(sitting, watched)

@@ -173,7 +173,7 @@ def _play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> 
 def trial(system: System, blow: Blow, quiet: Quiet) -> Trial:
     with quiet.busy():
         system.settle()
-    system.journal.forget()
+    system.journal.clear()
     system.schedulers.forget()
     time.sleep(system.phase())
     with quiet.alone() if system.swift(blow) else contextlib.nullcontext():

@@ -44,7 +44,7 @@ class Node:
     def daemons(self, schedulers: list[Life]) -> list[int]:
         """All processes of the node but its schedulers."""
         kept = {life.pid for life in schedulers}
-        return [pid for pid in lan.inhabitants(self.namespace) if pid not in kept]
+        return [pid for pid in lan.pids_in(self.namespace) if pid not in kept]
 
 
 class Peers(ABC):
@@ -153,7 +153,7 @@ class Peers(ABC):
         deadline = time.monotonic() + 5
         while self._ends_by_itself(node) and time.monotonic() < deadline:
             time.sleep(0.02)
-        lan.evict(node.namespace)
+        lan.kill_all_in(node.namespace)
         node.daemon.wait(5)
 
     def _ends_by_itself(self, node: Node) -> bool:

@@ -13,7 +13,7 @@ from tests.bench.lives import Schedulers
 from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Lab, PoolSpec
 from tests.processes import ROOT
 
 AS_SHIPPED = (
@@ -25,13 +25,13 @@ SWIFT = frozenset(
 )
 
 
-def shipped(mode: str, preset: str = "", hosts: int = 3) -> Pool:
+def shipped(mode: str, preset: str = "", hosts: int = 3) -> PoolSpec:
     """A pool with default timing, or a preset."""
-    return Pool(mode, hosts=hosts, preset=preset, more=AS_SHIPPED)
+    return PoolSpec(mode, hosts=hosts, preset=preset, more=AS_SHIPPED)
 
 
 @contextmanager
-def built(pool: Pool, below: str | None = None) -> Iterator[Lab]:
+def built(pool: PoolSpec, below: str | None = None) -> Iterator[Lab]:
     """A lab that is gone afterwards; nothing is started in it yet."""
     with (
         TemporaryDirectory(prefix="hadelect-bench-", dir=below) as home,
@@ -41,11 +41,11 @@ def built(pool: Pool, below: str | None = None) -> Iterator[Lab]:
 
 
 @contextmanager
-def running(pool: Pool, started: int | None = None) -> Iterator[Lab]:
+def running(pool: PoolSpec, started: int | None = None) -> Iterator[Lab]:
     """A settled pool: its first `started` hosts; default: all."""
     with built(pool) as lab:
         lab.start(*lab.hosts[:started])
-        lab.settled(within=SETTLING)
+        lab.wait_for_leader(within=SETTLING)
         yield lab
 
 
@@ -54,7 +54,7 @@ class Hadelect:
 
     patience = 20.0
 
-    def __init__(self, name: str, home: Path, pool: Pool, code: Path = ROOT) -> None:
+    def __init__(self, name: str, home: Path, pool: PoolSpec, code: Path = ROOT) -> None:
         """`code` is the directory with the package `hadelect` that the members run."""
         self.name = name
         self.lab = Lab(home, pool)
@@ -70,10 +70,10 @@ class Hadelect:
         self.lab.start()
 
     def settle(self) -> None:
-        self._leader = self.lab.settled(within=SETTLING)
+        self._leader = self.lab.wait_for_leader(within=SETTLING)
 
     def phase(self) -> float:
-        return DICE.uniform(0.1, 0.1 + (0.2 if self.lab.pool.preset else 0.5))
+        return DICE.uniform(0.1, 0.1 + (0.2 if self.lab.spec.preset else 0.5))
 
     def aim(self, blow: Blow) -> Strike:
         leader = self._leader
@@ -88,7 +88,7 @@ class Hadelect:
             case Blow.DAEMON_AND_SUPERVISOR:
                 return killed([leader.pid(Part.DAEMON), leader.pid(Part.SUPERVISOR)])
             case Blow.NODE:
-                return killed(list(lan.inhabitants(leader.namespace)))
+                return killed(list(lan.pids_in(leader.namespace)))
             case Blow.CUT:
                 self._cut = leader
                 return lambda: self.lab.net.cut(leader.number)
@@ -125,7 +125,7 @@ class Hadelect:
             leader.start()
 
     def swift(self, blow: Blow) -> bool:
-        return blow in SWIFT or self.lab.pool.preset == "fastest"
+        return blow in SWIFT or self.lab.spec.preset == "fastest"
 
     def close(self) -> None:
         self._frozen.thaw()

@@ -7,13 +7,13 @@ import time
 from collections.abc import Sequence
 
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS
+from tests.e2e.lab import START_TIMEOUT
 from tests.waiting import wait_until
 
-BOTH_COMMANDS = ("hadelect state restore", "hadelect state forget")
+RESTORE_AND_FORGET = ("hadelect state restore", "hadelect state forget")
 
 
-def typed(host: Host, *words: str, code: int = 0) -> str:
+def run_hadelect(host: Host, *words: str, code: int = 0) -> str:
     """`hadelect WORDS` on this host must end with this code. Returns what it printed."""
     began = time.monotonic()
     done = host.cli(*words, within=90)
@@ -45,55 +45,57 @@ def warnings(host: Host) -> list[str]:
     return [f"{name}: {text}" for name, text in said if text]
 
 
-def warning(host: Host, *parts: str) -> str:
+def wait_for_warning(host: Host, *parts: str) -> str:
     """Wait until `status` on this host has a warning with all of these parts."""
 
     def found() -> str | None:
         return next((text for text in warnings(host) if all(part in text for part in parts)), None)
 
-    return wait_until(found, STARTS, lambda: f"{host} does not warn of {parts}: {warnings(host)}")
+    return wait_until(
+        found, START_TIMEOUT, lambda: f"{host} does not warn of {parts}: {warnings(host)}"
+    )
 
 
-def not_ok(host: Host, *parts: str) -> str:
+def wait_for_degraded(host: Host, *parts: str) -> str:
     """Wait until `status` and `check pool` on this host both say this. Returns the warning."""
-    text = warning(host, *parts)
+    text = wait_for_warning(host, *parts)
     for question in (("status",), ("check", "pool")):
-        printed = one_line(typed(host, *question, code=1))
+        printed = one_line(run_hadelect(host, *question, code=1))
         assert all(part in printed for part in parts), printed
     return text
 
 
-def status_ok(hosts: Sequence[Host]) -> None:
+def wait_for_status_ok(hosts: Sequence[Host]) -> None:
     """Wait until no host warns of a copy; and `status` on the first is OK."""
 
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)
 
-    wait_until(quiet, STARTS, lambda: f"warnings: {[warnings(host) for host in hosts]}")
-    wait_until(lambda: not hosts[0].cli("status").returncode, STARTS, hosts[0].tail)
+    wait_until(quiet, START_TIMEOUT, lambda: f"warnings: {[warnings(host) for host in hosts]}")
+    wait_until(lambda: not hosts[0].cli("status").returncode, START_TIMEOUT, hosts[0].tail)
 
 
-def all_ok(hosts: Sequence[Host]) -> None:
+def wait_for_all_checks_ok(hosts: Sequence[Host]) -> None:
     """The same, and `check pool` agrees."""
-    status_ok(hosts)
-    typed(hosts[0], "check", "pool")
+    wait_for_status_ok(hosts)
+    run_hadelect(hosts[0], "check", "pool")
 
 
-def alarm_of(host: Host) -> str:
+def wait_for_alarm(host: Host) -> str:
     """Wait until this host warns of a saved copy of its own."""
-    return warning(host, host.name, *BOTH_COMMANDS)
+    return wait_for_warning(host, host.name, *RESTORE_AND_FORGET)
 
 
 def forget_alarms(hosts: Sequence[Host]) -> None:
     """Delete the saved copies whose alarms a restore has left, by the commands that these name."""
     for host in hosts:
         for text in warnings(host):
-            if text.startswith(host.name) and BOTH_COMMANDS[1] in text:
+            if text.startswith(host.name) and RESTORE_AND_FORGET[1] in text:
                 # The command for another head node may have deleted this copy a moment ago.
                 host.cli(*command_in(text, "state forget"), within=90)
 
 
-def says(host: Host, *parts: str) -> str:
+def wait_for_status_text(host: Host, *parts: str) -> str:
     """Wait until `hadelect status` says all of this there."""
     printed = [""]
 
@@ -101,10 +103,12 @@ def says(host: Host, *parts: str) -> str:
         printed[0] = one_line(host.cli("status").stdout)
         return printed[0] if all(part in printed[0] for part in parts) else None
 
-    return wait_until(found, STARTS, lambda: f"{host} does not say {parts}: {printed[0]}")
+    return wait_until(found, START_TIMEOUT, lambda: f"{host} does not say {parts}: {printed[0]}")
 
 
-def follow(host: Host, text: str, beginning: str) -> None:
+def follow_advice(host: Host, text: str, beginning: str) -> None:
     """Type the command that this text names, again while it is too early for it."""
     words = [word.replace("…", "a trial") for word in command_in(text, beginning)]
-    wait_until(lambda: not host.cli(*words).returncode, STARTS, lambda: host.cli(*words).stderr)
+    wait_until(
+        lambda: not host.cli(*words).returncode, START_TIMEOUT, lambda: host.cli(*words).stderr
+    )

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.config.schema import VARIABLES, Change, UsedBy
-from tests.e2e.administrator import typed
+from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import PATIENCE, Host
 from tests.e2e.lab import Lab
 from tests.e2e.replicas import Replicas
@@ -28,7 +28,7 @@ class ChangingPool:
     def __init__(self, lab: Lab) -> None:
         self.lab, self.hosts, self.home = lab, lab.hosts, lab.journal.path.parent
         self.replicas = Replicas(lab)
-        self.replicas.keyed(b"sixteen bytes at least")
+        self.replicas.set_key(b"sixteen bytes at least")
         self.replicates = True
         self.values: dict[str, Any] = {"HAD_LEASE_DURATION": 8, "HAD_ADVERTISE": ""}
         self.changed: set[str] = set()
@@ -38,11 +38,11 @@ class ChangingPool:
         for host in self.hosts:
             self.replicas.state(host).mkdir()
         self.replicas.start_all()
-        self.replicas.current()
+        self.replicas.wait_for_current_copies()
 
     @property
     def leader(self) -> Host:
-        return self.lab.settled()
+        return self.lab.wait_for_leader()
 
     @property
     def standby(self) -> Host:
@@ -88,7 +88,7 @@ class ChangingPool:
             case Change.NEXT_START:
                 self.restart_scheduler()
             case Change.MEMBERSHIP:
-                typed(self.leader, "member", "apply")
+                run_hadelect(self.leader, "member", "apply")
                 return
             case Change.RESTART | Change.NEVER:
                 (used_by,) = {ROWS[name].used_by for name in values}
@@ -110,19 +110,21 @@ class ChangingPool:
         meanwhile()
         if replication:
             self.replicas.start()
-            self.wait(lambda: all(host.cli("state", "list").stdout for host in self.hosts))
+            self.wait_for_effect(
+                lambda: all(host.cli("state", "list").stdout for host in self.hosts)
+            )
         if UsedBy.HAD in daemons:
             self.lab.start()
-        (self.replicas.current if self.replicates else self.lab.settled)()
+        (self.replicas.wait_for_current_copies if self.replicates else self.lab.wait_for_leader)()
 
     def restart_scheduler(self) -> None:
-        before = self.lab.ran()
-        typed(self.leader, "restart")
-        self.lab.moved(before)
+        before = self.lab.newest_run()
+        run_hadelect(self.leader, "restart")
+        self.lab.wait_for_run_after(before)
 
     # --- Effects ---
 
-    def wait(self, condition: Callable[[], Any], within: float = PATIENCE) -> None:
+    def wait_for_effect(self, condition: Callable[[], Any], within: float = PATIENCE) -> None:
         wait_until(condition, within, lambda: "the new value has no effect")
 
     def program(self, name: str, then: str = "") -> Path:
@@ -144,7 +146,7 @@ class ChangingPool:
         began, there = time.monotonic(), self.replicas.state(standby) / name
         (self.home / name).write_bytes(content)
         (self.home / name).rename(self.replicas.state(leader) / name)
-        self.wait(there.exists, 2 * PATIENCE)
+        self.wait_for_effect(there.exists, 2 * PATIENCE)
         return time.monotonic() - began
 
 

@@ -9,7 +9,7 @@ import pytest
 from tests import needs
 from tests.e2e import disks, lan
 from tests.e2e.judge import TwoSchedulers
-from tests.e2e.lab import LABS, STORY, Lab, Pool
+from tests.e2e.lab import FAILURE_REPORT, LABS, Lab, PoolSpec
 from tests.e2e.replicas import Replicas
 
 STORIES = Path(__file__).parent
@@ -75,14 +75,14 @@ def mode(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[Pool], Lab]]:
+def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[PoolSpec], Lab]]:
     """Builds this test's lab; nothing is started in it yet."""
     built = request.node.stash.setdefault(LABS, [])
 
-    def make(pool: Pool) -> Lab:
+    def make(pool: PoolSpec) -> Lab:
         lab = Lab(tmp_path / f"lab{len(built)}", pool)
         built.append(lab)
-        request.node.stash[STORY] = lab.story
+        request.node.stash[FAILURE_REPORT] = lab.failure_report
         return lab
 
     yield make
@@ -91,11 +91,11 @@ def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[
 
 
 @pytest.fixture
-def replicated(build: Callable[[Pool], Lab]) -> Callable[..., Replicas]:
+def replicated(build: Callable[[PoolSpec], Lab]) -> Callable[..., Replicas]:
     """Builds a lab whose scheduler keeps jobs: its mode, and configuration besides."""
 
     def make(mode: str, manner: str = "keeps_jobs", **more: object) -> Replicas:
-        return Replicas(build(Pool(mode, manner=manner)), **more)
+        return Replicas(build(PoolSpec(mode, manner=manner)), **more)
 
     return make
 
@@ -106,7 +106,7 @@ def keyed(replicated: Callable[..., Replicas]) -> Callable[..., Replicas]:
 
     def make(mode: str, **more: object) -> Replicas:
         pool = replicated(mode, **more)
-        pool.keyed(b"sixteen bytes at least")
+        pool.set_key(b"sixteen bytes at least")
         return pool
 
     return make
@@ -121,9 +121,9 @@ def pytest_runtest_makereport(
     """
     report = yield
     if call.excinfo is not None and report.failed:
-        if story := item.stash.get(STORY, None):
+        if story := item.stash.get(FAILURE_REPORT, None):
             report.sections.append(("the story", story()))
-        broken = any(lab.broke_its_promise() for lab in item.stash.get(LABS, []))
+        broken = any(lab.has_forbidden_overlap() for lab in item.stash.get(LABS, []))
         if call.excinfo.errisinstance(TwoSchedulers) or broken:
             item.session.shouldfail = f"two schedulers at once: {item.nodeid}"
     return report

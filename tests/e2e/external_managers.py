@@ -8,7 +8,7 @@ from pathlib import Path
 from hadelect.supervisor import fence
 from tests.e2e import lan
 from tests.e2e.host import Host, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Lab
+from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Lab
 from tests.processes import command_of
 from tests.supervisor.harness import remove_cgroup
 from tests.waiting import wait_until
@@ -19,7 +19,7 @@ PYTHON = [sys.executable, "-I", "-S", "-E"]
 TIMES = {"HAD_LEASE_DURATION": "3", "HAD_LEASE_MARGIN": "1.4"}
 
 
-class Outside:
+class ExternalManagers:
     """A lab whose hosts each have another manager beside their HAD."""
 
     def __init__(self, lab: Lab, guard: str) -> None:
@@ -39,7 +39,7 @@ class Outside:
         service = [*PYTHON, str(SCHEDULER), str(self.lab.journal.path), "plain"]
         host.service(*PYTHON, str(MANAGER), "serve", str(home), cgroup or "-", *service)
         wait_until(
-            (home / "socket").exists, STARTS, lambda: f"no manager on {host}:\n{host.tail()}"
+            (home / "socket").exists, START_TIMEOUT, lambda: f"no manager on {host}:\n{host.tail()}"
         )
         words = {
             name: " ".join([*PYTHON, str(MANAGER), word, str(home)])
@@ -76,7 +76,7 @@ class Outside:
         """Of the manager."""
         words = [*PYTHON, str(MANAGER), "serve", str(host.home / "manager")]
         (found,) = (
-            pid for pid in lan.inhabitants(host.namespace) if command_of(pid)[: len(words)] == words
+            pid for pid in lan.pids_in(host.namespace) if command_of(pid)[: len(words)] == words
         )
         return found
 

@@ -4,7 +4,7 @@ from enum import Enum
 
 import pytest
 
-from tests.e2e.lab import PATIENCE, Pool
+from tests.e2e.lab import PATIENCE, PoolSpec
 
 MARK = "fault"
 
@@ -27,7 +27,7 @@ class HowLong(Enum):
     def __init__(self, words: str, leases: float, seconds: float) -> None:
         self.words, self.leases, self.seconds = words, leases, seconds
 
-    def within(self, pool: Pool) -> float:
+    def within(self, pool: PoolSpec) -> float:
         """Return the limit in seconds, with an allowance for a busy machine."""
         return self.leases * pool.lease + self.seconds + PATIENCE
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab
-from tests.e2e.replicas import replicating
+from tests.e2e.replicas import replication_settings
 
 SCHEDULER = Path(__file__).with_name("log_scheduler.py")
 FRESH = 2.0  # Seconds that a backup may be behind in a pool where nothing is wrong.
 # What a word cannot know of its own way, from the leader's daemon to the backup's HAD.
-ON_ITS_WAY_NS = 200_000_000
+REPORT_DELAY_NS = 200_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Log:
                 {
                     **lab.settings(host),
                     "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {arguments}",
-                    **replicating(heads or lab.hosts, self.of(host)),
+                    **replication_settings(heads or lab.hosts, self.of(host)),
                 }
             )
 
@@ -70,7 +70,7 @@ def lag(host: Host) -> float:
     return host.metric("hadelect_replica_lag_seconds")
 
 
-def whole(log: Log, host: Host) -> None:
+def assert_log_is_complete(log: Log, host: Host) -> None:
     """Every number from 1 on stands in its copy, once."""
     numbers = log.numbers(host)
     assert numbers == list(range(1, len(numbers) + 1))

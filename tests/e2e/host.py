@@ -26,8 +26,8 @@ PORT = 51450  # HTCondor's customary HAD port.
 HTTP_PORT = 9460
 # What a busy machine may add to what a fault costs, in seconds.
 PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "30"))
-ANSWER = 10.0  # Seconds within which a busy member answers.
-END = 30.0  # Seconds within which it ends.
+ANSWER_TIMEOUT = 10.0  # Seconds within which a busy member answers.
+STOP_TIMEOUT = 30.0  # Seconds within which it ends.
 CONSOLE_SCRIPT = "from hadelect.cli.main import main; main()"
 IN_ANOTHER_BOOT = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
 
@@ -90,7 +90,7 @@ class Host:
         self._services.append(service)
         return service
 
-    def end(self, within: float = END) -> int:
+    def end(self, within: float = STOP_TIMEOUT) -> int:
         """SIGTERM, and the exit code."""
         assert self.had is not None
         self.had.terminate()
@@ -98,8 +98,8 @@ class Host:
 
     def power_off(self) -> None:
         """Every process of the host ends at the same moment, by SIGKILL."""
-        signal_each(lan.inhabitants(self.namespace), signal.SIGSTOP)
-        lan.evict(self.namespace)
+        signal_each(lan.pids_in(self.namespace), signal.SIGSTOP)
+        lan.kill_all_in(self.namespace)
         # Just started, these may not have stepped into the namespace yet. Not before the others:
         # a stopped process group that loses its leader is continued by the kernel.
         for service in self._services:
@@ -113,14 +113,14 @@ class Host:
     def reap(self) -> None:
         """Take note that what was started here has ended."""
         for service in self._services:
-            service.wait(END)
+            service.wait(STOP_TIMEOUT)
         self._services.clear()
 
     def suspended(self) -> AbstractContextManager[None]:
         """No process of the host runs, as in a machine that sleeps; but its clock goes on. Who is
         older wakes first: nobody runs while who watches over him still sleeps.
         """
-        return frozen(*sorted(lan.inhabitants(self.namespace), key=started))
+        return frozen(*sorted(lan.pids_in(self.namespace), key=started))
 
     @property
     def up(self) -> bool:
@@ -154,7 +154,7 @@ class Host:
         """Host pids of all stand-in schedulers that live here, whoever their parent is."""
         return [
             pid
-            for pid in lan.inhabitants(self.namespace)
+            for pid in lan.pids_in(self.namespace)
             if any("scheduler.py" in word for word in command_of(pid))
         ]
 
@@ -170,13 +170,13 @@ class Host:
 
     def _children(self) -> list[int]:
         supervisor = self.pid(Part.SUPERVISOR)
-        return [pid for pid in lan.inhabitants(self.namespace) if _parent(pid) == supervisor]
+        return [pid for pid in lan.pids_in(self.namespace) if _parent(pid) == supervisor]
 
     def processes(self) -> str:
         """The host's processes, for the one who reads a failure."""
         lines = (
             f"  {pid} (parent {_parent(pid)}) {' '.join(command_of(pid))}"
-            for pid in lan.inhabitants(self.namespace)
+            for pid in lan.pids_in(self.namespace)
         )
         return "\n".join(lines)
 
@@ -197,7 +197,7 @@ class Host:
         return [*enter, "unshare", "--mount", "sh", "-c", IN_ANOTHER_BOOT, str(self._boot_id)]
 
     def cli(
-        self, *arguments: str, within: float = ANSWER + PATIENCE
+        self, *arguments: str, within: float = ANSWER_TIMEOUT + PATIENCE
     ) -> subprocess.CompletedProcess[str]:
         """Run a command line as an administrator on this host would."""
         return subprocess.run(
@@ -252,7 +252,7 @@ def environment(**more: str) -> dict[str, str]:
 def socket_to(host: Host, address: str, port: int) -> socket.socket:
     """A TCP connection made from within the host. Raises OSError."""
     link = lan.socket_in(host.namespace, socket.SOCK_STREAM)
-    link.settimeout(ANSWER)
+    link.settimeout(ANSWER_TIMEOUT)
     try:
         link.connect((address, port))
     except OSError:

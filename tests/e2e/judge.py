@@ -45,27 +45,27 @@ class Journal:
         now = time.monotonic_ns()
         return tuple(run for run in self.recent() if now - run.last < FRESH_NS)
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Begin anew; whoever writes goes on at the new beginning."""
         os.truncate(self.path, 0)
 
 
-def never_two(journal: Journal) -> None:
+def assert_no_overlap(journal: Journal) -> None:
     """At no instant of the journal did two schedulers run. Raises TwoSchedulers."""
     verdict = journal.verdict()
     total = verdict.overlap_ns / 1e6
     if verdict.overlaps:
-        raise TwoSchedulers(f"two schedulers at once for {total:.1f} ms\n{told(verdict)}")
+        raise TwoSchedulers(f"two schedulers at once for {total:.1f} ms\n{timeline(verdict)}")
 
 
-def never_none_for(journal: Journal, seconds: float) -> None:
+def assert_gaps_below(journal: Journal, seconds: float) -> None:
     """No gap between two schedulers was as long as this."""
     verdict = journal.verdict()
     longest = max((gap.end - gap.start for gap in verdict.gaps), default=0) / 1e9
-    assert longest < seconds, f"nobody ran for {longest:.2f} s\n{told(verdict)}"
+    assert longest < seconds, f"nobody ran for {longest:.2f} s\n{timeline(verdict)}"
 
 
-def terms_rise(journal: Journal, mode: str = "majority") -> None:
+def assert_terms_rise(journal: Journal, mode: str = "majority") -> None:
     """Whoever starts after a move has a higher term than all before; one leadership, one member.
 
     In mode none this holds for each member's own terms: one that missed a leadership may lead alone
@@ -75,7 +75,7 @@ def terms_rise(journal: Journal, mode: str = "majority") -> None:
     leader_of: dict[int, str] = {}
     highest: dict[str, int] = {}
     for run in verdict.runs:
-        story = f"{run.who}\n{told(verdict)}"
+        story = f"{run.who}\n{timeline(verdict)}"
         among = run.member if mode == "none" else "all"
         before = highest.get(among, 0)
         assert run.term >= before, f"a lower term after {before}: {story}"
@@ -83,7 +83,7 @@ def terms_rise(journal: Journal, mode: str = "majority") -> None:
         highest[among] = run.term
 
 
-def told(verdict: Verdict) -> str:
+def timeline(verdict: Verdict) -> str:
     """The runs, overlaps and gaps in milliseconds since the first line."""
     if not verdict.runs:
         return "  (no scheduler ever ran)"

@@ -17,24 +17,30 @@ import pytest
 from hadelect.demo.journal import Run
 from tests.e2e.disks import Disk
 from tests.e2e.host import HTTP_PORT, PATIENCE, Host, Part
-from tests.e2e.judge import Journal, never_none_for, never_two, terms_rise, told
+from tests.e2e.judge import (
+    Journal,
+    assert_gaps_below,
+    assert_no_overlap,
+    assert_terms_rise,
+    timeline,
+)
 from tests.e2e.lan import Lan
-from tests.e2e.weather import StormyLan, Weather
+from tests.e2e.weather import LossyLan, Weather
 from tests.waiting import wait_until
 
 SCHEDULER = Path(__file__).with_name("scheduler.py")
-REMAINING = "hadelect_lease_remaining_seconds"
-STORY = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
+LEASE_REMAINING = "hadelect_lease_remaining_seconds"
+FAILURE_REPORT = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
 LABS = pytest.StashKey[list["Lab"]]()  # Where it happened.
 # What a busy machine may add to the start of ten processes at once, before a wait is given up.
-STARTS = 3 * PATIENCE
+START_TIMEOUT = 3 * PATIENCE
 # A lease that ends by no pause of a process on a busy machine: a leader may sleep for most of it,
 # its supervisor or init for a quarter.
-CALM = 10.0
+LONG_LEASE = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Pool:
+class PoolSpec:
     """How a pool is set up."""
 
     mode: str = "majority"
@@ -51,28 +57,28 @@ class Pool:
         return {"fast": 1.0, "fastest": 0.28}.get(self.preset, 3.0)
 
     @property
-    def bound(self) -> float:
+    def settle_timeout(self) -> float:
         """Who waits for one scheduler gives up after this: silence, two rounds, and patience."""
-        return self.lease * 1.01 + 2 * 0.5 + STARTS
+        return self.lease * 1.01 + 2 * 0.5 + START_TIMEOUT
 
     @property
-    def takeover(self) -> float:
+    def takeover_timeout(self) -> float:
         """From a fault to the next scheduler, where a lease decides; less patience than `bound`."""
         return self.lease * 1.01 + 2 * 0.5 + PATIENCE / 2
 
 
 class Lab:
-    def __init__(self, home: Path, pool: Pool) -> None:
-        self.pool = pool
+    def __init__(self, home: Path, spec: PoolSpec) -> None:
+        self.spec = spec
         self.expects_two = False  # The story has disabled every way to kill the scheduler.
         home.mkdir(parents=True)
         self.journal = Journal(home / "journal")
-        size = pool.hosts + pool.servers
-        self.net = StormyLan(size, pool.weather) if pool.weather else Lan(size)
+        size = spec.hosts + spec.servers
+        self.net = LossyLan(size, spec.weather) if spec.weather else Lan(size)
         self._disks: list[Disk] = []
         self._long: dict[str, float] = {}
         everybody = [Host(self.net, n, home / f"host{n}") for n in self.net.numbers]
-        self.hosts, self.servers = everybody[: pool.hosts], everybody[pool.hosts :]
+        self.hosts, self.servers = everybody[: spec.hosts], everybody[spec.hosts :]
         for host in self.hosts:
             host.configure(self.settings(host))
 
@@ -95,19 +101,19 @@ class Lab:
 
     def settings(self, host: Host) -> dict[str, object]:
         """The configuration of one host, as an administrator would write it."""
-        leaders = len(self.hosts) - self.pool.witnesses
-        preset = {"HAD_PRESET": self.pool.preset} if self.pool.preset else {}
+        leaders = len(self.hosts) - self.spec.witnesses
+        preset = {"HAD_PRESET": self.spec.preset} if self.spec.preset else {}
         return {
             "HAD_LIST": ", ".join(h.name for h in self.hosts[:leaders]),
             "HAD_WITNESS_LIST": ", ".join(h.name for h in self.hosts[leaders:]),
-            "HAD_ARBITRATION": self.pool.mode,
+            "HAD_ARBITRATION": self.spec.mode,
             **preset,
             "HAD_STATE_DIR": host.home / "state",
             "HAD_HTTP_ADDRESS": f":{HTTP_PORT}",
             "HAD_ALLOW_INSECURE": "true",
             "NEGOTIATOR": sys.executable,
-            "NEGOTIATOR_ARGS": f"-I -S -E '{SCHEDULER}' {self.journal.path} {self.pool.manner}",
-            **dict(self.pool.more),
+            "NEGOTIATOR_ARGS": f"-I -S -E '{SCHEDULER}' {self.journal.path} {self.spec.manner}",
+            **dict(self.spec.more),
             **self._long,
         }
 
@@ -126,7 +132,7 @@ class Lab:
     def controllees(self) -> list[int]:
         return [pid for host in self.hosts for pid in host.controllees()]
 
-    def settled(self, *among: Host, within: float | None = None) -> Host:
+    def wait_for_leader(self, *among: Host, within: float | None = None) -> Host:
         """Wait until these hosts (default: all that are up) hear each other and follow one of them
         whose scheduler runs: the answer. None is mute any more: each is as good as another now.
         """
@@ -135,17 +141,19 @@ class Lab:
 
         def agree() -> Host | None:
             views[:] = [host.status() for host in chosen]
-            return self._agreed(chosen, views)
+            return self._agreed_leader(chosen, views)
 
         return wait_until(
-            agree, self.pool.bound if within is None else within, self._puzzled(views)
+            agree,
+            self.spec.settle_timeout if within is None else within,
+            self._describe_views(views),
         )
 
-    def calm(self, *among: Host, lease: float = CALM) -> Host:
+    def switch_to_long_lease(self, *among: Host, lease: float = LONG_LEASE) -> Host:
         """Settled; and all have taken a long lease, live. For stories in which nobody may move: by
         itself a busy machine moves nobody any more.
         """
-        self.settled(*among)
+        self.wait_for_leader(*among)
         self._long = {"HAD_LEASE_DURATION": lease}
         for host in self.hosts:
             with host.config.open("a") as settings:
@@ -154,27 +162,27 @@ class Lab:
                 host.signal(signal.SIGHUP, Part.SUPERVISOR)
 
         def patient() -> Host | None:
-            leader = self.settled(*among)
+            leader = self.wait_for_leader(*among)
             # Mode none: the loser of a double start began last, until its lines are 2 s old.
-            is_newest = among or self.ran().member == leader.name
-            return leader if is_newest and leader.metric(REMAINING) > lease / 2 else None
+            is_newest = among or self.newest_run().member == leader.name
+            return leader if is_newest and leader.metric(LEASE_REMAINING) > lease / 2 else None
 
-        return wait_until(patient, self.pool.bound, lambda: "no leader has a long lease")
+        return wait_until(patient, self.spec.settle_timeout, lambda: "no leader has a long lease")
 
     @property
     def lease(self) -> float:
         """In force now."""
-        return float(self._long.get("HAD_LEASE_DURATION", self.pool.lease))
+        return float(self._long.get("HAD_LEASE_DURATION", self.spec.lease))
 
-    def led_by(self, host: Host) -> None:
+    def make_leader(self, host: Host) -> None:
         """Settled, and this host leads. On a busy machine any of them may have been the first."""
-        leader = self.settled()
+        leader = self.wait_for_leader()
         if leader is not host:
             answer = leader.cli("handover", "--to", host.name, "--reason", "the story begins there")
             assert answer.returncode == 0, answer.stderr
-            assert self.settled() is host
+            assert self.wait_for_leader() is host
 
-    def _agreed(
+    def _agreed_leader(
         self, chosen: Sequence[Host], views: Sequence[dict[str, Any] | None]
     ) -> Host | None:
         names = {host.name for host in chosen}
@@ -196,46 +204,46 @@ class Lab:
         writes = [r.member for r in self.journal.running() if r.member in names] == [name]
         return leader if state == "running" and writes else None
 
-    def _puzzled(self, views: list[dict[str, Any] | None]) -> Callable[[], str]:
+    def _describe_views(self, views: list[dict[str, Any] | None]) -> Callable[[], str]:
         return lambda: "the pool did not settle:\n" + "\n".join(map(_brief, views))
 
     # --- the journal ---------------------------------------------------------------------------
 
-    def ran(self) -> Run:
+    def newest_run(self) -> Run:
         """The scheduler that began last; it runs, or was the last to run."""
         return self.journal.newest()
 
-    def moved(self, before: Run, within: float | None = None) -> Run:
+    def wait_for_run_after(self, before: Run, within: float | None = None) -> Run:
         """Wait for a scheduler that began after `before`, since a fault just now; the newest."""
 
         def begun() -> Run | None:
             newest = self.journal.newest()
             return newest if newest.pid > before.pid else None
 
-        longer = self.lease - self.pool.lease
-        limit = self.pool.takeover + longer if within is None else within
+        longer = self.lease - self.spec.lease
+        limit = self.spec.takeover_timeout + longer if within is None else within
         return wait_until(begun, limit, lambda: f"no scheduler began within {limit:.1f} s")
 
-    def one(self, *among: Host, still: float | None = None) -> Host:
+    def wait_for_one_scheduler(self, *among: Host, still: float | None = None) -> Host:
         """Exactly one scheduler in the end: settled, then one lease without a change. One of the
         fast preset may end by itself on a busy machine: then it is a whole long one.
         """
-        leader = self.settled(*among)
-        if not self._unmoved(self.pool.lease if still is None else still):
-            assert self.pool.preset == "fast", "moved again"
+        leader = self.wait_for_leader(*among)
+        if not self._stays_alone(self.spec.lease if still is None else still):
+            assert self.spec.preset == "fast", "moved again"
             assert not self._long, "moved again"
-            leader = self.calm(*among)
-            assert self._unmoved(self.lease), "moved again"
+            leader = self.switch_to_long_lease(*among)
+            assert self._stays_alone(self.lease), "moved again"
         return leader
 
-    def _unmoved(self, seconds: float) -> bool:
+    def _stays_alone(self, seconds: float) -> bool:
         """Whether the scheduler that runs now is the only one for so long."""
-        before, since = self.alone(), time.monotonic_ns()
+        before, since = self.wait_for_single_run(), time.monotonic_ns()
         time.sleep(seconds)
-        self.alone()
+        self.wait_for_single_run()
         return {run.pid for run in self.journal.recent() if run.last > since} == {before.pid}
 
-    def alone(self) -> Run:
+    def wait_for_single_run(self) -> Run:
         """Wait until one scheduler writes on and no other; one that died counts for a moment."""
         asked = time.monotonic_ns()
 
@@ -244,28 +252,28 @@ class Lab:
             return writing[0] if len(writing) == 1 and writing[0].last > asked else None
 
         return wait_until(
-            only, self.pool.bound, lambda: f"not one scheduler: {self.journal.running()}"
+            only, self.spec.settle_timeout, lambda: f"not one scheduler: {self.journal.running()}"
         )
 
-    def never_none_for(self, seconds: float) -> None:
+    def assert_gaps_below(self, seconds: float) -> None:
         """Between any two schedulers of the journal passed less than this."""
-        never_none_for(self.journal, seconds)
+        assert_gaps_below(self.journal, seconds)
 
-    def never_two(self) -> None:
-        never_two(self.journal)
-        terms_rise(self.journal, self.pool.mode)
+    def assert_no_overlap(self) -> None:
+        assert_no_overlap(self.journal)
+        assert_terms_rise(self.journal, self.spec.mode)
 
-    def broke_its_promise(self) -> bool:
+    def has_forbidden_overlap(self) -> bool:
         """Two at once, where no partition excuses it."""
-        is_excused = self.pool.mode == "none" or self.expects_two
+        is_excused = self.spec.mode == "none" or self.expects_two
         return not is_excused and bool(self.journal.verdict().overlaps)
 
-    def story(self) -> str:
+    def failure_report(self) -> str:
         logs = (f"--- {host} ---\n{host.tail()}" for host in self.hosts)
-        return "\n".join([told(self.journal.verdict()), *logs])
+        return "\n".join([timeline(self.journal.verdict()), *logs])
 
 
-Build = Callable[[Pool], Lab]  # The type of the fixture `build`.
+Build = Callable[[PoolSpec], Lab]  # The type of the fixture `build`.
 
 
 def _brief(view: dict[str, Any] | None) -> str:

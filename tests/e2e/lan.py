@@ -26,9 +26,7 @@ from tests.processes import is_alive, started
 T = TypeVar("T")
 PREFIX = "hade2e"
 NETNS = Path("/run/netns")
-NOBODY_HOME = (
-    "02:00:00:00:ff:ff"  # A station that does not exist: frames to it are lost in silence.
-)
+UNUSED_MAC = "02:00:00:00:ff:ff"  # A station that does not exist: frames to it are lost in silence.
 _count = itertools.count(1)
 
 
@@ -40,7 +38,7 @@ def owner() -> str:
     return f"{os.getpid()}.{started(os.getpid())}"
 
 
-def inhabitants(namespace: str) -> Iterator[int]:
+def pids_in(namespace: str) -> Iterator[int]:
     """Host pids of all processes that live in a namespace."""
     try:
         inode = (NETNS / namespace).stat().st_ino
@@ -81,13 +79,13 @@ def socket_in(
     return within_namespace(namespace, lambda: socket.socket(family, kind, protocol))
 
 
-def evict(namespace: str) -> None:
+def kill_all_in(namespace: str) -> None:
     """SIGKILL everything in a namespace and wait until it is empty.
 
     The youngest first: the kernel continues a stopped process group whose parent ends.
     """
     deadline = time.monotonic() + 30
-    while living := list(filter(is_alive, inhabitants(namespace))):
+    while living := list(filter(is_alive, pids_in(namespace))):
         for pid in sorted(living, key=lambda pid: (started(pid), pid), reverse=True):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -97,7 +95,7 @@ def evict(namespace: str) -> None:
 
 
 def _remove(namespace: str) -> None:
-    evict(namespace)
+    kill_all_in(namespace)
     subprocess.run(["ip", "netns", "delete", namespace], capture_output=True, check=False)
 
 
@@ -146,7 +144,7 @@ class Lan:
 
     def block(self, source: int, target: int) -> None:
         """Lose every frame from `source` to `target`; the other way stays open."""
-        ip(self.namespace(source), self._station(target, NOBODY_HOME))
+        ip(self.namespace(source), self._station(target, UNUSED_MAC))
 
     def unblock(self, source: int, target: int) -> None:
         ip(self.namespace(source), self._station(target, _mac(target)))
@@ -180,7 +178,7 @@ class Lan:
         door = f"--net={NETNS / self.namespace(number)}"
         run("nsenter", door, "nft", "; ".join(rules))
 
-    def forget(self, number: int) -> None:
+    def drop_connections(self, number: int) -> None:
         """Lose all that goes over the TCP connections which a host has now, both ways."""
         door = f"--net={NETNS / self.namespace(number)}"
         listed = run("nsenter", door, "cat", "/proc/net/tcp", "/proc/net/tcp6")

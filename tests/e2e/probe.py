@@ -15,7 +15,7 @@ sys.exit(time.monotonic_ns() - newest > 3 * 10**9)
 """
 
 
-def check_of(host: Host) -> dict[str, Any]:
+def probe_status(host: Host) -> dict[str, Any]:
     """What this member's status says of its probe."""
     view = host.status()
     assert view is not None

@@ -28,7 +28,7 @@ class Day:
     told: list[str] = field(default_factory=list)
 
     def some_leases(self, most: float) -> float:
-        return self.dice.uniform(0.05, most) * self.lab.pool.lease
+        return self.dice.uniform(0.05, most) * self.lab.spec.lease
 
     def note(self, what: str) -> None:
         self.told.append(f"  {time.monotonic_ns() / 1e6:.1f}  {what}")
@@ -76,7 +76,7 @@ def one_way(day: Day, host: Host) -> None:
 
 def one_fault(day: Day, faults: tuple[Fault, ...]) -> None:
     """Hit a member, mostly the leader; whatever is down is started again some time later."""
-    leader = day.lab.host(day.lab.ran().member)
+    leader = day.lab.host(day.lab.newest_run().member)
     host = leader if day.dice.random() < 0.7 else day.dice.choice(day.lab.hosts)
     # What is to be hit may not be there at this moment, e.g. no init on a standby.
     with contextlib.suppress(AssertionError, ProcessLookupError):

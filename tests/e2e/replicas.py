@@ -17,7 +17,7 @@ from typing import Any
 
 from tests import needs
 from tests.e2e import lan
-from tests.e2e.host import END, Host
+from tests.e2e.host import STOP_TIMEOUT, Host
 from tests.e2e.lab import Lab
 from tests.e2e.scheduler import JOB_PERIOD
 from tests.processes import frozen, signal_each
@@ -92,19 +92,19 @@ class Ledger:
         lines = (line.split() for line in whole.splitlines())
         return [Entry(int(n), word, int(num), int(t), who) for n, word, num, t, who in lines]
 
-    def began(self) -> list[Entry]:
+    def starts(self) -> list[Entry]:
         """Each start of a scheduler and how many jobs it found; torn ones are a failure."""
         found = [entry for entry in self.entries() if entry.word != "job"]
         assert not [entry for entry in found if entry.word == "torn"], found
         return found
 
-    def taken(self) -> int:
+    def last_job(self) -> int:
         """The number of the last job that was told."""
         jobs = [entry for entry in self.entries() if entry.word == "job"]
         return jobs[-1].number if jobs else 0
 
 
-def replicating(hosts: Sequence[Host], state: Path) -> dict[str, object]:
+def replication_settings(hosts: Sequence[Host], state: Path) -> dict[str, object]:
     """The configuration of one of these hosts, whose state is kept on all of them."""
     return {
         "HAD_USE_REPLICATION": "true",
@@ -128,7 +128,7 @@ class Replicas:
 
     def settings(self, host: Host) -> dict[str, object]:
         return {
-            **replicating(self.lab.hosts, self.state(host)),
+            **replication_settings(self.lab.hosts, self.state(host)),
             "NEGOTIATOR_ENVIRONMENT": f"STATE={self.state(host)};LEDGER={self.ledger.path}",
             **({"REPLICATION_KEY_FILE": self.key(host)} if self.key(host).exists() else {}),
             **self.more,
@@ -141,12 +141,12 @@ class Replicas:
         """Its REPLICATION_KEY_FILE."""
         return host.home / "key"
 
-    def on_disk(self, host: Host, disk: Path) -> None:
+    def put_state_on(self, host: Host, disk: Path) -> None:
         """Before it is started: its state lies there."""
         self._spools[host] = disk
         host.configure({**self.lab.settings(host), **self.settings(host)})
 
-    def keyed(self, key: bytes) -> None:
+    def set_key(self, key: bytes) -> None:
         """Before anything is started: all have this key."""
         for host in self.lab.hosts:
             self.key(host).write_bytes(key)
@@ -164,21 +164,21 @@ class Replicas:
         self.start(*hosts)
         self.lab.start(*hosts)
 
-    def running(self, scripts: int = 0, leader: Host | None = None) -> Host:
+    def start_and_wait(self, scripts: int = 0, leader: Host | None = None) -> Host:
         """Start all, with a long lease. Returns the leader when all copies have so many scripts."""
         self.start_all()
-        self.lab.calm(lease=5)
-        found = self.current()
+        self.lab.switch_to_long_lease(lease=5)
+        found = self.wait_for_current_copies()
         if leader is not None and leader is not found:
-            self.lab.led_by(leader)
-            found = self.current()
+            self.lab.make_leader(leader)
+            found = self.wait_for_current_copies()
         if scripts:
             self.submit(found, scripts)
         return found
 
     def stop_hads(self) -> None:
         """The scheduler ends where it runs: the standbys first. Replication daemons go on."""
-        leader = self.lab.ran().member
+        leader = self.lab.newest_run().member
         for host in sorted(self.lab.hosts, key=lambda host: host.name == leader):
             if host.up:
                 assert host.end() == 0, host.tail()
@@ -193,7 +193,7 @@ class Replicas:
         for host in hosts:
             self._daemon(host).terminate()
         for host in hosts:
-            assert self._daemon(host).wait(END) == 0, host.tail()
+            assert self._daemon(host).wait(STOP_TIMEOUT) == 0, host.tail()
 
     def power_cut(self, *hosts: Host) -> None:
         """As power_off, and the next start is in another boot."""
@@ -205,7 +205,7 @@ class Replicas:
         """SIGKILL to the replication daemon alone."""
         daemon = self._daemon(host)
         daemon.kill()
-        daemon.wait(END)
+        daemon.wait(STOP_TIMEOUT)
 
     def frozen(self, host: Host) -> contextlib.AbstractContextManager[None]:
         return frozen(self._daemon(host).pid)
@@ -213,7 +213,7 @@ class Replicas:
     def power_off(self, *hosts: Host) -> None:
         """All processes of these hosts at once."""
         for host in hosts or self.lab.hosts:
-            signal_each(lan.inhabitants(host.namespace), signal.SIGSTOP)
+            signal_each(lan.pids_in(host.namespace), signal.SIGSTOP)
         for host in hosts or self.lab.hosts:
             host.power_off()
 
@@ -246,10 +246,10 @@ class Replicas:
         copy = self.copies(host).get(host.name)
         return str(copy["problem"]) if copy else ""
 
-    def current(self, *among: Host, within: float | None = None) -> Host:
+    def wait_for_current_copies(self, *among: Host, within: float | None = None) -> Host:
         """Wait until the pool is settled and each of these hosts has all that was written then."""
         chosen = among or tuple(host for host in self.lab.hosts if host.up)
-        leader = self.lab.settled(*among, within=within)
+        leader = self.lab.wait_for_leader(*among, within=within)
         since = time.monotonic()
 
         def fresh() -> bool:
@@ -260,21 +260,23 @@ class Replicas:
                 c and c["version"] and c["lag_seconds"] <= waited and not c["problem"] for c in said
             )
 
-        bound = self.lab.pool.bound if within is None else within
+        bound = self.lab.spec.settle_timeout if within is None else within
         wait_until(fresh, bound, lambda: f"copies are late: {self.copies(leader)}")
         return leader
 
-    def grown(self, jobs: int = 3) -> int:
+    def wait_for_more_jobs(self, jobs: int = 3) -> int:
         """Wait for so many jobs more; the number of the last."""
-        before = self.ledger.taken()
+        before = self.ledger.last_job()
 
         def enough() -> bool:
-            return self.ledger.taken() >= before + jobs
+            return self.ledger.last_job() >= before + jobs
 
         wait_until(
-            enough, self.lab.pool.bound + jobs * JOB_PERIOD, lambda: f"no job after {before}"
+            enough,
+            self.lab.spec.settle_timeout + jobs * JOB_PERIOD,
+            lambda: f"no job after {before}",
         )
-        return self.ledger.taken()
+        return self.ledger.last_job()
 
     def saved(self, *hosts: Host) -> list[SavedCopy]:
         """The saved copies of these hosts; default: of all."""
@@ -290,15 +292,15 @@ class Replicas:
     def submit(self, leader: Host, count: int) -> None:
         """The running scheduler gets job scripts until it has so many; all hosts have them then."""
         write_scripts(self.state(leader), count)
-        self.have_scripts(count)
+        self.wait_for_scripts(count)
 
-    def have_scripts(self, count: int, *hosts: Host) -> None:
+    def wait_for_scripts(self, count: int, *hosts: Host) -> None:
         """Wait until the live files of these hosts have so many whole scripts; default: of all."""
 
         def found() -> list[int]:
             return [scripts_in(self.state(host)) for host in hosts or self.lab.hosts]
 
-        bound = self.lab.pool.bound
+        bound = self.lab.spec.settle_timeout
         wait_until(
             lambda: set(found()) == {count}, bound, lambda: f"not {count} scripts: {found()}"
         )
@@ -317,14 +319,14 @@ class Replicas:
 
     # --- judging -------------------------------------------------------------------------------
 
-    def lost_nothing(self) -> None:
+    def assert_lost_nothing(self) -> None:
         """The scheduler that began last found every job that was told before."""
         start = self._last_start()
         told = max(e.number for e in self.ledger.entries() if e.word == "job" and e.ns < start.ns)
         assert start.number >= told, f"{told} jobs were told, {start} found less"
         assert start.number <= told + 1, f"{told} jobs were told, {start} found more"
 
-    def lost_at_most(self, seconds: float, known: int) -> None:
+    def assert_lost_at_most(self, seconds: float, known: int) -> None:
         """It found all of the jobs known at some time, but those of so many seconds before."""
         start = self._last_start()
         missed = (known - start.number) * JOB_PERIOD
@@ -332,22 +334,24 @@ class Replicas:
             f"{missed:.1f} s of jobs are lost: {known} were told, then {start}"
         )
 
-    def found(self) -> int:
+    def jobs_at_start(self) -> int:
         """How many jobs the scheduler found that began last."""
         return self._last_start().number
 
     def _last_start(self) -> Entry:
         """Of the scheduler that the journal says began last; its own word may come a bit later."""
-        run = self.lab.ran()
+        run = self.lab.newest_run()
 
         def told() -> Entry | None:
-            last = self.ledger.began()[-1]
+            last = self.ledger.starts()[-1]
             return last if (last.term, last.member) == (run.term, run.member) else None
 
-        return wait_until(told, self.lab.pool.bound, lambda: f"{run} did not say what it found")
+        return wait_until(
+            told, self.lab.spec.settle_timeout, lambda: f"{run} did not say what it found"
+        )
 
     @contextlib.contextmanager
-    def quiet(self, *among: Host) -> Iterator[tuple[str, int]]:
+    def scheduler_frozen(self, *among: Host) -> Iterator[tuple[str, int]]:
         """The scheduler is frozen, all copies are the same: their version and their last job."""
         hosts = among or tuple(self.lab.hosts)
 
@@ -363,16 +367,16 @@ class Replicas:
             return f"copies differ: {self.copies(hosts[0])}"
 
         with frozen(*self.lab.controllees()):
-            yield wait_until(alike, self.lab.pool.bound, differ)
+            yield wait_until(alike, self.lab.spec.settle_timeout, differ)
 
-    def everywhere(self, known: int) -> None:
+    def wait_for_job_everywhere(self, known: int) -> None:
         """Wait until the live files of all hosts have this job."""
 
         def there() -> bool:
             return all(self.jobs(host) >= known for host in self.lab.hosts)
 
         found = lambda: f"{known} is not in all of {[self.jobs(h) for h in self.lab.hosts]}"  # noqa: E731
-        wait_until(there, self.lab.pool.bound, found)
+        wait_until(there, self.lab.spec.settle_timeout, found)
 
     def torn(self, host: Host) -> str:
         """What in the live files there is a mixture of two versions; empty = nothing."""

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.lan import run
 from tests.mounting import bound
 
@@ -45,9 +45,11 @@ def _link(host: Host, to: Path) -> None:
     (host.home / "new").rename(host.home / "shared")
 
 
-def two_heads(build: Callable[[Pool], Lab], **more: object) -> tuple[Lab, Share, Host, Host]:
-    lab = build(Pool("lock", hosts=2))
+def start_lock_pool(
+    build: Callable[[PoolSpec], Lab], **more: object
+) -> tuple[Lab, Share, Host, Host]:
+    lab = build(PoolSpec("lock", hosts=2))
     share = Share(lab, **more)
     lab.start()
-    leader = lab.calm(lease=3)
+    leader = lab.switch_to_long_lease(lease=3)
     return lab, share, leader, lab.peers(leader)[0]

@@ -71,7 +71,7 @@ def unavailable() -> str:
 _PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Machine(Host):
+class SlurmHost(Host):
     """A computer with a name, a disk and munge."""
 
     def __init__(self, net: Lan, number: int, home: Path, name: str) -> None:
@@ -127,10 +127,10 @@ class Machine(Host):
         self.run(*munge, "--force", "--syslog")
 
     def controllees(self) -> list[int]:
-        return [pid for pid in lan.inhabitants(self.namespace) if _named(pid, "slurmctld")]
+        return [pid for pid in lan.pids_in(self.namespace) if _named(pid, "slurmctld")]
 
 
-class Head(Machine):
+class SlurmHeadNode(SlurmHost):
     """A head node: munge, the replication daemon and HAD, which runs slurmctld."""
 
     def __init__(self, net: Lan, number: int, home: Path, name: str) -> None:
@@ -158,12 +158,12 @@ class Head(Machine):
         return next_job(self.state / "job_state")
 
 
-class Pool:
+class SlurmLab:
     def __init__(self, home: Path) -> None:
         self.net = Lan(len(HEADS) + 1)
         named = zip(self.net.numbers, HEADS, strict=False)
-        self.heads = [Head(self.net, number, home / name, name) for number, name in named]
-        self.node = Machine(self.net, len(HEADS) + 1, home / NODE, NODE)
+        self.heads = [SlurmHeadNode(self.net, number, home / name, name) for number, name in named]
+        self.node = SlurmHost(self.net, len(HEADS) + 1, home / NODE, NODE)
 
     def boot(self) -> None:
         for head in self.heads:
@@ -176,17 +176,17 @@ class Pool:
         for machine in (*self.heads, self.node):
             machine.reap()
 
-    def cut(self, head: Head) -> None:
+    def cut(self, head: SlurmHeadNode) -> None:
         """Its machine is lost: no link, no process."""
         self.net.cut(head.number)
         head.power_off()
 
-    def leader(self, *among: Head) -> Head:
+    def wait_for_leader(self, *among: SlurmHeadNode) -> SlurmHeadNode:
         """Wait until all that are up (or these) follow one of them whose slurmctld answers."""
         chosen = among or tuple(head for head in self.heads if head.up)
         named: dict[str, str | None] = {}
 
-        def agreed() -> Head | None:
+        def agreed() -> SlurmHeadNode | None:
             views = {head.hostname: head.status() for head in chosen}
             named.update({name: view["leader"] if view else None for name, view in views.items()})
             found = [head for head in chosen if {*named.values()} == {head.name}]
@@ -195,14 +195,14 @@ class Pool:
 
         return wait_until(agreed, 20 + PATIENCE, lambda: f"no slurmctld of one leader: {named}")
 
-    def led_by(self, head: Head) -> None:
+    def make_leader(self, head: SlurmHeadNode) -> None:
         """It leads, if need be by a handover: on a busy machine another one may have been first."""
-        leader = self.leader()
+        leader = self.wait_for_leader()
         if leader is not head:
             way = ("--to", head.name, "--wait", "30", "--reason", "the story goes on there")
             moved = leader.cli("handover", *way, within=60)
             assert moved.returncode == 0, moved.stdout + moved.stderr
-            assert self.leader() is head
+            assert self.wait_for_leader() is head
 
     def submit(self, jobs: int, *how: str) -> list[int]:
         """Submit jobs from the compute node, as a user there would: their numbers."""
@@ -218,7 +218,7 @@ class Pool:
         """As slurmctld reads it from its state."""
         return self.node.run("scontrol", "write", "batch_script", str(job), "-")
 
-    def replicated(self, job: int, *among: Head) -> None:
+    def wait_for_job_on(self, job: int, *among: SlurmHeadNode) -> None:
         """Wait until a job's number is in the state on the disks of these machines."""
 
         def held() -> bool:
@@ -226,8 +226,8 @@ class Pool:
 
         wait_until(held, 12 + PATIENCE, lambda: f"{[head.next_job() for head in among]} <= {job}")
 
-    def story(self) -> str:
-        machines: Sequence[Machine] = (*self.heads, self.node)
+    def failure_report(self) -> str:
+        machines: Sequence[SlurmHost] = (*self.heads, self.node)
         return "\n".join(f"--- {machine.hostname} ---\n{machine.tail(60)}" for machine in machines)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from tests.e2e.host import Host
 
 
-def note_of(host: Host) -> str:
+def split_brain_note(host: Host) -> str:
     notes = (host.status() or {}).get("notes", [])
     return next((note for note in notes if note.startswith("split brain")), "")
 

@@ -16,44 +16,48 @@ MIDDLE = 20 * BLOCK
 WARNING = f"{JOURNAL} was changed in place"
 
 
-def running(pool: Replicas) -> Host:
+def start_pool(pool: Replicas) -> Host:
     for host in pool.lab.hosts:
         host.start_replication(*WITH_MODULE)
     pool.lab.start()
-    pool.lab.calm(lease=5)
-    return pool.current()
+    pool.lab.switch_to_long_lease(lease=5)
+    return pool.wait_for_current_copies()
 
 
-def is_everywhere(pool: Replicas, writer: Writer) -> None:
+def wait_for_equal_copies(pool: Replicas, writer: Writer) -> None:
     def differing() -> list[str]:
         copies = {host.name: pool.state(host) / JOURNAL for host in pool.lab.hosts}
         wanted = writer.path.read_bytes()
         return [name for name, it in copies.items() if not it.exists() or it.read_bytes() != wanted]
 
-    wait_until(lambda: not differing(), pool.lab.pool.bound, lambda: f"it differs on {differing()}")
+    wait_until(
+        lambda: not differing(),
+        pool.lab.spec.settle_timeout,
+        lambda: f"it differs on {differing()}",
+    )
 
 
-def lines(pool: Replicas, writer: Writer) -> None:
+def append_lines(pool: Replicas, writer: Writer) -> None:
     for length in (2 * MIDDLE, 100, 100):
         writer.append(length)
-        is_everywhere(pool, writer)
+        wait_for_equal_copies(pool, writer)
 
 
 @pytest.mark.parametrize("found_by", ["comparison", "handover"])
 def test_a_change_in_the_middle_arrives(replicated: Callable[..., Replicas], found_by: str) -> None:
     """Its writer breaks the declaration, and keeps the file open. The leader's log says so."""
     pool = replicated("majority", REPLICATION_INTERVAL=3 if found_by == "comparison" else 300)
-    leader = running(pool)
+    leader = start_pool(pool)
     with closing(Writer(pool.state(leader) / JOURNAL)) as writer:
-        lines(pool, writer)
+        append_lines(pool, writer)
         with pool.frozen(leader):  # It must not see the change without the line.
             writer.overwrite(MIDDLE)
             writer.append()
         if found_by == "handover":
             answer = leader.cli("handover", "--reason", "maintenance")
             assert answer.returncode == 0, answer.stderr
-            assert pool.current() is not leader
-        is_everywhere(pool, writer)
-    wait_until(lambda: WARNING in leader.log.read_text(), pool.lab.pool.bound, leader.tail)
+            assert pool.wait_for_current_copies() is not leader
+        wait_for_equal_copies(pool, writer)
+    wait_until(lambda: WARNING in leader.log.read_text(), pool.lab.spec.settle_timeout, leader.tail)
     assert not pool.saved()
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.administrator import typed
+from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import Replicas
 
 PICTURES = os.environ.get("HADELECT_PICTURES")
@@ -43,10 +43,10 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
     replicas = replicated("majority")
     replicas.start_all()
     lab = replicas.lab
-    first = lab.calm()
+    first = lab.switch_to_long_lease()
     second, third = lab.peers(first)
 
-    def has(where: str, *texts: str) -> None:
+    def wait_for_text(where: str, *texts: str) -> None:
         for text in texts:
             page.locator(where, has_text=text).first.wait_for()
 
@@ -56,60 +56,64 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
 
     with browser(third, tmp_path) as page:
         page.goto(f"http://{third.address}:9460/")
-        has("h1", f"{first.address} leads")
-        has("#members", "copy of the state")
-        has("[data-state=good]", "NEGOTIATOR runs", "survives 1 failure")
+        wait_for_text("h1", f"{first.address} leads")
+        wait_for_text("#members", "copy of the state")
+        wait_for_text("[data-state=good]", "NEGOTIATOR runs", "survives 1 failure")
         assert first.cli("pause", "--reason", "<b>new</b> switches").returncode == 0
-        has("h1", "nobody takes over")
-        has("header", "<b>new</b> switches")
+        wait_for_text("h1", "nobody takes over")
+        wait_for_text("header", "<b>new</b> switches")
         picture("paused")
         assert first.cli("resume").returncode == 0
-        has("header", "NEGOTIATOR runs")
+        wait_for_text("header", "NEGOTIATOR runs")
         moved = first.cli("handover", "--to", second.name, "--reason", "<i>new</i> kernel")
         assert moved.returncode == 0, moved.stderr
-        has("h1", f"{second.address} leads")
-        has("#changes", "planned by", "<i>new</i> kernel")
-        lab.calm()
+        wait_for_text("h1", f"{second.address} leads")
+        wait_for_text("#changes", "planned by", "<i>new</i> kernel")
+        lab.switch_to_long_lease()
         lab.net.part(first.number, third.number)
-        has("#links", "do not hear each other")
-        has("#members", f"{second.address} does")
+        wait_for_text("#links", "do not hear each other")
+        wait_for_text("#members", f"{second.address} does")
         picture("cut")
         lab.net.join(first.number, third.number)
         page.locator("#links").wait_for(state="hidden")
-        lab.calm()
+        lab.switch_to_long_lease()
         second.power_off()
-        has("h1", f"{first.address} leads")
-        has("#changes", f"takes over from {second.address}")
-        has("[data-state=warn]", "degraded")
+        wait_for_text("h1", f"{first.address} leads")
+        wait_for_text("#changes", f"takes over from {second.address}")
+        wait_for_text("[data-state=warn]", "degraded")
         picture("dead")
         assert "<i>new</i> kernel, by " in first.cli("history", "--moves").stdout
         third.end()
-        has("h1", f"No answer from {third.address}")
+        wait_for_text("h1", f"No answer from {third.address}")
         picture("stale")
         lab.start(third)
-        has("h1", f"{lab.settled(first, third).address} leads")  # The lease may have run out.
+        wait_for_text(
+            "h1", f"{lab.wait_for_leader(first, third).address} leads"
+        )  # The lease may have run out.
         third.end()
         page.get_by_role("link", name=first.address).click()
         page.wait_for_url(f"http://{first.address}:9460/")
-        has("h1", "leads")
+        wait_for_text("h1", "leads")
         picture("other")
 
 
-def test_the_page_has_the_colour_of_status(build: Callable[[Pool], Lab], tmp_path: Path) -> None:
+def test_the_page_has_the_colour_of_status(
+    build: Callable[[PoolSpec], Lab], tmp_path: Path
+) -> None:
     """Amber with a drained member, red without a scheduler, and green when all is mended."""
     veto = tmp_path / "veto"
     hook = ("HAD_PRE_START", f"/usr/bin/test ! -e {veto}")
-    lab = build(Pool("majority", more=(hook, ("HAD_UNFIT_COOLDOWN", 1))))
+    lab = build(PoolSpec("majority", more=(hook, ("HAD_UNFIT_COOLDOWN", 1))))
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     standby = lab.peers(leader)[0]
     with browser(standby, tmp_path) as page:
         page.goto(f"http://{standby.address}:9460/")
         page.locator("[data-state=good]").wait_for()
-        typed(standby, "drain", standby.name, "--reason", "a disk")
+        run_hadelect(standby, "drain", standby.name, "--reason", "a disk")
         page.locator("[data-state=warn]").wait_for()
         assert standby.cli("status").returncode == 1
-        typed(standby, "undrain", standby.name)
+        run_hadelect(standby, "undrain", standby.name)
         page.locator("[data-state=good]").wait_for()
         veto.touch()
         leader.kill(Part.CONTROLLEE)

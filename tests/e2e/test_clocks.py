@@ -6,14 +6,14 @@ from datetime import UTC, datetime
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Build, Pool
+from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.wall_clock import set_clock, with_clock
 from tests.waiting import wait_until
 
 HOUR = 3600
 
 
-def has_its_hour(host: Host, ahead: int) -> bool:
+def log_time_is_ahead(host: Host, ahead: int) -> bool:
     """Whether the newest line of its log is stamped so many seconds ahead of our clock."""
     stamps = [line.split(" ")[0] for line in host.log.read_text().splitlines() if "Z " in line]
     newest = datetime.strptime(stamps[-1], "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=UTC)
@@ -23,24 +23,24 @@ def has_its_hour(host: Host, ahead: int) -> bool:
 @proves("wall_clock")
 def test_the_wall_clock_jumps(build: Build, mode: str) -> None:
     """An hour ahead, then two back, on all members: nobody moves, and the log shows the jump."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     clock = lab[0].home / "clock"
     clock.write_text("+0\n")
     for host in lab.hosts:
         with_clock(lab, host, clock)
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     for ahead in (HOUR, -HOUR):
         set_clock(clock, ahead)
         for host in lab.hosts:
             host.signal(signal.SIGHUP, Part.SUPERVISOR)  # It says so in its log.
             wait_until(
-                lambda: has_its_hour(host, ahead),  # noqa: B023
-                lab.pool.bound,
+                lambda: log_time_is_ahead(host, ahead),  # noqa: B023
+                lab.spec.settle_timeout,
                 lambda: f"{host}: no jump",  # noqa: B023
             )
         time.sleep(2 * lab.lease)
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()

@@ -9,8 +9,8 @@ import pytest
 
 from hadelect.pb.replication_pb2 import StateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
-from tests.e2e.administrator import one_line, status_ok, typed, warning
-from tests.e2e.lab import STARTS
+from tests.e2e.administrator import one_line, run_hadelect, wait_for_status_ok, wait_for_warning
+from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, scripts_in
 from tests.waiting import wait_until
 
@@ -26,21 +26,21 @@ class TightPool:
         self.pool, self.disk = pool, pool.lab.disk(DISK_MIB)
         self.leader, standby, self.third = pool.lab.hosts
         self.host = host = self.leader if role == "leader" else standby
-        pool.on_disk(host, self.disk.path)
+        pool.put_state_on(host, self.disk.path)
         home = {"HAD_STATE_DIR": self.disk.path / "had"}
         host.configure({**pool.lab.settings(host), **pool.settings(host), **home})
-        pool.running(leader=self.leader)
+        pool.start_and_wait(leader=self.leader)
         for number in range(LARGE_FILES):
             (pool.state(self.leader) / f"large{number}").write_bytes(os.urandom(MIB))
         pool.submit(self.leader, SCRIPTS)
         self.backup = str(host.home / "backup.tar")
-        typed(host, "state", "backup", self.backup)
+        run_hadelect(host, "state", "backup", self.backup)
         self.restore = ("restore", self.backup, *WHY)
 
     def stored(self) -> tuple[list[str], list[str]]:
         """Return the names of the versions, newest first, and of the saved copies."""
         with grpc.insecure_channel(f"unix:{self.disk.path}/had/replication.sock") as channel:
-            listed = StateStub(channel).List(StateRequest(), timeout=STARTS)
+            listed = StateStub(channel).List(StateRequest(), timeout=START_TIMEOUT)
         versions = [f"{one.version.term}.{one.version.sequence}" for one in listed.versions]
         return versions, [copy.name for copy in listed.asides]
 
@@ -55,8 +55,8 @@ class TightPool:
         said = one_line(done.stdout + done.stderr)
         print(f"{free} MiB free: {' '.join(words)}: {done.returncode}: {said[:600]}")
         if free:  # The scheduler cannot write to a full disk.
-            last = pool.ledger.taken()
-            wait_until(lambda: pool.ledger.taken() != last, STARTS, lambda: said)
+            last = pool.ledger.last_job()
+            wait_until(lambda: pool.ledger.last_job() != last, START_TIMEOUT, lambda: said)
         if not done.returncode:
             return ""
         assert re.search(advice, said)
@@ -83,7 +83,7 @@ class TightPool:
             if free:
                 pool.submit(self.leader, SCRIPTS + 1)
             if not self.attempt(free, *self.restore, "--yes", remote=remote):
-                pool.have_scripts(SCRIPTS)
+                pool.wait_for_scripts(SCRIPTS)
         for name in self.stored()[1][-1:]:
             self.attempt(free, "restore", name, *WHY, "--yes", "--from", self.host.name)
         for name in self.stored()[1][1:]:
@@ -95,14 +95,14 @@ class TightPool:
 def test_every_command_on_a_leader(keyed: Callable[..., Replicas], levels: tuple[int, ...]) -> None:
     tight = TightPool(keyed("majority"), "leader")
     tight.disk.leave_free(DISK_MIB // 2 * MIB)
-    said = one_line(typed(tight.host, "state", *tight.restore, "--yes"))
+    said = one_line(run_hadelect(tight.host, "state", *tight.restore, "--yes"))
     (version,) = re.findall(r"restored, as ([\d.]+)", said)  # Newer versions do not displace it.
     for free in levels:
         tight.disk.leave_free(free * MIB)
         if not free:  # The daemon makes room by itself, which no command must be blamed for.
-            wait_until(lambda: not tight.stored()[1], STARTS, tight.host.tail)
+            wait_until(lambda: not tight.stored()[1], START_TIMEOUT, tight.host.tail)
         tight.try_all(free, version)
-    tight.pool.lab.never_two()
+    tight.pool.lab.assert_no_overlap()
 
 
 @pytest.mark.all_variants
@@ -117,7 +117,7 @@ def test_the_advice_of_a_refused_restore_works(keyed: Callable[..., Replicas], w
         assert [scripts_in(copy.files) for copy in tight.pool.saved(tight.host)] == [SCRIPTS + 1]
     else:
         assert not tight.attempt(free, *tight.restore, "--yes", way)
-    tight.pool.have_scripts(SCRIPTS)
+    tight.pool.wait_for_scripts(SCRIPTS)
 
 
 def test_a_standby_without_room_keeps_its_state_and_says_so(keyed: Callable[..., Replicas]) -> None:
@@ -127,8 +127,8 @@ def test_a_standby_without_room_keeps_its_state_and_says_so(keyed: Callable[...,
     assert tight.attempt(28, *tight.restore, "--yes")
     assert tight.attempt(28, "backup", str(tight.disk.path / "backup.tar"))
     assert not tight.attempt(12, *tight.restore, "--yes", remote=True)
-    warning(tight.leader, tight.host.name, "make room")
+    wait_for_warning(tight.leader, tight.host.name, "make room")
     assert scripts_in(pool.state(tight.host)) == SCRIPTS + 1
     tight.disk.repair()
-    pool.have_scripts(SCRIPTS)
-    status_ok(pool.lab.hosts)
+    pool.wait_for_scripts(SCRIPTS)
+    wait_for_status_ok(pool.lab.hosts)

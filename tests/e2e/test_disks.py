@@ -12,7 +12,7 @@ from hadelect.had.replication_client import SILENT_SECONDS
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
-from tests.e2e.lab import Build, Lab, Pool
+from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.net.reflection_client import methods_at
 from tests.waiting import wait_until
 
@@ -40,44 +40,44 @@ def on_disks(lab: Lab) -> dict[Host, Disk]:
 @pytest.mark.both_modes
 def test_the_leaders_state_directory_fails(build: Build, mode: str, failure: Failure) -> None:
     """A leader whose state directory fails goes on; when its daemon dies another one leads."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     disks[leader].fail(failure)
     time.sleep(3 * lab.lease)
-    assert lab.alone().pid == before.pid, "a leader goes on"
+    assert lab.wait_for_single_run().pid == before.pid, "a leader goes on"
     leader.kill(Part.DAEMON)
-    assert lab.moved(before).member != leader.name
-    lab.settled(*lab.peers(leader))
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.wait_for_leader(*lab.peers(leader))
     disks[leader].repair()
     if failure is Failure.READ_ONLY:
         leader.power_off()
         disks[leader].replace()
         leader.start()
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @EVERY_FAILURE
 def test_a_standbys_state_directory_fails(build: Build, mode: str, failure: Failure) -> None:
     """A standby whose state directory fails moves nobody, and keeps no other from leading."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     broken = lab.peers(leader)[0]
     disks[broken].fail(failure)
     time.sleep(2 * lab.lease)
-    assert lab.alone().pid == before.pid
+    assert lab.wait_for_single_run().pid == before.pid
     leader.kill(Part.DAEMON)
-    after = lab.moved(before)
+    after = lab.wait_for_run_after(before)
     if failure in (Failure.READ_ONLY, Failure.HUNG):
         assert after.member != broken.name, "who cannot remember its vote cannot lead"
-    lab.alone()
-    lab.never_two()
+    lab.wait_for_single_run()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize(
@@ -92,22 +92,22 @@ def test_a_controllee_ends_on_a_failed_disk(build: Build, mode: str, failure: Fa
     """The leader's scheduler ends while its state directory is full: it is started again in its
     place. While it is read-only: another member leads at once, and the reason is said.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     disks[leader].fail(failure)
     leader.kill(Part.CONTROLLEE)
-    after = lab.moved(before)
+    after = lab.wait_for_run_after(before)
     if failure is Failure.FULL:
         assert after.member == leader.name
     else:
         assert after.member != leader.name
         said = "cannot be started here again"
-        wait_until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
-    lab.alone()
-    lab.never_two()
+        wait_until(lambda: said in leader.log.read_text(), lab.spec.settle_timeout, leader.tail)
+    lab.wait_for_single_run()
+    lab.assert_no_overlap()
 
 
 @proves("stderr_hung")
@@ -115,7 +115,7 @@ def test_nobody_reads_stderr(build: Build, mode: str) -> None:
     """Stderr of every member is a pipe that is full and that nobody reads, HAD_LOG is not set:
     nobody moves for three leases; the leader's daemon is killed, and another one leads.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     with contextlib.ExitStack() as pipes:
         for host in lab.hosts:
             read_end, host.stderr = pipe_of_one_page()
@@ -123,17 +123,17 @@ def test_nobody_reads_stderr(build: Build, mode: str) -> None:
             pipes.callback(os.close, read_end)
             fill(host.stderr)
         lab.start()
-        leader = lab.calm(lease=5)
-        before = lab.ran()
+        leader = lab.switch_to_long_lease(lease=5)
+        before = lab.newest_run()
         time.sleep(3 * lab.lease)
-        assert lab.settled() is leader
-        assert lab.alone().pid == before.pid
+        assert lab.wait_for_leader() is leader
+        assert lab.wait_for_single_run().pid == before.pid
         leader.kill(Part.DAEMON)
-        assert lab.moved(before).member != leader.name
-        lab.one()
+        assert lab.wait_for_run_after(before).member != leader.name
+        lab.wait_for_one_scheduler()
         for host in lab.hosts:
             assert host.end() == 0
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def pipe_of_one_page() -> tuple[int, int]:
@@ -156,24 +156,24 @@ def test_the_log_hangs(build: Build, mode: str) -> None:
     """Logs of all members on hung disks for three leases: nobody is held up, nobody moves; and the
     leader's daemon, whose log thread waits in the kernel, is killed: another one leads.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     disks = {host: lab.disk() for host in lab.hosts}
     for host, disk in disks.items():
         host.configure({**lab.settings(host), "HAD_LOG": disk.path / "had.log"})
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     for disk in disks.values():
         disk.fail(Failure.HUNG)
     time.sleep(3 * lab.lease)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
     leader.kill(Part.DAEMON)
-    assert lab.moved(before).member != leader.name
+    assert lab.wait_for_run_after(before).member != leader.name
     for disk in disks.values():
         disk.repair()
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
@@ -190,19 +190,19 @@ def test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it(replicated, tm
             "PYTHONPATH": f"{ROOT}/tests/e2e/file_spy:{ROOT}",
             "FILE_SPY": str(report),
         }
-    leader = pool.running()
+    leader = pool.start_and_wait()
     for page in ("/", "/metrics", "/timeline.json"):
         assert leader.get(page)[0] == 200
     for command in ("explain", "history", "reload", "handover"):
         assert leader.cli(command).returncode == 0
     assert "hadelect.v1.Control.Status" in methods_at(f"unix:{leader.home}/state/control.sock")
     assert "hadelect.v1.State.List" in methods_at(f"unix:{leader.home}/state/replication.sock")
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     leader.replication.send_signal(signal.SIGSTOP)  # As if it waited for a stalled disk.
     time.sleep(2 * SILENT_SECONDS)
     leader.replication.send_signal(signal.SIGCONT)
     lab.net.cut(leader.number)
-    lab.settled(*lab.peers(leader))
+    lab.wait_for_leader(*lab.peers(leader))
     lab.net.mend(leader.number)
-    lab.settled()
+    lab.wait_for_leader()
     assert report.read_text() == ""

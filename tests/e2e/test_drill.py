@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import says, status_ok, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_ok, wait_for_status_text
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Build, Lab, Pool
+from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.replicas import Replicas
 from tests.waiting import wait_until
 
@@ -21,7 +21,7 @@ PASSED = "hadelect_drill_passed_timestamp_seconds"
 
 
 def drill(host: Host, *more: str, code: int = 0) -> dict:
-    done = host.cli(*DRILL, "--format", "json", *more, within=4 * STARTS)
+    done = host.cli(*DRILL, "--format", "json", *more, within=4 * START_TIMEOUT)
     assert done.returncode == code, done.stdout + done.stderr
     return json.loads(done.stdout)
 
@@ -30,16 +30,16 @@ def verdicts(report: dict) -> list[str]:
     return [row["verdict"] for row in report["members"]]
 
 
-def places(lab: Lab) -> list[str]:
+def members_that_ran(lab: Lab) -> list[str]:
     return [run.member for run in lab.journal.runs()]
 
 
-def begun(build: Build, **more: object) -> Lab:
+def start_pool(build: Build, **more: object) -> Lab:
     """The first host leads."""
-    lab = build(Pool("majority", more=tuple(more.items())))
+    lab = build(PoolSpec("majority", more=tuple(more.items())))
     lab.start()
-    lab.calm()
-    lab.led_by(lab[0])
+    lab.switch_to_long_lease()
+    lab.make_leader(lab[0])
     return lab
 
 
@@ -48,45 +48,49 @@ def test_a_replicated_pool_passes(keyed: Callable[..., Replicas]) -> None:
     pool = keyed("majority", NEGOTIATOR_CHECK="/bin/true")
     pool.start_all()
     lab = pool.lab
-    leader = lab.calm()
-    pool.grown()
-    standby, earlier = lab.peers(leader)[0], len(places(lab))
+    leader = lab.switch_to_long_lease()
+    pool.wait_for_more_jobs()
+    standby, earlier = lab.peers(leader)[0], len(members_that_ran(lab))
     assert "passed `hadelect drill`: never" in standby.cli("status").stdout
     report = drill(standby)
-    assert places(lab)[earlier:] == [host.name for host in (*lab.peers(leader), leader)]
+    assert members_that_ran(lab)[earlier:] == [host.name for host in (*lab.peers(leader), leader)]
     assert (report["status"], report["leader"]) == ("ok", leader.name)
     assert all(row["seconds_without_scheduler"] > 0 for row in report["members"])
-    assert report["saved"].split()[-1] in typed(leader, "state", "list")
-    pool.lost_nothing()
+    assert report["saved"].split()[-1] in run_hadelect(leader, "state", "list")
+    pool.assert_lost_nothing()
     standby.end()
     standby.start()
-    status_ok(lab.hosts)
+    wait_for_status_ok(lab.hosts)
     assert all(standby.metric(PASSED, member=host.name) for host in lab.hosts)
     assert all(row["proved_at"] for row in (standby.status() or {})["members"])
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def test_two_members_in_mode_majority_can_be_drilled(build: Build) -> None:
-    lab = build(Pool("majority", hosts=2, preset=""))
+    lab = build(PoolSpec("majority", hosts=2, preset=""))
     lab.start()
-    wait_until(lambda: "[needs_both_members]" in lab[0].cli("status").stdout, STARTS, lab.story)
+    wait_until(
+        lambda: "[needs_both_members]" in lab[0].cli("status").stdout,
+        START_TIMEOUT,
+        lab.failure_report,
+    )
     assert verdicts(drill(lab[0])) == ["passed", "passed"]
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
     """The primary waits for its turn. A state that is not replicated is archived."""
     (tmp_path / "jobs").write_text("1\n")
     more = (("HAD_USE_PRIMARY", "true"), ("STATE_FILE", tmp_path / "jobs"))
-    lab = build(Pool("majority", hosts=4, witnesses=1, more=more))
+    lab = build(PoolSpec("majority", hosts=4, witnesses=1, more=more))
     lab.start()
-    wait_until(lambda: lab.calm() is lab[0], STARTS, lab.story)
-    earlier = len(places(lab))
-    assert "OK: 3 head nodes passed" in typed(lab[3], *DRILL)
-    assert places(lab)[earlier:] == [lab[1].name, lab[2].name, lab[0].name]
+    wait_until(lambda: lab.switch_to_long_lease() is lab[0], START_TIMEOUT, lab.failure_report)
+    earlier = len(members_that_ran(lab))
+    assert "OK: 3 head nodes passed" in run_hadelect(lab[3], *DRILL)
+    assert members_that_ran(lab)[earlier:] == [lab[1].name, lab[2].name, lab[0].name]
     with tarfile.open(lab[0].home / "state/drill.tar") as archive:
         assert archive.extractfile(str(tmp_path / "jobs")).read() == b"1\n"
-    status_ok(lab.hosts)
+    wait_for_status_ok(lab.hosts)
 
 
 FAULTS = {
@@ -100,7 +104,7 @@ FAULTS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     """It stops there, and the scheduler is back where it was."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     disk = lab.disk()  # A place that every user reaches.
     for host in lab.hosts:
         home = disk.path / str(host.number)
@@ -117,8 +121,8 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
         probe = {"NEGOTIATOR_CHECK": f"/usr/bin/test -e {home}/well", "NEGOTIATOR_START_GRACE": 0}
         host.configure({**lab.settings(host), "NEGOTIATOR": home / "scheduler", **probe})
     lab.start()
-    lab.calm()
-    lab.led_by(lab[0])
+    lab.switch_to_long_lease()
+    lab.make_leader(lab[0])
     home = disk.path / "2"
     if fault == "unreadable state":
         (home / "state").chmod(0o700)
@@ -130,27 +134,27 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     assert verdicts(report) == ["failed", "not tried", "not tried"]
     assert FAULTS[fault] in report["members"][0]["because"]
     assert f"hadelect retry {lab[1].name}" in report["members"][0]["remedy"]
-    assert report["leader"] == lab.alone().member == lab[0].name
+    assert report["leader"] == lab.wait_for_single_run().member == lab[0].name
     assert not lab[0].metric(PASSED)
-    assert f"{lab[1].name} failed its last drill" in typed(lab[0], "check", "pool", code=1)
-    lab.never_two()
+    assert f"{lab[1].name} failed its last drill" in run_hadelect(lab[0], "check", "pool", code=1)
+    lab.assert_no_overlap()
 
 
 def test_the_first_leader_cannot_start_it_again(build: Build, tmp_path: Path) -> None:
     """Then it stays on a member that has passed."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     program = tmp_path / "python"
     program.symlink_to(sys.executable)
     lab[0].configure({**lab.settings(lab[0]), "NEGOTIATOR": program})
     lab.start()
-    lab.calm()
-    lab.led_by(lab[0])
+    lab.switch_to_long_lease()
+    lab.make_leader(lab[0])
     program.unlink()
     report = drill(lab[0], code=2)
     assert verdicts(report) == ["passed", "passed", "failed"]
-    assert report["leader"] == lab.alone().member != lab[0].name
+    assert report["leader"] == lab.wait_for_single_run().member != lab[0].name
     program.symlink_to(sys.executable)
-    typed(lab[1], "retry", lab[0].name)
+    run_hadelect(lab[1], "retry", lab[0].name)
     drill(lab[1])
     assert not any((host.status() or {})["warnings"] for host in lab.hosts)
 
@@ -160,41 +164,41 @@ def test_a_probe_within_the_start_grace_fails_nobody(build: Build, tmp_path: Pat
     probe = tmp_path / "probe"
     probe.write_text(f"#!/bin/sh\nmkdir {tmp_path}/$HADELECT_TERM || exit 0\nexit 3\n")
     probe.chmod(0o755)
-    lab = begun(
+    lab = start_pool(
         build, NEGOTIATOR_CHECK=probe, NEGOTIATOR_START_GRACE=3, NEGOTIATOR_CHECK_INTERVAL=5
     )
     assert drill(lab[0])["status"] == "ok"
 
 
 def test_what_is_refused_moves_nothing(build: Build) -> None:
-    lab = begun(build)
-    before = lab.ran()
-    assert "add --yes" in typed(lab[0], "drill", code=3)
-    typed(lab[0], "drain", lab[2].name)
+    lab = start_pool(build)
+    before = lab.newest_run()
+    assert "add --yes" in run_hadelect(lab[0], "drill", code=3)
+    run_hadelect(lab[0], "drain", lab[2].name)
     assert "is drained" in drill(lab[0], code=3)["summary"]
-    says(lab[0], "is drained")
-    assert lab.ran().pid == before.pid
+    wait_for_status_text(lab[0], "is drained")
+    assert lab.newest_run().pid == before.pid
 
 
 @pytest.mark.parametrize("primary", ["false", "true"])
 @pytest.mark.parametrize("end", ["ctrl-c", "killed", "killed with its member"])
 def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, primary: str) -> None:
     """Meanwhile no second drill begins."""
-    lab = begun(build, HAD_USE_PRIMARY=primary)
+    lab = start_pool(build, HAD_USE_PRIMARY=primary)
     command = lab[2].command("drill", "--yes", "--stay", "600")
     running = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-    wait_until(lambda: lab.ran().member == lab[1].name, STARTS, lab.story)
+    wait_until(lambda: lab.newest_run().member == lab[1].name, START_TIMEOUT, lab.failure_report)
     assert "drill is under way" in drill(lab[0], code=3)["summary"]
     running.send_signal(signal.SIGINT if end == "ctrl-c" else signal.SIGKILL)
     if end == "killed with its member":
         lab[2].kill(Part.DAEMON)
-    _, printed = running.communicate(timeout=STARTS)
+    _, printed = running.communicate(timeout=START_TIMEOUT)
     if end == "ctrl-c":
         assert running.returncode == 130
         assert f"returns to {lab[0].name}" in printed.splitlines()[-1]
-    wait_until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
-    status_ok(lab.hosts)
-    lab.never_two()
+    wait_until(lambda: lab.newest_run().member == lab[0].name, START_TIMEOUT, lab.failure_report)
+    wait_for_status_ok(lab.hosts)
+    lab.assert_no_overlap()
 
 
 def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> dict:
@@ -205,7 +209,7 @@ def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> d
         try:
             assert any("checking it" in line for line in running.stderr)
             disturb()
-            report = json.loads(running.communicate(timeout=4 * STARTS)[0])
+            report = json.loads(running.communicate(timeout=4 * START_TIMEOUT)[0])
         finally:
             running.kill()
     assert running.returncode == {"critical": 2, "unknown": 3}[report["status"]]
@@ -214,13 +218,13 @@ def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> d
 
 @pytest.mark.parametrize("order", ["pause", "handover", "drain"])
 def test_a_colleagues_command_is_nobodys_failure(build: Build, order: str) -> None:
-    lab = begun(build)
+    lab = start_pool(build)
     words = [order, *[lab[1].name] * (order == "drain"), "--reason", "a colleague"]
-    report = during_a_trial(lab, lambda: typed(lab[0], *words))
+    report = during_a_trial(lab, lambda: run_hadelect(lab[0], *words))
     assert verdicts(report) == ["not tried"] * 3
     assert ("paused" if order == "pause" else "hands over") in report["members"][0]["because"]
     assert "failed its last drill" not in lab[0].cli("status").stdout
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize(
@@ -229,17 +233,17 @@ def test_a_colleagues_command_is_nobodys_failure(build: Build, order: str) -> No
 def test_a_dead_member_is_blamed_only_for_its_own_trial(
     build: Build, dead: int, first: str
 ) -> None:
-    lab = begun(build)
+    lab = start_pool(build)
     report = during_a_trial(lab, lambda: lab[dead].kill(Part.DAEMON))
     assert verdicts(report) == [first, "not tried", "not tried"]
-    wait_until(lambda: lab.ran().member == lab[0].name, STARTS, lab.story)
-    lab.never_two()
+    wait_until(lambda: lab.newest_run().member == lab[0].name, START_TIMEOUT, lab.failure_report)
+    lab.assert_no_overlap()
 
 
 def test_a_refusal_that_is_not_the_successors_fault(build: Build) -> None:
     """Somebody has drained the next member. The scheduler stays where it has passed."""
-    lab = begun(build)
-    report = during_a_trial(lab, lambda: typed(lab[0], "drain", lab[2].name), stay=8)
+    lab = start_pool(build)
+    report = during_a_trial(lab, lambda: run_hadelect(lab[0], "drain", lab[2].name), stay=8)
     assert verdicts(report) == ["passed", "not tried", "not tried"]
     assert f"{lab[1].name} has not handed over" in report["members"][1]["because"]
     assert report["leader"] == lab[1].name

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from tests.e2e.host import Host
-from tests.e2e.lab import Build, Pool
+from tests.e2e.lab import Build, PoolSpec
 from tests.waiting import wait_until
 
 
@@ -15,7 +15,7 @@ def explained(host: Host, *member: str) -> dict[str, Any]:
     return told
 
 
-def says(host: Host, topic: str, *member: str) -> dict[str, Any] | None:
+def line_about(host: Host, topic: str, *member: str) -> dict[str, Any] | None:
     """The line of that topic, once it is said."""
     lines = explained(host, *member)["lines"]
     return next((line for line in lines if line["topic"] == topic), None)
@@ -23,22 +23,26 @@ def says(host: Host, topic: str, *member: str) -> dict[str, Any] | None:
 
 def test_what_holds_a_failover_back_is_said(build: Build) -> None:
     """By the leader before it happens, by the last member after, of the dead by who heard them."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.calm(lease=5)
+    leader = lab.switch_to_long_lease(lease=5)
     one, two = lab.peers(leader)
     successor = wait_until(
-        lambda: says(leader, "successor"), lab.pool.bound, lambda: "nobody could"
+        lambda: line_about(leader, "successor"), lab.spec.settle_timeout, lambda: "nobody could"
     )
     assert successor["facts"]["successor"] in {one.name, two.name}
     assert explained(one, leader.name)["answered_by"] == leader.name
     two.power_off()
     held = wait_until(
-        lambda: says(leader, "no_successor"), lab.pool.bound, lambda: "nobody could take over"
+        lambda: line_about(leader, "no_successor"),
+        lab.spec.settle_timeout,
+        lambda: "nobody could take over",
     )
     assert held["holds_back"]
     leader.power_off()
-    missing = wait_until(lambda: says(one, "majority_missing"), lab.pool.bound, lambda: "too few")
+    missing = wait_until(
+        lambda: line_about(one, "majority_missing"), lab.spec.settle_timeout, lambda: "too few"
+    )
     assert missing["facts"] == {"count": 1, "voters": 3, "needed": 2}
     dead = explained(one, leader.name)
     assert (dead["answered_by"], dead["lines"][0]["topic"]) == (one.name, "hearsay")

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from tests import needs
-from tests.e2e.external_managers import Outside
+from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
-from tests.e2e.lab import Build, Pool
-from tests.e2e.probe import PROBE, check_of
+from tests.e2e.lab import Build, PoolSpec
+from tests.e2e.probe import PROBE, probe_status
 from tests.waiting import wait_until
 
 
@@ -23,60 +23,60 @@ def guard(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def outside(build: Build, mode: str, guard: str) -> Iterator[Outside]:
+def outside(build: Build, mode: str, guard: str) -> Iterator[ExternalManagers]:
     """Three members in this mode, all started and settled."""
-    made = Outside(build(Pool(mode, preset="fast" if guard == "unit" else "")), guard)
+    made = ExternalManagers(build(PoolSpec(mode, preset="fast" if guard == "unit" else "")), guard)
     try:
         made.lab.start()
-        made.lab.settled()
+        made.lab.wait_for_leader()
         yield made
-        made.lab.never_two()
+        made.lab.assert_no_overlap()
     finally:
         made.close()
 
 
 @proves("external_dies")
-def test_deaths(outside: Outside) -> None:
+def test_deaths(outside: ExternalManagers) -> None:
     """Its own death is a restart where it was; the daemon's, then the supervisor's, moves it."""
     lab = outside.lab
-    lab.calm()
-    first = lab.ran()
+    lab.switch_to_long_lease()
+    first = lab.newest_run()
     outside.do(lab.host(first.member), "kill")
-    again = lab.moved(first)
+    again = lab.wait_for_run_after(first)
     assert (again.member, again.term) == (first.member, first.term)
     for part in (Part.DAEMON, Part.SUPERVISOR):
-        leader, before = lab.settled(), lab.ran()
+        leader, before = lab.wait_for_leader(), lab.newest_run()
         leader.kill(part)
-        assert lab.moved(before).member != leader.name
-    lab.one()
+        assert lab.wait_for_run_after(before).member != leader.name
+    lab.wait_for_one_scheduler()
 
 
 @proves("external_moves")
-def test_planned_moves(outside: Outside) -> None:
+def test_planned_moves(outside: ExternalManagers) -> None:
     """A handover and a SIGTERM stop it by STOP, and it starts elsewhere at once: never two, and
     nobody waits for a lease.
     """
     lab = outside.lab
-    leader, before = lab.calm(), lab.ran()
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
     assert leader.cli("handover", "--reason", "upgrade").returncode == 0
-    assert lab.moved(before).member != leader.name
+    assert lab.wait_for_run_after(before).member != leader.name
     assert f"stop {before.term}" in outside.asked(leader)
-    leader, before = lab.settled(), lab.ran()
+    leader, before = lab.wait_for_leader(), lab.newest_run()
     assert leader.end() == 0
-    assert lab.moved(before).member != leader.name
+    assert lab.wait_for_run_after(before).member != leader.name
     assert f"stop {before.term}" in outside.asked(leader)
-    lab.never_none_for(HowLong.STOP.seconds)
-    lab.one()
+    lab.assert_gaps_below(HowLong.STOP.seconds)
+    lab.wait_for_one_scheduler()
 
 
 @proves("external_hangs")
 @pytest.mark.parametrize("guard", ["kill", "unit"], indirect=True)
-def test_a_probe(outside: Outside) -> None:
+def test_a_probe(outside: ExternalManagers) -> None:
     """One that hangs under its own manager is ended by STOP and the sure way, and started again
     where it was; the probe came with a reload.
     """
     lab = outside.lab
-    leader, before = lab.calm(), lab.ran()
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
     probe = leader.home / "probe.py"
     probe.write_text(PROBE)
     lines = {
@@ -89,52 +89,56 @@ def test_a_probe(outside: Outside) -> None:
     text = "".join(f"NEGOTIATOR_{name} = {value}\n" for name, value in lines.items())
     leader.config.write_text(f"{leader.config.read_text()}\n{text}")
     assert leader.cli("reload").returncode == 0
-    wait_until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
-    assert lab.ran().pid == before.pid
+    wait_until(
+        lambda: probe_status(leader)["state"] == "passing", lab.spec.settle_timeout, leader.tail
+    )
+    assert lab.newest_run().pid == before.pid
     manager = outside.pid(leader)
     for pid in leader.controllees():
         if pid != manager:  # Its command line names the service.
             os.kill(pid, signal.SIGSTOP)
-    again = lab.moved(before)
+    again = lab.wait_for_run_after(before)
     assert (again.member, again.term) == (before.member, before.term)
     said = "NEGOTIATOR hangs: 2 probes in a row failed"
-    wait_until(lambda: said in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: said in leader.log.read_text(), lab.spec.settle_timeout, leader.tail)
     assert leader.metric("hadelect_controllee_restarts_total", cause="check") == 1
-    lab.one()
+    lab.wait_for_one_scheduler()
 
 
 @proves("external_by_hand")
-def test_started_by_hand_on_a_standby(outside: Outside) -> None:
+def test_started_by_hand_on_a_standby(outside: ExternalManagers) -> None:
     """An administrator's mistake: what was started beside the leader's is killed, the leader's is
     not touched.
     """
     lab = outside.lab
-    leader, before = lab.calm(), lab.ran()
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
     standby = lab.peers(leader)[0]
     outside.do(standby, "start")
 
     def is_killed() -> bool:
         return "although this member does not lead" in standby.log.read_text()
 
-    wait_until(is_killed, lab.pool.bound, lambda: "nobody noticed")
-    assert lab.one() is leader
-    assert lab.alone().pid == before.pid
-    lab.journal.forget()  # Until it was noticed two did run: that is the mistake.
+    wait_until(is_killed, lab.spec.settle_timeout, lambda: "nobody noticed")
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.wait_for_single_run().pid == before.pid
+    lab.journal.clear()  # Until it was noticed two did run: that is the mistake.
 
 
 @proves("external_cut_off")
 @pytest.mark.parametrize("mode", ["majority"], indirect=True)
-def test_the_leader_is_cut_off(outside: Outside) -> None:
+def test_the_leader_is_cut_off(outside: ExternalManagers) -> None:
     """Cut off, the leader kills it before another member may start one; frozen, too."""
     lab = outside.lab
-    leader, before = lab.settled(), lab.ran()
+    leader, before = lab.wait_for_leader(), lab.newest_run()
     lab.net.cut(leader.number)
-    lab.moved(before)
-    wait_until(lambda: "(was LEADER)" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    lab.wait_for_run_after(before)
+    wait_until(
+        lambda: "(was LEADER)" in leader.log.read_text(), lab.spec.settle_timeout, leader.tail
+    )
     assert "cause unfit" not in leader.cli("history").stdout
     lab.net.mend(leader.number)
-    leader, before = lab.settled(), lab.ran()
+    leader, before = lab.wait_for_leader(), lab.newest_run()
     leader.signal(signal.SIGSTOP, Part.DAEMON)
-    lab.moved(before)
+    lab.wait_for_run_after(before)
     leader.signal(signal.SIGCONT, Part.DAEMON)
-    lab.one()
+    lab.wait_for_one_scheduler()

@@ -7,7 +7,7 @@ from datetime import datetime
 from pathlib import Path
 
 from tests.e2e.host import Part
-from tests.e2e.lab import Build, Pool
+from tests.e2e.lab import Build, PoolSpec
 from tests.processes import ROOT, typed
 
 
@@ -36,13 +36,13 @@ def test_a_failover_is_recorded_and_decides_the_same(build: Build, tmp_path: Pat
 
     A core with a fault is found out at the decision where it differs.
     """
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     leader.kill(Part.DAEMON)
-    after = lab.moved(before)
-    lab.settled()
+    after = lab.wait_for_run_after(before)
+    lab.wait_for_leader()
     for host in lab.hosts:
         assert host.end() == 0
     for host in lab.hosts:
@@ -60,4 +60,4 @@ def test_a_failover_is_recorded_and_decides_the_same(build: Build, tmp_path: Pat
     assert found.returncode == 1
     assert "DIFFERENT" in found.stdout
     assert "Start" in found.stdout
-    lab.never_two()
+    lab.assert_no_overlap()

@@ -25,7 +25,7 @@ from tests.e2e import junk_bytes as junk
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, Part
-from tests.e2e.lab import STARTS, Build, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 from tests.e2e.replicas import PORT, Replicas
 from tests.waiting import wait_until
 
@@ -37,11 +37,11 @@ ANSWER_S = 60  # A call without an answer by then is not late: it will never get
 MORE_RSS_KIB = 32 * 1024
 LINES_PER_1000 = 1
 RESET_AT_CLOSE = struct.pack("ii", 1, 0)
-Door = Callable[[], socket.socket]  # Makes one connection.
+Connect = Callable[[], socket.socket]  # Makes one connection.
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class ResourceUse:
     """What a daemon holds, and what it has said."""
 
     rss_kib: int
@@ -49,18 +49,18 @@ class Size:
     lines: int
 
     @classmethod
-    def of(cls, host: Host, pid: int) -> "Size":
+    def of(cls, host: Host, pid: int) -> "ResourceUse":
         process = Path(f"/proc/{pid}")
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
         lines = host.log.read_bytes().count(b"\n")
         return cls(int(status["VmRSS"].split()[0]), len(list((process / "fd").iterdir())), lines)
 
 
-def tcp(address: str, port: int) -> Door:
+def tcp(address: str, port: int) -> Connect:
     return lambda: socket.create_connection((address, port), timeout=3)
 
 
-def unix(target: Host) -> Door:
+def unix(target: Host) -> Connect:
     def connect() -> socket.socket:
         link = socket.socket(socket.AF_UNIX)
         link.settimeout(3)
@@ -79,7 +79,7 @@ def pour_datagrams(target: Host, lies: Iterable[bytes]) -> None:
                 time.sleep(0.005)
 
 
-def pour_connections(dice: Random, door: Door, count: int) -> None:
+def pour_connections(dice: Random, door: Connect, count: int) -> None:
     """Each ends in its own way: closed, reset, after a look at the answer, or left half open."""
     half_open: collections.deque[socket.socket] = collections.deque()
     for data in junk.openings(dice, count):
@@ -99,7 +99,7 @@ def pour_connections(dice: Random, door: Door, count: int) -> None:
         link.close()
 
 
-def pour_calls(door: Door, calls: list[bytes]) -> None:
+def pour_calls(door: Connect, calls: list[bytes]) -> None:
     """Many calls on each connection; all of them get an answer, or lose their connection."""
     for start in range(0, len(calls), IN_A_ROW):
         row = calls[start : start + IN_A_ROW]
@@ -130,7 +130,7 @@ class Flood:
         pour_datagrams(target, self._notices(pieces))
         for door in (member, tcp(target.address, HTTP_PORT), unix(target)):
             pour_connections(dice, door, pieces)
-        samples = strangers(dice, self.pool, self.names)
+        samples = envelopes_of_strangers(dice, self.pool, self.names)
         pour_calls(member, calls(dice, pieces, junk.METHODS, samples))
         pour_calls(unix(target), calls(dice, pieces, junk.READING, samples))
 
@@ -148,7 +148,7 @@ def calls(
     ]
 
 
-def strangers(dice: Random, pool: str, names: list[str]) -> tuple[bytes, ...]:
+def envelopes_of_strangers(dice: Random, pool: str, names: list[str]) -> tuple[bytes, ...]:
     """Valid envelopes of no member: another pool, a name that is not in the list, no Hello."""
     identity = pb.Identity(
         pool="another", members=names, arbitration=pb.ARBITRATION_MAJORITY, controllee="NEGOTIATOR"
@@ -172,7 +172,7 @@ def refused(host: Host) -> float:
     return host.metric("hadelect_messages_total", result="refused")
 
 
-def strange_daemons(dice: Random, names: list[str]) -> tuple[bytes, ...]:
+def messages_with_wrong_seal(dice: Random, names: list[str]) -> tuple[bytes, ...]:
     """Valid words between replication daemons, sealed by nobody who has the key."""
     says: dict[str, Any] = {"pool": "x", "sender": dice.choice(names), "protocol": 1, "seal": b"x"}
     greeting = replica.Spoken(greeting=replica.Greeting(version="1", members=names, roots=1))
@@ -184,19 +184,21 @@ def strange_daemons(dice: Random, names: list[str]) -> tuple[bytes, ...]:
     )
 
 
-def endure(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) -> None:
+def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) -> None:
     """A warm-up, then all of it, from the sender's namespace: nothing stays behind in `pid`."""
-    idle = Size.of(target, pid)
+    idle = ResourceUse.of(target, pid)
     lan.within_namespace(sender.namespace, partial(pour, PIECES // 10))
-    warm, began = Size.of(target, pid), time.monotonic()
+    warm, began = ResourceUse.of(target, pid), time.monotonic()
     lan.within_namespace(sender.namespace, partial(pour, PIECES))
     took = time.monotonic() - began
     wait_until(
-        lambda: Size.of(target, pid).descriptors <= idle.descriptors,
-        STARTS,
-        lambda: f"{idle.descriptors} descriptors before, now {Size.of(target, pid).descriptors}",
+        lambda: ResourceUse.of(target, pid).descriptors <= idle.descriptors,
+        START_TIMEOUT,
+        lambda: (
+            f"{idle.descriptors} descriptors before, now {ResourceUse.of(target, pid).descriptors}"
+        ),
     )
-    after = Size.of(target, pid)
+    after = ResourceUse.of(target, pid)
     print(f"{target}: {took:.1f} s\n  idle {idle}\n  warm {warm}\n  after {after}")
     assert after.rss_kib - warm.rss_kib < MORE_RSS_KIB
     assert after.lines - warm.lines <= LINES_PER_1000 * 6 * PIECES / 1000
@@ -209,21 +211,21 @@ def endure(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) ->
 def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mode: str) -> None:
     """Nobody moves; no memory, no descriptor and no flood of log lines stays behind."""
     print(f"HADELECT_FUZZ={SEED}")
-    lab = build(Pool(mode, preset=""))
+    lab = build(PoolSpec(mode, preset=""))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     sender, standby = lab.peers(leader)
     pool, names = str((leader.status() or {})["pool"]), [host.name for host in lab.hosts]
     daemons = [host.pid(Part.DAEMON) for host in lab.hosts]
     for target in (leader, standby):
         flood = Flood(Random(f"{SEED} {target}"), target, pool, names)
-        endure(target, target.pid(Part.DAEMON), sender, flood.pour)
+        assert_no_leak(target, target.pid(Part.DAEMON), sender, flood.pour)
         assert refused(target) > PIECES
-    assert lab.one() is leader
-    assert (lab.ran().pid, lab.ran().term) == (before.pid, before.term)
+    assert lab.wait_for_one_scheduler() is leader
+    assert (lab.newest_run().pid, lab.newest_run().term) == (before.pid, before.term)
     assert [host.pid(Part.DAEMON) for host in lab.hosts] == daemons
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.timeout(900)
@@ -234,21 +236,23 @@ def test_junk_at_the_port_of_replication(replicated: Callable[..., Replicas], mo
     print(f"HADELECT_FUZZ={SEED}")
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm()
-    leader = pool.current()
-    before, names = pool.lab.ran(), [host.name for host in pool.lab.hosts]
+    pool.lab.switch_to_long_lease()
+    leader = pool.wait_for_current_copies()
+    before, names = pool.lab.newest_run(), [host.name for host in pool.lab.hosts]
     sender, standby = pool.lab.peers(leader)
     for target in (leader, standby):
         assert target.replication is not None
         dice, door = Random(f"{SEED} {target}"), tcp(target.address, PORT)
 
-        def pour(pieces: int, dice: Random = dice, door: Door = door) -> None:
+        def pour(pieces: int, dice: Random = dice, door: Connect = door) -> None:
             pour_connections(dice, door, pieces)
-            pour_calls(door, calls(dice, pieces, junk.COPYING, strange_daemons(dice, names)))
+            pour_calls(
+                door, calls(dice, pieces, junk.COPYING, messages_with_wrong_seal(dice, names))
+            )
 
-        endure(target, target.replication.pid, sender, pour)
+        assert_no_leak(target, target.replication.pid, sender, pour)
         assert target.replication.poll() is None
-    pool.grown()
-    assert pool.current() is leader
-    assert pool.lab.ran().pid == before.pid
-    pool.lab.never_two()
+    pool.wait_for_more_jobs()
+    assert pool.wait_for_current_copies() is leader
+    assert pool.lab.newest_run().pid == before.pid
+    pool.lab.assert_no_overlap()

@@ -14,8 +14,8 @@ import pytest
 
 from tests.certificates import certify
 from tests.e2e.host import ROOT, Host, environment
-from tests.e2e.judge import Journal, never_two, told
-from tests.e2e.lab import PATIENCE, SCHEDULER, STORY
+from tests.e2e.judge import Journal, assert_no_overlap, timeline
+from tests.e2e.lab import FAILURE_REPORT, PATIENCE, SCHEDULER
 from tests.e2e.lan import Lan
 from tests.waiting import wait_until
 
@@ -106,16 +106,16 @@ def managers(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[Ce
 
     def story() -> str:
         logs = (f"--- {one} ---\n{one.tail()}" for one in made)
-        return "\n".join([told(journal.verdict()), *logs])
+        return "\n".join([timeline(journal.verdict()), *logs])
 
-    request.node.stash[STORY] = story
+    request.node.stash[FAILURE_REPORT] = story
     yield made
     net.close()
     for one in made:
         one.reap()
 
 
-def leader_of(managers: list[CentralManager]) -> CentralManager:
+def wait_for_leader(managers: list[CentralManager]) -> CentralManager:
     """Wait until all that are up follow one whose negotiator runs."""
     chosen = [one for one in managers if one.up]
 
@@ -146,7 +146,7 @@ def test_a_living_pool_moves_to_hadelect_and_back(
     for manager in managers:
         manager.start_replication()
         manager.start()
-    leader = leader_of(managers)
+    leader = wait_for_leader(managers)
     assert leader.accounting.read_text().startswith("new priorities\nused by HTCondor\nused by cm")
     wait_until(
         lambda: [manager.is_active() for manager in managers] == [m is leader for m in managers],
@@ -155,7 +155,7 @@ def test_a_living_pool_moves_to_hadelect_and_back(
     )
 
     assert leader.end() == 0
-    last = leader_of(managers)
+    last = wait_for_leader(managers)
     for manager in (last, *(other for other in managers if other.up and other is not last)):
         assert manager.end() == 0
     assert [manager.is_active() for manager in managers] == [None, None, None]
@@ -165,4 +165,4 @@ def test_a_living_pool_moves_to_hadelect_and_back(
         manager.reconfig()
     wait_until(last.controllees, PATIENCE, lambda: "HTCondor runs no negotiator")
     assert last.accounting.read_text().startswith(leader.accounting.read_text())
-    never_two(journal)
+    assert_no_overlap(journal)

@@ -3,7 +3,7 @@
 import sys
 
 from tests.e2e.host import CONSOLE_SCRIPT, Host
-from tests.e2e.lab import SCHEDULER, Build, Lab, Pool
+from tests.e2e.lab import SCHEDULER, Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 # condor_config.local.ha_central_manager, slides 25 to 28.
@@ -68,7 +68,7 @@ def start_sample(host: Host) -> None:
 
 def test_the_sample_of_the_tutorial(build: Build) -> None:
     """Two central managers, the primary leads, and is followed when it dies, with its old file."""
-    lab = build(Pool("none", hosts=2, preset=""))
+    lab = build(PoolSpec("none", hosts=2, preset=""))
     for host, name in zip(lab.hosts, ("cm1.wisc.edu:51450", "cm2.wisc.edu:51450"), strict=True):
         write_sample(lab, host)
         host.name = name
@@ -79,11 +79,11 @@ def test_the_sample_of_the_tutorial(build: Build) -> None:
         30,
         lambda: "the primary does not lead",
     )
-    assert lab.one() is lab[0]
-    before = lab.ran()
+    assert lab.wait_for_one_scheduler() is lab[0]
+    before = lab.newest_run()
     lab[0].power_off()
-    assert lab.moved(before).member == "cm2.wisc.edu:51450"
-    assert lab.one() is lab[1]
+    assert lab.wait_for_run_after(before).member == "cm2.wisc.edu:51450"
+    assert lab.wait_for_one_scheduler() is lab[1]
     assert "LEADER" in (lab[1].home / "log" / "HADLog").read_text()
     assert (lab[1].home / "log" / "HADLog").stat().st_size < 640_000
-    lab.never_two()
+    lab.assert_no_overlap()

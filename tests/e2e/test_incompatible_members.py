@@ -10,13 +10,13 @@ import pytest
 from tests.certificates import certify
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.judge import never_two
-from tests.e2e.lab import PATIENCE, Build, Lab, Pool
-from tests.e2e.shared_steps import beside_three, comes_back_with
+from tests.e2e.judge import assert_no_overlap
+from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
+from tests.e2e.shared_steps import restart_with, start_pool_with_spare_host
 from tests.waiting import wait_until
 
 
-def warned(host: Host, *words: str) -> None:
+def wait_for_pool_warning(host: Host, *words: str) -> None:
     """Wait until a member's status carries a warning with all of these words."""
 
     def said() -> bool:
@@ -34,54 +34,54 @@ OTHER_CONTROLLEE: dict[str, object] = {
     "COLLECTOR": "/bin/sleep",
     "COLLECTOR_ARGS": "60",
 }
-MISFITS = pytest.mark.parametrize("setting", ["HAD_ARBITRATION", "HAD_CONTROLLEE"])
+EACH_SETTING = pytest.mark.parametrize("setting", ["HAD_ARBITRATION", "HAD_CONTROLLEE"])
 HELD_BACK = "no other head node can take over while"
 
 
-def misfit_by(setting: str, mode: str) -> dict[str, object]:
+def incompatible_settings(setting: str, mode: str) -> dict[str, object]:
     """What to change, so that a member of a pool in this mode fits no more."""
     other = "none" if mode == "majority" else "majority"
     return OTHER_CONTROLLEE if setting == "HAD_CONTROLLEE" else {setting: other}
 
 
 @proves("other_arbitration_or_controllee")
-@MISFITS
+@EACH_SETTING
 @pytest.mark.both_modes
 def test_a_misfit_is_refused_with_the_reason(build: Build, mode: str, setting: str) -> None:
     """A member with another arbitration or scheduler takes no part; status says why."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     misfit, other = lab.peers(leader)
-    comes_back_with(lab, misfit, **misfit_by(setting, mode))
+    restart_with(lab, misfit, **incompatible_settings(setting, mode))
     for host in (leader, other):
-        warned(host, misfit.name, setting)
+        wait_for_pool_warning(host, misfit.name, setting)
     time.sleep(2 * lab.lease)
-    assert lab.alone().pid == before.pid
+    assert lab.wait_for_single_run().pid == before.pid
     assert leader.cli("status").returncode == 1, "degraded"
-    comes_back_with(lab, misfit)
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    restart_with(lab, misfit)
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 @proves("misfit_none", mode="none")
-@MISFITS
+@EACH_SETTING
 def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
     """Mode none: a misfit that could lead alone lets nobody take over until it is corrected, and
     all say so; one that needs a majority holds nobody back.
     """
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     misfit, other = lab.peers(leader)
-    comes_back_with(lab, misfit, **misfit_by(setting, "none"))
-    warned(other, misfit.name, setting)
+    restart_with(lab, misfit, **incompatible_settings(setting, "none"))
+    wait_for_pool_warning(other, misfit.name, setting)
     if setting == "HAD_CONTROLLEE":
         for host in lab.hosts:
-            warned(host, HELD_BACK)
+            wait_for_pool_warning(host, HELD_BACK)
         assert f"{HELD_BACK} {misfit.name}" in leader.cli("explain").stdout
         assert (
             f"{misfit.name} is incompatible, and might become a second"
@@ -89,46 +89,46 @@ def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
         )
         leader.power_off()
         time.sleep(4 * lab.lease)
-        assert lab.ran().pid == before.pid
-        comes_back_with(lab, misfit)
+        assert lab.newest_run().pid == before.pid
+        restart_with(lab, misfit)
     else:
         leader.power_off()
-    assert lab.moved(before, lab.pool.bound).member != leader.name
-    lab.alone()
-    lab.never_two()
+    assert lab.wait_for_run_after(before, lab.spec.settle_timeout).member != leader.name
+    lab.wait_for_single_run()
+    lab.assert_no_overlap()
 
 
 @proves("rolling_change")
 @pytest.mark.both_modes
 def test_the_arbitration_is_changed_one_by_one(build: Build, mode: str) -> None:
     """Each member is stopped and comes back in the other mode, the leader last: never two."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.settled()
-    changed = misfit_by("HAD_ARBITRATION", mode)
+    leader = lab.wait_for_leader()
+    changed = incompatible_settings("HAD_ARBITRATION", mode)
     for host in (*reversed(lab.peers(leader)), leader):
-        comes_back_with(lab, host, **changed)
-        time.sleep(4 * lab.pool.lease)  # Long enough for an election, if anybody dared.
-    lab.one()
-    never_two(lab.journal)
+        restart_with(lab, host, **changed)
+        time.sleep(4 * lab.spec.lease)  # Long enough for an election, if anybody dared.
+    lab.wait_for_one_scheduler()
+    assert_no_overlap(lab.journal)
 
 
 @proves("other_list")
 def test_a_changed_list_changes_nothing_by_itself(build: Build, mode: str) -> None:
     """The agreed list is durable: a member started with another keeps it and warns."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     changed = lab.peers(leader)[0]
-    comes_back_with(lab, changed, HAD_LIST=changed.name)
-    warned(changed, "the pool agreed on", "`hadelect member apply`")
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    restart_with(lab, changed, HAD_LIST=changed.name)
+    wait_for_pool_warning(changed, "the pool agreed on", "`hadelect member apply`")
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
-def took_the_list(host: Host) -> None:
+def reset_membership(host: Host) -> None:
     """As the manual says: one command, which ends."""
     done = host.cli("had", "-p", str(host.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
@@ -139,46 +139,46 @@ def test_reset_membership_takes_the_new_list(build: Build) -> None:
     """All members stopped, --reset-membership on each, which starts nothing; then all started: the
     files' list is in force.
     """
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     kept, dropped = lab.hosts[:2], lab.hosts[2]
     for host in lab.hosts:
         assert host.end() == 0, host.tail()
     for host in kept:
         host.configure({**lab.settings(host), "HAD_LIST": ", ".join(h.name for h in kept)})
-        took_the_list(host)
+        reset_membership(host)
     for host in kept:
         host.start()
-    lab.one(*kept)
+    lab.wait_for_one_scheduler(*kept)
     answer = kept[0].cli("status", "--format", "json")
     members = [member["member"] for member in json.loads(answer.stdout)["members"]]
     assert dropped.name not in members
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("stranger")
 def test_a_stranger_is_refused(build: Build, mode: str) -> None:
     """A HAD that is in nobody's list is not heard, whatever its own list says."""
-    lab = build(Pool(mode, hosts=4))
+    lab = build(PoolSpec(mode, hosts=4))
     members, stranger = lab.hosts[:3], lab.hosts[3]
     listed = ", ".join(host.name for host in members)
     for host in members:
         host.configure({**lab.settings(host), "HAD_LIST": listed})
     lab.start(*members)
-    leader = lab.calm()
-    before = lab.ran()
-    stranger.configure({**lab.settings(stranger), "HAD_LEASE_DURATION": lab.pool.lease})
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
+    stranger.configure({**lab.settings(stranger), "HAD_LEASE_DURATION": lab.spec.lease})
     stranger.start()
-    wait_until(stranger.status, lab.pool.bound, stranger.tail)
+    wait_until(stranger.status, lab.spec.settle_timeout, stranger.tail)
     with pytest.raises(AssertionError, match="did not settle"):
-        lab.settled(stranger, within=4)
-    assert lab.one(*members) is leader
-    assert lab.ran().pid == before.pid
+        lab.wait_for_leader(stranger, within=4)
+    assert lab.wait_for_one_scheduler(*members) is leader
+    assert lab.newest_run().pid == before.pid
     assert not stranger.controllees()
 
 
-def lines(host: Host) -> int:
+def log_length(host: Host) -> int:
     return len(host.log.read_text().splitlines())
 
 
@@ -189,44 +189,48 @@ def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> N
     """A HAD on another machine under a member's name is refused with the reason. In majority it
     runs nothing and nobody moves; in mode none it may lead as if cut off, until it is stopped.
     """
-    lab, members, double = beside_three(build, mode, lease=5)
-    before = lab.ran()
+    lab, members, double = start_pool_with_spare_host(build, mode, lease=5)
+    before = lab.newest_run()
     name = members[place].name
     double.start("--member", name)
     refusal = f"two HADs run under the name {name}"
     said = members[1].log
-    wait_until(lambda: refusal in said.read_text(), lab.pool.bound, lambda: f"no word in {said}")
-    written = {host: lines(host) for host in lab.hosts}
+    wait_until(
+        lambda: refusal in said.read_text(), lab.spec.settle_timeout, lambda: f"no word in {said}"
+    )
+    written = {host: log_length(host) for host in lab.hosts}
     seconds = 3 * lab.lease
     time.sleep(seconds)
     for host, before_that in written.items():
-        assert lines(host) - before_that < 10 * seconds, host.tail()
+        assert log_length(host) - before_that < 10 * seconds, host.tail()
     asked = members[1]
     wait_until(
-        lambda: refusal in str(asked.status()), lab.pool.bound, lambda: "status is silent on it"
+        lambda: refusal in str(asked.status()),
+        lab.spec.settle_timeout,
+        lambda: "status is silent on it",
     )
     if mode == "majority":
         assert not double.controllees()
-        assert lab.ran().pid == before.pid
+        assert lab.newest_run().pid == before.pid
     double.power_off()
-    lab.one(*members)
+    lab.wait_for_one_scheduler(*members)
     if mode == "majority":
-        assert lab.ran().pid == before.pid
-        lab.never_two()
+        assert lab.newest_run().pid == before.pid
+        lab.assert_no_overlap()
 
 
-def beside_a_twin(build: Build) -> Lab:
+def start_pool_with_twin_witness(build: Build) -> Lab:
     """Two heads and a witness. The fourth host runs under the witness's name, and is known."""
-    lab = build(Pool("majority", hosts=4))
+    lab = build(PoolSpec("majority", hosts=4))
     first, second, witness, twin = lab.hosts
     lists = {"HAD_LIST": f"{first.name}, {second.name}", "HAD_WITNESS_LIST": witness.name}
     for host in lab.hosts:
         host.configure({**lab.settings(host), **lists})
     lab.start(first, second, witness)
-    lab.calm(first, second, witness, lease=3)
+    lab.switch_to_long_lease(first, second, witness, lease=3)
     twin.start("--member", witness.name)
     chosen = "only the vote of machine"
-    wait_until(lambda: chosen in first.tail() + second.tail(), lab.pool.bound, first.tail)
+    wait_until(lambda: chosen in first.tail() + second.tail(), lab.spec.settle_timeout, first.tail)
     assert first.cli("status").returncode == 1
     return lab
 
@@ -236,31 +240,33 @@ def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
     """The standby keeps the witness that counts, and takes over. The old leader reaches only the
     twin, and does not count its vote, also after a restart.
     """
-    lab = beside_a_twin(build)
+    lab = start_pool_with_twin_witness(build)
     first, second, witness, twin = lab.hosts
-    leader = lab.settled(first, second, witness)
-    standby, before = second if leader is first else first, lab.ran()
+    leader = lab.wait_for_leader(first, second, witness)
+    standby, before = second if leader is first else first, lab.newest_run()
     time.sleep(16)  # From now on the twin would vote.
     for one, other in ((leader, standby), (leader, witness), (standby, twin)):
         lab.net.part(one.number, other.number)
-    after = lab.moved(before)
+    after = lab.wait_for_run_after(before)
     leader.kill(Part.DAEMON)
     time.sleep(4 * lab.lease)
-    assert (after.member, lab.alone().pid) == (standby.name, after.pid)
-    lab.never_two()
+    assert (after.member, lab.wait_for_single_run().pid) == (standby.name, after.pid)
+    lab.assert_no_overlap()
 
 
 @proves("twin_witness", mode="majority")
 def test_the_twin_counts_when_the_first_machine_stays_off(build: Build) -> None:
     """Nobody types a command. `status` is OK again, and the twin's vote elects the next leader."""
-    lab = beside_a_twin(build)
+    lab = start_pool_with_twin_witness(build)
     first, second, witness, _ = lab.hosts
     witness.power_off()
-    wait_until(lambda: first.cli("status").returncode == 0, lab.pool.bound + 60, first.tail)
-    leader, before = lab.settled(first, second), lab.ran()
+    wait_until(
+        lambda: first.cli("status").returncode == 0, lab.spec.settle_timeout + 60, first.tail
+    )
+    leader, before = lab.wait_for_leader(first, second), lab.newest_run()
     leader.power_off()
-    assert lab.moved(before).member != leader.name
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.assert_no_overlap()
 
 
 def tls_of(host: Host, authority: Path) -> dict[str, object]:
@@ -279,38 +285,38 @@ def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
     build: Build, tmp_path: Path, pools: str, newcomers: str
 ) -> None:
     """It says what it sees and what to type. The pool goes on, and survives its leader."""
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
     first, second, newcomer = lab.hosts
     for host in lab.hosts:
         authority = newcomers if host is newcomer else pools
         tls = tls_of(host, tmp_path / authority) if authority else {}
         host.configure({**lab.settings(host), **tls, "HAD_ALLOW_INSECURE": str(not tls)})
     lab.start(first, second)
-    leader = lab.calm(first, second, lease=3)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(first, second, lease=3)
+    before = lab.newest_run()
     newcomer.start()
     advice = "hadelect init --force --from"
-    wait_until(lambda: advice in str(newcomer.status()), lab.pool.bound, newcomer.tail)
+    wait_until(lambda: advice in str(newcomer.status()), lab.spec.settle_timeout, newcomer.tail)
     time.sleep(20)  # A member that hears nobody would have started a scheduler by now.
-    assert lab.alone().pid == before.pid
+    assert lab.wait_for_single_run().pid == before.pid
     leader.power_off()
-    assert lab.moved(before).member != newcomer.name
+    assert lab.wait_for_run_after(before).member != newcomer.name
     assert not newcomer.controllees()
 
 
 @proves("twice_one_name", mode="majority")
 def test_a_double_while_its_leader_is_cut_off(build: Build) -> None:
     """What was promised to the leader is not its double's: never two, whoever is heard just now."""
-    lab, members, double = beside_three(build, "majority", lease=1)
+    lab, members, double = start_pool_with_spare_host(build, "majority", lease=1)
     double.start("--member", members[0].name)
     for _ in range(3):
         lab.net.cut(members[0].number)
-        time.sleep(1.5 * lab.pool.lease)
+        time.sleep(1.5 * lab.spec.lease)
         lab.net.mend(members[0].number)
-        time.sleep(1.5 * lab.pool.lease)
+        time.sleep(1.5 * lab.spec.lease)
     double.power_off()
-    lab.one(*members)
-    lab.never_two()
+    lab.wait_for_one_scheduler(*members)
+    lab.assert_no_overlap()
 
 
 @proves("twice_one_name", mode="majority")
@@ -318,8 +324,8 @@ def test_a_double_on_a_copied_disk(build: Build) -> None:
     """The leader and one standby lose their link; that one hears the double then. The other one
     tells it that the leader leads: nobody moves, and the double runs nothing.
     """
-    lab, members, double = beside_three(build, "majority", lease=3)
-    before = lab.ran()
+    lab, members, double = start_pool_with_spare_host(build, "majority", lease=3)
+    before = lab.newest_run()
     state = double.home / "state"
     state.mkdir(mode=0o700)
     shutil.copy(members[0].home / "state" / "election.record", state)
@@ -329,6 +335,6 @@ def test_a_double_on_a_copied_disk(build: Build) -> None:
     assert not double.controllees()
     double.power_off()
     lab.net.join(members[0].number, members[1].number)
-    lab.one(*members)
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    lab.wait_for_one_scheduler(*members)
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()

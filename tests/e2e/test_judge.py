@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from hadelect.demo.pool import processes_with
-from tests.e2e.judge import Journal, never_two, terms_rise
-from tests.e2e.lab import SCHEDULER, STARTS
+from tests.e2e.judge import Journal, assert_no_overlap, assert_terms_rise
+from tests.e2e.lab import SCHEDULER, START_TIMEOUT
 from tests.e2e.scheduler import MANNERS
 from tests.waiting import wait_until
 
@@ -46,52 +46,56 @@ def begin(journal: Journal) -> Iterator[Begin]:
         process.wait(5)
 
 
-def writing(journal: Journal, count: int) -> None:
-    wait_until(lambda: len(journal.running()) == count, STARTS, lambda: f"not {count} schedulers")
+def wait_for_writers(journal: Journal, count: int) -> None:
+    wait_until(
+        lambda: len(journal.running()) == count, START_TIMEOUT, lambda: f"not {count} schedulers"
+    )
 
 
 def test_one_after_the_other_is_no_overlap(journal: Journal, begin: Begin) -> None:
     """A scheduler that begins after the last line of another: never two, terms rise."""
     first = begin("plain", 1)
-    writing(journal, 1)
+    wait_for_writers(journal, 1)
     os.kill(first, signal.SIGKILL)
-    writing(journal, 0)
+    wait_for_writers(journal, 0)
     begin("plain", 2)
-    writing(journal, 1)
-    never_two(journal)
-    terms_rise(journal)
+    wait_for_writers(journal, 1)
+    assert_no_overlap(journal)
+    assert_terms_rise(journal)
     assert [run.term for run in journal.runs()] == [1, 2]
 
 
 def test_two_at_once_are_seen(journal: Journal, begin: Begin) -> None:
     """Two that run side by side are an overlap, even if both claim one term and member."""
     begin("plain", 1)
-    writing(journal, 1)
+    wait_for_writers(journal, 1)
     begin("plain", 1)
-    writing(journal, 2)
+    wait_for_writers(journal, 2)
 
     def objection() -> str:
         try:
-            never_two(journal)
+            assert_no_overlap(journal)
         except AssertionError as error:
             return str(error)
         return ""  # The first has not written again yet.
 
-    assert "two schedulers at once" in wait_until(objection, STARTS, lambda: "no overlap is seen")
+    assert "two schedulers at once" in wait_until(
+        objection, START_TIMEOUT, lambda: "no overlap is seen"
+    )
 
 
 def test_a_term_that_falls_is_seen(journal: Journal, begin: Begin) -> None:
     """A later start under a lower term fails the judge: any in majority, one's own in none."""
     first = begin("plain", 5)
-    writing(journal, 1)
+    wait_for_writers(journal, 1)
     os.kill(first, signal.SIGKILL)
-    writing(journal, 0)
+    wait_for_writers(journal, 0)
     begin("plain", 2)
-    writing(journal, 1)
+    wait_for_writers(journal, 1)
     with pytest.raises(AssertionError, match="a lower term"):
-        terms_rise(journal)
+        assert_terms_rise(journal)
     with pytest.raises(AssertionError, match="a lower term"):
-        terms_rise(journal, "none")  # It is the same member.
+        assert_terms_rise(journal, "none")  # It is the same member.
 
 
 # These are proved by the stories that need them.
@@ -103,21 +107,23 @@ ODD = {"fails", "fork_bomb", "huge", "keeps_jobs", "maps_a_file", "writes_to_a_d
 def test_every_manner_writes(journal: Journal, begin: Begin, manner: str) -> None:
     """A stand-in of any manner is one writer, and shows the manner it is named for."""
     first = begin(manner, 1)
-    writing(journal, 1)
+    wait_for_writers(journal, 1)
     if manner == "changes_uid":
         assert Path(f"/proc/{first}").stat().st_uid == pwd.getpwnam("nobody").pw_uid
     if manner == "daemonises":
         wait_until(
             lambda: first not in processes_with(journal.path),
-            STARTS,
+            START_TIMEOUT,
             lambda: "its first process stays",
         )
     else:
         os.kill(first, signal.SIGTERM)
     if manner in ("stubborn", "double_forks", "daemonises"):
         asked = time.monotonic_ns()
-        wait_until(lambda: journal.newest().last > asked + 10**8, STARTS, lambda: "all gone")
+        wait_until(lambda: journal.newest().last > asked + 10**8, START_TIMEOUT, lambda: "all gone")
     else:
         wait_until(
-            lambda: not processes_with(journal.path), STARTS, lambda: "does not end when asked"
+            lambda: not processes_with(journal.path),
+            START_TIMEOUT,
+            lambda: "does not end when asked",
         )

@@ -9,7 +9,7 @@ from typing import Any
 from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, socket_to
-from tests.e2e.lab import PATIENCE, Build, Lab, Pool
+from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 DICE = random.Random(51450)
@@ -33,7 +33,7 @@ def junk() -> list[bytes]:
 
 def notices(lab: Lab, host: Host) -> list[bytes]:
     """Datagrams that look like those of a member, but are not."""
-    leader = lab.ran()
+    leader = lab.newest_run()
     true: dict[str, Any] = {
         "v": 1,
         "kind": "released",
@@ -69,17 +69,17 @@ def refusals(host: Host) -> float:
     return host.metric("hadelect_messages_total", result="refused")
 
 
-def counts_more(host: Host, before: float) -> None:
+def wait_for_more_refusals(host: Host, before: float) -> None:
     wait_until(lambda: refusals(host) > before, PATIENCE, lambda: f"{host} counted nothing")
 
 
 @proves("junk")
 def test_junk_on_every_port(build: Build, mode: str) -> None:
     """Noise and lies on TCP, UDP, HTTP and the Unix socket of all members change nothing."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     counted = {host.name: refusals(host) for host in lab.hosts}
     sender = lab[0]
     for target in lab.hosts:
@@ -91,10 +91,10 @@ def test_junk_on_every_port(build: Build, mode: str) -> None:
             pour_stream(sender, target, HTTP_PORT, data)
             pour_unix(target, data)
     for host in lab.hosts:
-        counts_more(host, counted[host.name])
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    assert not any("Traceback" in host.log.read_text() for host in lab.hosts), lab.story()
+        wait_for_more_refusals(host, counted[host.name])
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    assert not any("Traceback" in host.log.read_text() for host in lab.hosts), lab.failure_report()
 
 
 def pour_unix(host: Host, data: bytes) -> None:
@@ -107,9 +107,9 @@ def pour_unix(host: Host, data: bytes) -> None:
 
 def test_http_answers_nonsense_with_a_refusal(build: Build) -> None:
     """Unknown paths, verbs and endless headers get an error status or a closed connection."""
-    lab = build(Pool("none", hosts=1))
+    lab = build(PoolSpec("none", hosts=1))
     lab.start()
-    host = lab.settled()
+    host = lab.wait_for_leader()
     assert host.get("/nothing/here")[0] == 404
     for request in (
         b"POST /leader HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello",
@@ -126,14 +126,14 @@ def test_http_answers_nonsense_with_a_refusal(build: Build) -> None:
 @proves("junk")
 def test_a_crowd_of_idle_connections_moves_nobody(build: Build, mode: str) -> None:
     """Two hundred connections that never say a word do not keep Alive messages from passing."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     with contextlib.ExitStack() as crowd:
         for port in (leader.port, HTTP_PORT):
             for _ in range(100):
                 crowd.enter_context(socket_to(lab.peers(leader)[0], leader.address, port))
-        assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+        assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()

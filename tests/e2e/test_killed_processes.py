@@ -7,7 +7,7 @@ import pytest
 from tests import needs
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
-from tests.e2e.lab import CALM, Build, Pool
+from tests.e2e.lab import LONG_LEASE, Build, PoolSpec
 from tests.waiting import wait_until
 
 
@@ -16,13 +16,13 @@ from tests.waiting import wait_until
 @pytest.mark.both_modes
 def test_cold_start(build: Build, mode: str) -> None:
     """Three members started together have one leader and one scheduler, and keep them."""
-    lab = build(Pool(mode, more=(("HAD_LEASE_DURATION", CALM),)))
+    lab = build(PoolSpec(mode, more=(("HAD_LEASE_DURATION", LONG_LEASE),)))
     lab.start()
-    leader = lab.one()
+    leader = lab.wait_for_one_scheduler()
     assert len(lab.controllees()) == 1
     assert len(lab.journal.runs()) == 1
-    assert lab.ran().member == leader.name
-    lab.never_two()
+    assert lab.newest_run().member == leader.name
+    lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize(
@@ -40,33 +40,33 @@ def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> 
     """SIGKILL of any part of the leader takes its scheduler with it before another one starts; and
     that is soon: whoever waited for the lease would come later than this.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before, doomed = lab.ran(), leader.controllees()
+    leader = lab.switch_to_long_lease()
+    before, doomed = lab.newest_run(), leader.controllees()
     leader.kill(part)
-    after = lab.moved(before)
+    after = lab.wait_for_run_after(before)
     if part is Part.DAEMON:
         assert after.member != leader.name, "a leader whose daemon died gives way"
-    lab.never_none_for(HowLong.AT_ONCE.leases * lab.lease)
-    lab.one()
+    lab.assert_gaps_below(HowLong.AT_ONCE.leases * lab.lease)
+    lab.wait_for_one_scheduler()
     assert not set(doomed) & set(lab.controllees())
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
 @proves("controllee_killed")
 def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
     """A scheduler that ends by itself is started again where it was: no move without need."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     leader.kill(Part.CONTROLLEE)
-    again = lab.moved(before)
+    again = lab.wait_for_run_after(before)
     assert (again.member, again.term) == (before.member, before.term)
-    assert lab.one() is leader
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    lab.assert_no_overlap()
 
 
 @proves("escaping_controllee")
@@ -78,29 +78,31 @@ def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
 @pytest.mark.all_variants
 def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str) -> None:
     """A scheduler that changes uid, double-forks or daemonises still dies with its supervisor."""
-    lab = build(Pool(mode, manner=manner))
+    lab = build(PoolSpec(mode, manner=manner))
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     leader.kill(Part.SUPERVISOR)
-    lab.moved(before)
-    new = lab.one()
+    lab.wait_for_run_after(before)
+    new = lab.wait_for_one_scheduler()
     assert new is not leader
     assert not leader.controllees()
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("supervisor_killed")
 def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(replicated, mode):
     pool = replicated(mode)
-    lab, leader = pool.lab, pool.running()
-    before, (one, other) = lab.ran(), lab.peers(leader)
+    lab, leader = pool.lab, pool.start_and_wait()
+    before, (one, other) = lab.newest_run(), lab.peers(leader)
     with pool.frozen(one), pool.frozen(other):
         leader.kill(Part.SUPERVISOR)
         resigned = f"{leader.name} resigned from term {before.term}"
-        wait_until(lambda: resigned in one.tail() + other.tail(), lab.pool.takeover, leader.tail)
-    lab.moved(before)
-    lab.never_two()
+        wait_until(
+            lambda: resigned in one.tail() + other.tail(), lab.spec.takeover_timeout, leader.tail
+        )
+    lab.wait_for_run_after(before)
+    lab.assert_no_overlap()
 
 
 @proves("no_pid_namespaces")
@@ -110,15 +112,15 @@ def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(
 def test_without_pid_namespaces(build: Build, fence: str, part: Part, mode: str) -> None:
     """Fenced by a cgroup, or a subreaper alone, a tree that double-forks dies with its member."""
     settings = (("HAD_FENCE_TREE", fence), ("HAD_ALLOW_UNFENCED", "true"))
-    lab = build(Pool(mode, manner="double_forks", more=settings))
+    lab = build(PoolSpec(mode, manner="double_forks", more=settings))
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     leader.signal(signal.SIGKILL, part)
-    assert lab.moved(before).member != leader.name
-    lab.one()
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.wait_for_one_scheduler()
     assert not leader.controllees()
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("daemon_and_supervisor_killed")
@@ -126,35 +128,35 @@ def test_a_killed_member_comes_back_as_a_standby(build: Build, mode: str) -> Non
     """SIGKILL of both: the kernel kills the tree, nobody gives notice, a lease decides. Started
     again it joins quietly: the new leader keeps its scheduler.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    old = lab.settled()
-    before = lab.ran()
+    old = lab.wait_for_leader()
+    before = lab.newest_run()
     old.kill(Part.DAEMON, Part.SUPERVISOR)
-    assert lab.moved(before).member != old.name
-    new = lab.calm()
-    after = lab.ran()
+    assert lab.wait_for_run_after(before).member != old.name
+    new = lab.switch_to_long_lease()
+    after = lab.newest_run()
     assert not old.controllees()
     old.start()
-    assert lab.one() is new
-    assert lab.ran().pid == after.pid
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is new
+    assert lab.newest_run().pid == after.pid
+    lab.assert_no_overlap()
 
 
 @proves("standby_killed")
 def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
     """A standby that is killed and started again is no reason to touch the scheduler."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     standby = lab.peers(leader)[0]
     standby.power_off()
-    assert lab.one(leader, lab.peers(leader)[1]) is leader
+    assert lab.wait_for_one_scheduler(leader, lab.peers(leader)[1]) is leader
     standby.start()
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
@@ -162,17 +164,17 @@ def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
 @pytest.mark.both_modes
 def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
     """After the whole pool lost power it has one scheduler again, under a higher term."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    lab.settled()
-    before = lab.ran()
+    lab.wait_for_leader()
+    before = lab.newest_run()
     for host in lab.hosts:
         host.power_off()
     lab.start()
-    lab.moved(before, within=lab.pool.bound + lab.pool.lease)
-    lab.one()
-    assert lab.ran().term > before.term
-    lab.never_two()
+    lab.wait_for_run_after(before, within=lab.spec.settle_timeout + lab.spec.lease)
+    lab.wait_for_one_scheduler()
+    assert lab.newest_run().term > before.term
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
@@ -180,52 +182,52 @@ def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
 @pytest.mark.both_modes
 def test_two_members_and_a_witness(build: Build, mode: str) -> None:
     """With one of two members lost, the other leads; the witness votes and never leads."""
-    lab = build(Pool(mode, witnesses=1))
+    lab = build(PoolSpec(mode, witnesses=1))
     lab.start()
-    old = lab.calm()
+    old = lab.switch_to_long_lease()
     first, second, witness = lab.hosts
     assert old is not witness
-    before = lab.ran()
+    before = lab.newest_run()
     old.power_off()
-    lab.moved(before)
-    assert lab.one() is (second if old is first else first)
+    lab.wait_for_run_after(before)
+    assert lab.wait_for_one_scheduler() is (second if old is first else first)
     assert not witness.controllees()
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("majority_lost", mode="majority")
 def test_two_of_three_are_enough_and_one_is_not(build: Build) -> None:
     """In mode majority one of three waits, two of three lead."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start(lab[2])
-    wait_until(lab[2].status, lab.pool.bound, lab[2].tail)
+    wait_until(lab[2].status, lab.spec.settle_timeout, lab[2].tail)
     with pytest.raises(AssertionError, match="did not settle"):
-        lab.settled(within=5 * lab.pool.lease)
+        lab.wait_for_leader(within=5 * lab.spec.lease)
     assert not lab.journal.runs()
     lab.start(lab[1])
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
 @proves("all_but_one_lost", mode="none")
 def test_one_of_three_leads_in_mode_none(build: Build) -> None:
     """In mode none (HTCondor's semantics) the pool survives the loss of all but one."""
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
     lab.start(lab[2])
-    assert lab.one() is lab[2]
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is lab[2]
+    lab.assert_no_overlap()
 
 
 @proves("leaders_killed_in_a_row")
 def test_a_leader_killed_twice_in_a_row(build: Build, mode: str) -> None:
     """Leader after leader is killed at once after it started; the last one standing by holds on."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     for _ in range(3):
-        before = lab.ran()
+        before = lab.newest_run()
         lab.host(before.member).signal(signal.SIGKILL, Part.DAEMON)
-        lab.moved(before)
-    lab.one()
-    lab.never_two()
+        lab.wait_for_run_after(before)
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()

@@ -2,10 +2,10 @@
 
 import json
 
-from tests.e2e.administrator import one_line, status_ok, typed
-from tests.e2e.external_managers import Outside
+from tests.e2e.administrator import one_line, run_hadelect, wait_for_status_ok
+from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Build, Lab, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 KILLED = "was killed during its stop"
@@ -16,42 +16,42 @@ def notes(host: Host) -> list[str]:
     return (host.status() or {}).get("notes", [])
 
 
-def all_note(hosts: list[Host], killer: Host) -> None:
+def wait_for_kill_note(hosts: list[Host], killer: Host) -> None:
     """Each has one note, which names the head node that has killed its scheduler."""
 
     def noted() -> bool:
         named = f"on {killer.name}, NEGOTIATOR {KILLED}"
         return all([named in note for note in notes(host)] == [True] for host in hosts)
 
-    wait_until(noted, STARTS, lambda: f"{[notes(host) for host in hosts]}")
+    wait_until(noted, START_TIMEOUT, lambda: f"{[notes(host) for host in hosts]}")
 
 
 def stubborn_pool(build: Build) -> tuple[Lab, Host]:
-    lab = build(Pool(manner="stubborn", witnesses=1, more=(SHORT_STOP,)))
+    lab = build(PoolSpec(manner="stubborn", witnesses=1, more=(SHORT_STOP,)))
     lab.start()
-    leader = lab.calm()
-    lab.ran()
+    leader = lab.switch_to_long_lease()
+    lab.newest_run()
     return lab, leader
 
 
 def test_a_handover_a_restart_and_a_drain(build: Build) -> None:
     """Each command succeeds and says so. The note does not change the exit code of `status`."""
     lab, first = stubborn_pool(build)
-    assert KILLED in one_line(typed(lab[2], "handover", "--reason", "maintenance"))
-    second = lab.settled()
-    all_note(lab.hosts, first)
-    status_ok(lab.hosts)
-    assert "SIGKILL" in typed(second, "status")
+    assert KILLED in one_line(run_hadelect(lab[2], "handover", "--reason", "maintenance"))
+    second = lab.wait_for_leader()
+    wait_for_kill_note(lab.hosts, first)
+    wait_for_status_ok(lab.hosts)
+    assert "SIGKILL" in run_hadelect(second, "status")
     assert any(KILLED in line and "warning" in line for line in first.log.read_text().splitlines())
-    lines = typed(first, "history", "--format", "json").splitlines()
+    lines = run_hadelect(first, "history", "--format", "json").splitlines()
     assert [json.loads(line)["event"]["kind"] for line in lines].count("stop_killed") == 1
-    assert KILLED in one_line(typed(lab[2], "history", "--moves"))
-    assert "was killed" in typed(second, "explain").splitlines()[0]
-    assert KILLED in one_line(typed(first, "restart"))
-    all_note(lab.hosts, second)
-    lab.ran()
-    assert KILLED in one_line(typed(first, "drain", second.name))
-    lab.never_two()
+    assert KILLED in one_line(run_hadelect(lab[2], "history", "--moves"))
+    assert "was killed" in run_hadelect(second, "explain").splitlines()[0]
+    assert KILLED in one_line(run_hadelect(first, "restart"))
+    wait_for_kill_note(lab.hosts, second)
+    lab.newest_run()
+    assert KILLED in one_line(run_hadelect(first, "drain", second.name))
+    lab.assert_no_overlap()
 
 
 def test_the_note_outlives_the_old_leader_and_the_whole_pool(build: Build) -> None:
@@ -59,34 +59,34 @@ def test_the_note_outlives_the_old_leader_and_the_whole_pool(build: Build) -> No
     lab, first = stubborn_pool(build)
     assert first.end() == 0
     (second,) = (host for host in lab.hosts[:2] if host is not first)
-    lab.settled(second, lab[2])
-    all_note([second, lab[2]], first)
+    lab.wait_for_leader(second, lab[2])
+    wait_for_kill_note([second, lab[2]], first)
     second.power_off()
     lab[2].power_off()
     lab.start()
-    all_note(lab.hosts, first)
+    wait_for_kill_note(lab.hosts, first)
 
 
 def test_an_orderly_stop_leaves_no_note(build: Build) -> None:
-    lab = build(Pool(manner="slow"))
+    lab = build(PoolSpec(manner="slow"))
     lab.start()
-    leader = lab.calm()
-    lab.ran()
-    assert KILLED not in one_line(typed(leader, "handover"))
+    leader = lab.switch_to_long_lease()
+    lab.newest_run()
+    assert KILLED not in one_line(run_hadelect(leader, "handover"))
     assert [notes(host) for host in lab.hosts] == [[], [], []]
 
 
 def test_under_another_manager(build: Build) -> None:
     """<X>_STOP does nothing, so <X>_KILL has to end the scheduler."""
-    outside = Outside(build(Pool(preset="")), "kill")
+    outside = ExternalManagers(build(PoolSpec(preset="")), "kill")
     try:
         lab = outside.lab
         for host in lab.hosts:
             (host.home / "manager" / "manners").write_text("stop deaf\n")
         lab.start()
-        leader = lab.settled()
-        lab.ran()
-        assert KILLED in one_line(typed(leader, "handover"))
-        all_note(lab.hosts, leader)
+        leader = lab.wait_for_leader()
+        lab.newest_run()
+        assert KILLED in one_line(run_hadelect(leader, "handover"))
+        wait_for_kill_note(lab.hosts, leader)
     finally:
         outside.close()

@@ -13,11 +13,11 @@ import pytest
 from hadelect.had.admin.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.linux import children_of
 from tests import needs
-from tests.e2e.external_managers import Outside
+from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host, Part, environment
-from tests.e2e.lab import STARTS, Build, Lab, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.releases import LAST_RELEASE, unpacked
-from tests.e2e.split_reports import moves, note_of
+from tests.e2e.split_reports import moves, split_brain_note
 from tests.e2e.wall_clock import set_clock, with_clock
 from tests.processes import frozen, signal_each
 from tests.waiting import wait_until
@@ -26,9 +26,9 @@ GUARDS = (Part.INIT, Part.SUPERVISOR, Part.DAEMON)
 EXTERNAL = pytest.mark.parametrize("guard", ["kill", pytest.param("unit", marks=needs.CGROUP.mark)])
 
 
-def started(lab: Lab) -> Host:
+def start_pool(lab: Lab) -> Host:
     lab.start()
-    return lab.settled()
+    return lab.wait_for_leader()
 
 
 def init_of(host: Host) -> int:
@@ -46,12 +46,16 @@ def kinds_in(host: Host) -> list[str]:
 
 
 def wait_for_line(host: Host, kind: str) -> None:
-    wait_until(lambda: kind in kinds_in(host), STARTS, lambda: f"no {kind} in {kinds_in(host)}")
+    wait_until(
+        lambda: kind in kinds_in(host), START_TIMEOUT, lambda: f"no {kind} in {kinds_in(host)}"
+    )
 
 
 def wait_for_schedulers(lab: Lab, count: int) -> None:
     wait_until(
-        lambda: len(lab.journal.running()) == count, STARTS, lambda: f"not {count} schedulers"
+        lambda: len(lab.journal.running()) == count,
+        START_TIMEOUT,
+        lambda: f"not {count} schedulers",
     )
 
 
@@ -61,10 +65,12 @@ def takeover_from(old: Host, new: Host) -> dict[str, Any]:
 
 
 def assert_reported(lab: Lab, old: Host) -> dict[str, Any]:
-    new = lab.settled()
+    new = lab.wait_for_leader()
     assert lab.journal.verdict().overlaps
-    wait_until(lambda: all(map(note_of, lab.hosts)), STARTS, lambda: "a member has no note")
-    assert old.name in note_of(new)
+    wait_until(
+        lambda: all(map(split_brain_note, lab.hosts)), START_TIMEOUT, lambda: "a member has no note"
+    )
+    assert old.name in split_brain_note(new)
     assert 'name="split_brain_ended"' in new.get("/metrics")[1]
     assert "two schedulers" in new.cli("monitor", "--since", "1h").stdout
     split = takeover_from(old, new)["split"]
@@ -74,18 +80,18 @@ def assert_reported(lab: Lab, old: Host) -> dict[str, Any]:
 
 
 def assert_no_alarm(lab: Lab) -> Host:
-    new = lab.settled()
+    new = lab.wait_for_leader()
     time.sleep(SETTLE_SECONDS + 3)
-    lab.never_two()
-    assert not any(map(note_of, lab.hosts))
+    lab.assert_no_overlap()
+    assert not any(map(split_brain_note, lab.hosts))
     assert not any(one["split"] for one in moves(new))
     assert "two schedulers" not in new.cli("monitor", "--since", "1h").stdout
     return new
 
 
-def kill_late(lab: Lab, first: Part, seconds: float) -> None:
+def assert_late_kill_is_reported(lab: Lab, first: Part, seconds: float) -> None:
     """All guards sleep until two schedulers have run for `seconds`. Then `first` kills alone."""
-    old = started(lab)
+    old = start_pool(lab)
     pids = {part: init_of(old) if part is Part.INIT else old.pid(part) for part in GUARDS}
     lab.expects_two = True
     with frozen(*pids.values()):
@@ -105,20 +111,20 @@ def kill_late(lab: Lab, first: Part, seconds: float) -> None:
     ("first", "seconds"), [(Part.INIT, 0.1), (Part.SUPERVISOR, 4), (Part.DAEMON, 0.1)]
 )
 def test_a_late_kill_is_reported(build: Build, mode: str, first: Part, seconds: float) -> None:
-    kill_late(build(Pool(mode, preset="")), first, seconds)
+    assert_late_kill_is_reported(build(PoolSpec(mode, preset="")), first, seconds)
 
 
 @EXTERNAL
 @pytest.mark.parametrize("first", GUARDS)
 def test_a_late_kill_of_an_external_scheduler(build: Build, guard: str, first: Part) -> None:
-    with closing(Outside(build(Pool(preset="")), guard)) as outside:
-        kill_late(outside.lab, first, 0.1)
+    with closing(ExternalManagers(build(PoolSpec(preset="")), guard)) as outside:
+        assert_late_kill_is_reported(outside.lab, first, 0.1)
 
 
 def test_a_kill_that_fails_is_reported_while_it_fails_and_afterwards(build: Build) -> None:
-    lab = build(Pool(preset=""))
-    with closing(Outside(lab, "kill")):
-        old = started(lab)
+    lab = build(PoolSpec(preset=""))
+    with closing(ExternalManagers(lab, "kill")):
+        old = start_pool(lab)
         manners = old.home / "manager" / "manners"
         manners.write_text("kill deaf\n")
         lab.expects_two = True
@@ -127,17 +133,19 @@ def test_a_kill_that_fails_is_reported_while_it_fails_and_afterwards(build: Buil
         wait_for_line(old, "outlives_lease")
         lab.net.mend(old.number)
         split = wait_until(
-            lambda: takeover_from(old, lab.peers(old)[0])["split"], STARTS, lab.story
+            lambda: takeover_from(old, lab.peers(old)[0])["split"],
+            START_TIMEOUT,
+            lab.failure_report,
         )
         assert split["lasts"]
         manners.unlink()
         assert_reported(lab, old)
 
 
-def kill_in_time(lab: Lab, *asleep: Part) -> None:
-    old, before = started(lab), lab.ran()
+def assert_timely_kill_raises_no_alarm(lab: Lab, *asleep: Part) -> None:
+    old, before = start_pool(lab), lab.newest_run()
     with frozen(*map(old.pid, asleep)):
-        lab.moved(before)
+        lab.wait_for_run_after(before)
         time.sleep(4)
     wait_for_line(old, "killed_in_time")
     assert takeover_from(old, assert_no_alarm(lab))["gap_is_exact"]
@@ -145,19 +153,19 @@ def kill_in_time(lab: Lab, *asleep: Part) -> None:
 
 @pytest.mark.parametrize("also", [(), (Part.SUPERVISOR,), (Part.INIT,)])
 def test_a_frozen_daemon_raises_no_alarm(build: Build, mode: str, also: tuple[Part, ...]) -> None:
-    kill_in_time(build(Pool(mode, preset="")), Part.DAEMON, *also)
+    assert_timely_kill_raises_no_alarm(build(PoolSpec(mode, preset="")), Part.DAEMON, *also)
 
 
 @EXTERNAL
 def test_an_external_scheduler_that_the_init_kills_in_time(build: Build, guard: str) -> None:
-    with closing(Outside(build(Pool(preset="")), guard)) as outside:
-        kill_in_time(outside.lab, Part.DAEMON, Part.SUPERVISOR)
+    with closing(ExternalManagers(build(PoolSpec(preset="")), guard)) as outside:
+        assert_timely_kill_raises_no_alarm(outside.lab, Part.DAEMON, Part.SUPERVISOR)
 
 
 @pytest.mark.parametrize("seconds", [0.7, 8])
 def test_the_old_leader_is_reset_during_a_split(build: Build, seconds: float) -> None:
-    lab = build(Pool("none", hosts=2, preset=""))
-    old = started(lab)
+    lab = build(PoolSpec("none", hosts=2, preset=""))
+    old = start_pool(lab)
     lab.net.cut(old.number)
     wait_for_schedulers(lab, 2)
     time.sleep(seconds)
@@ -170,10 +178,10 @@ def test_the_old_leader_is_reset_during_a_split(build: Build, seconds: float) ->
 
 @pytest.mark.both_modes
 def test_a_power_cut_raises_no_alarm(build: Build, mode: str) -> None:
-    lab = build(Pool(mode, preset=""))
-    old, before = started(lab), lab.ran()
+    lab = build(PoolSpec(mode, preset=""))
+    old, before = start_pool(lab), lab.newest_run()
     old.power_off()
-    lab.moved(before)
+    lab.wait_for_run_after(before)
     time.sleep(4)
     old.new_boot()
     old.start()
@@ -184,38 +192,38 @@ def test_a_power_cut_raises_no_alarm(build: Build, mode: str) -> None:
 
 def test_a_pause_stays_reported_when_the_clock_is_corrected(build: Build) -> None:
     """The old leader returns as a paused machine does: killed in time, and its clock is behind."""
-    lab = build(Pool(preset=""))
+    lab = build(PoolSpec(preset=""))
     old, clock = lab[0], lab[0].home / "clock"
     set_clock(clock, 0)
     with_clock(lab, old, clock)
     lab.start()
-    lab.led_by(old)
-    before = lab.ran()
+    lab.make_leader(old)
+    before = lab.newest_run()
     lab.net.cut(old.number)
-    new = lab.host(lab.moved(before).member)
+    new = lab.host(lab.wait_for_run_after(before).member)
     time.sleep(10)
     set_clock(clock, -8)
     lab.net.mend(old.number)
     wait_for_line(new, "rival_was_paused")
-    assert note_of(new)
+    assert split_brain_note(new)
     set_clock(clock, 0)
     assert takeover_from(old, new)["split"]
     assert "two schedulers may have run" in new.cli("monitor", "--since", "1h").stdout
 
 
 def test_the_last_release_reads_the_new_lines(build: Build, tmp_path: Path) -> None:
-    lab = build(Pool("none", hosts=2, preset=""))
+    lab = build(PoolSpec("none", hosts=2, preset=""))
     ours, theirs = lab.hosts
     theirs.environment = {"PYTHONPATH": str(unpacked(LAST_RELEASE, tmp_path / "release"))}
     lab.start()
-    lab.led_by(ours)
+    lab.make_leader(ours)
     lab.net.cut(ours.number)
     wait_for_line(ours, "still_runs")
     with frozen(*map(ours.pid, GUARDS)):
         time.sleep(2 * lab.lease)
     wait_for_line(ours, "killed_late")
     lab.net.mend(ours.number)
-    lab.settled()
+    lab.wait_for_leader()
     for words in (("history",), ("history", "--moves"), ("monitor", "--since", "1h")):
         command, env = theirs.command(*words), environment(**theirs.environment)
         done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)

@@ -9,28 +9,28 @@ import pytest
 
 from tests.e2e import nfs
 from tests.e2e.host import Host, Part
-from tests.e2e.judge import never_two
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.judge import assert_no_overlap
+from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.nfs import Nfs
 from tests.e2e.random_faults import LENGTH, SEED, Day, cut, freeze_part, kill_part, one_fault, stop
 from tests.waiting import wait_until
 
 
 @pytest.fixture
-def shared(build: Callable[[Pool], Lab]) -> Iterator[tuple[Lab, Nfs]]:
+def shared(build: Callable[[PoolSpec], Lab]) -> Iterator[tuple[Lab, Nfs]]:
     """Two members that run, and share a file system."""
     if reason := nfs.unavailable():
         pytest.skip(reason)
-    lab = build(Pool("lock", hosts=2, servers=1, more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec("lock", hosts=2, servers=1, more=(("HAD_RESTART_LIMIT", 1000),)))
     server = Nfs(lab.servers[0])
     try:
         for host in lab.hosts:
             place = server.mount(host) / "had.lock"
             host.configure({**lab.settings(host), "HAD_LOCK_FILE": place})
         lab.start()
-        lab.settled()
+        lab.wait_for_leader()
         yield lab, server
-        never_two(lab.journal)
+        assert_no_overlap(lab.journal)
     finally:
         server.close()
 
@@ -40,28 +40,30 @@ def test_the_server_comes_back_without_its_locks(shared: tuple[Lab, Nfs]) -> Non
     lab, server = shared
     server.crash()
     wait_until(
-        lambda: not lab.controllees(), lab.pool.bound, lambda: "a scheduler runs without the lock"
+        lambda: not lab.controllees(),
+        lab.spec.settle_timeout,
+        lambda: "a scheduler runs without the lock",
     )
     server.start()
-    lab.settled()
+    lab.wait_for_leader()
 
 
 def test_a_leader_that_is_cut_from_the_server_gives_way(shared: tuple[Lab, Nfs]) -> None:
     lab, _ = shared
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     other = lab.peers(leader)[0]
     lab.net.part(leader.number, lab.servers[0].number)
-    wait_until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.spec.settle_timeout, lambda: "nobody takes over")
     assert not leader.controllees()
     lab.net.join(leader.number, lab.servers[0].number)
-    assert lab.settled() is other
+    assert lab.wait_for_leader() is other
 
 
 def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
     lab, _ = shared
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     other = lab.peers(leader)[0]
-    scheduler = lab.ran().pid
+    scheduler = lab.newest_run().pid
     lab.net.part(leader.number, other.number)
 
     def knows() -> bool:
@@ -70,16 +72,16 @@ def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
         rows = {row["member"]: row["reachable"] for row in view["members"]} if view else {}
         return view is not None and view["leader"] == leader.name and not rows[leader.name]
 
-    wait_until(knows, lab.lease + lab.pool.bound, lambda: str(other.status()))
+    wait_until(knows, lab.lease + lab.spec.settle_timeout, lambda: str(other.status()))
     assert [run.pid for run in lab.journal.running()] == [scheduler]
     leader.power_off()
-    wait_until(other.controllees, lab.lease + lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.lease + lab.spec.settle_timeout, lambda: "nobody takes over")
 
 
 def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> None:
     lab, server = shared
-    leader = lab.calm()
-    scheduler = lab.ran().pid
+    leader = lab.switch_to_long_lease()
+    scheduler = lab.newest_run().pid
     renewals = lambda: leader.metric("hadelect_lease_remaining_seconds")  # noqa: E731
     server.stop()
     wait_until(
@@ -93,10 +95,10 @@ def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> Non
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR])
 def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
     lab, _ = shared
-    leader: Host = lab.settled()
+    leader: Host = lab.wait_for_leader()
     leader.signal(signal.SIGKILL, part)
     other = lab.peers(leader)[0]
-    wait_until(other.controllees, lab.pool.bound, lambda: "nobody takes over")
+    wait_until(other.controllees, lab.spec.settle_timeout, lambda: "nobody takes over")
 
 
 @pytest.mark.timeout(LENGTH + 240)
@@ -133,8 +135,8 @@ def test_a_bad_day(shared: tuple[Lab, Nfs]) -> None:
         server.mount(host)
 
     members = (kill_part, freeze_part, stop, cut, lose_power)
-    evening = time.monotonic() + LENGTH
-    while time.monotonic() < evening:
+    end = time.monotonic() + LENGTH
+    while time.monotonic() < end:
         one_fault(day, (*members, server_crashes, server_hangs, cut_from_server, cut_from_server))
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
-    lab.settled(within=lab.pool.bound + 30)
+    lab.wait_for_leader(within=lab.spec.settle_timeout + 30)

@@ -5,194 +5,194 @@ import time
 
 import pytest
 
-from tests.e2e.administrator import follow, says, typed
-from tests.e2e.lab import STARTS, Build, Pool
-from tests.e2e.share import Share, two_heads
+from tests.e2e.administrator import follow_advice, run_hadelect, wait_for_status_text
+from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
+from tests.e2e.share import Share, start_lock_pool
 from tests.e2e.shared_steps import SILENCE, WHY
 from tests.waiting import wait_until
 
 
 def test_a_head_alone_makes_no_lock(build: Build) -> None:
     """Not in a bare mount point, and at a first start only by the command that `status` names."""
-    lab = build(Pool("lock", hosts=2))
+    lab = build(PoolSpec("lock", hosts=2))
     share, (first, second) = Share(lab), lab.hosts
     share.unmount(second)
     lab.start()
-    advice = says(first, "it is made when", "lock create")
-    assert "mount the shared file system" in typed(second, "lock", "create", code=1)
+    advice = wait_for_status_text(first, "it is made when", "lock create")
+    assert "mount the shared file system" in run_hadelect(second, "lock", "create", code=1)
     assert not lab.controllees()
-    follow(first, advice, "lock create")
-    wait_until(first.controllees, STARTS, first.tail)
-    says(first, f"{second.name} is not fit", "is not there")
-    assert "leads" in typed(second, "lock", "create", "--exported", code=1)
+    follow_advice(first, advice, "lock create")
+    wait_until(first.controllees, START_TIMEOUT, first.tail)
+    wait_for_status_text(first, f"{second.name} is not fit", "is not there")
+    assert "leads" in run_hadelect(second, "lock", "create", "--exported", code=1)
     share.mount(second)
-    assert lab.settled() is first
-    lab.never_two()
+    assert lab.wait_for_leader() is first
+    lab.assert_no_overlap()
 
 
 def test_a_lock_that_is_gone_for_ever(build: Build) -> None:
     """One command on one head; the other one learns of the new lock from the leader."""
-    lab, share, _, standby = two_heads(build)
+    lab, share, _, standby = start_lock_pool(build)
     shutil.rmtree(share.lock.rename(share.path / "gone"))
-    follow(standby, says(standby, "NO LEADER", "lock create"), "lock create")
-    assert lab.settled() is standby
-    lab.never_two()
+    follow_advice(standby, wait_for_status_text(standby, "NO LEADER", "lock create"), "lock create")
+    assert lab.wait_for_leader() is standby
+    lab.assert_no_overlap()
 
 
 def test_a_read_only_mount(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
-    before = lab.ran()
+    lab, share, leader, standby = start_lock_pool(build)
+    before = lab.newest_run()
     with share.read_only(standby):
-        says(leader, f"{standby.name} is not fit", "Read-only file system")
-        assert "refused" in typed(leader, "handover", code=1)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
+        wait_for_status_text(leader, f"{standby.name} is not fit", "Read-only file system")
+        assert "refused" in run_hadelect(leader, "handover", code=1)
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
 
 
 def test_an_older_lock_comes_back(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
+    lab, share, leader, standby = start_lock_pool(build)
     backup = share.path / "backup"
     with leader.suspended():
         shutil.copytree(share.lock, backup)
-    typed(leader, "handover", *WHY)
+    run_hadelect(leader, "handover", *WHY)
     share.lock.rename(share.path / "newer")
     backup.rename(share.lock)
-    lab.one()
-    typed(standby, "handover", *WHY)
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    run_hadelect(standby, "handover", *WHY)
+    lab.assert_no_overlap()
 
 
 def test_an_older_lock_is_all_that_a_dead_leader_leaves(build: Build) -> None:
-    lab, share, first, second = two_heads(build)
+    lab, share, first, second = start_lock_pool(build)
     backup = share.path / "backup"
     with first.suspended():
         shutil.copytree(share.lock, backup)
-    typed(first, "handover", *WHY)
+    run_hadelect(first, "handover", *WHY)
     second.power_off()
     share.lock.rename(share.path / "newer")
     backup.rename(share.lock)
-    assert lab.settled() is first
-    lab.never_two()
+    assert lab.wait_for_leader() is first
+    lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize("mounted", ["nothing", "another lock"])
 def test_a_head_reboots_cut_off_with_a_wrong_mount(build: Build, mounted: str) -> None:
     """With nothing mounted its disk is new, too. Of the other lock it has learned before."""
-    lab, share, leader, standby = two_heads(build)
-    before = lab.ran()
+    lab, share, leader, standby = start_lock_pool(build)
+    before = lab.newest_run()
     standby.power_off()
     share.unmount(standby)
     lab.net.cut(standby.number)
     if mounted == "nothing":
         shutil.rmtree(standby.home / "state")
     else:
-        typed(standby, "lock", "create", "--exported")
+        run_hadelect(standby, "lock", "create", "--exported")
         lab.net.mend(standby.number)
         standby.start()
-        says(leader, f"{standby.name} is not fit", "HAD_LOCK_FILE")
+        wait_for_status_text(leader, f"{standby.name} is not fit", "HAD_LOCK_FILE")
         standby.power_off()
         lab.net.cut(standby.number)
     standby.new_boot()
     standby.start()
-    says(standby, "NO LEADER", "had.lock.d", "mount")
+    wait_for_status_text(standby, "NO LEADER", "had.lock.d", "mount")
     time.sleep(SILENCE + lab.lease)
     share.mount(standby)
     lab.net.mend(standby.number)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_a_standby_mounts_a_copy_of_the_lock(build: Build) -> None:
     """It does not take that when it is cut off; with the right mount it takes over as usual."""
-    lab, share, leader, standby = two_heads(build)
-    before, copy = lab.ran(), standby.home / "copy"
+    lab, share, leader, standby = start_lock_pool(build)
+    before, copy = lab.newest_run(), standby.home / "copy"
     with leader.suspended():
         shutil.copytree(share.path, copy)
     share.mount(standby, copy)
-    says(standby, "is a copy")
+    wait_for_status_text(standby, "is a copy")
     lab.net.cut(standby.number)
     time.sleep(3 * lab.lease)
-    assert lab.ran().pid == before.pid
+    assert lab.newest_run().pid == before.pid
     share.mount(standby)
     leader.power_off()
-    assert lab.moved(before, lab.pool.bound).member == standby.name
-    lab.never_two()
+    assert lab.wait_for_run_after(before, lab.spec.settle_timeout).member == standby.name
+    lab.assert_no_overlap()
 
 
 def test_the_leaders_mount_becomes_read_only(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
-    before = lab.ran()
+    lab, share, leader, standby = start_lock_pool(build)
+    before = lab.newest_run()
     with share.read_only(leader):
-        assert lab.moved(before, lab.pool.bound).member == standby.name
-        says(standby, f"{leader.name} is not fit", "Read-only file system")
-    assert lab.settled() is standby
-    lab.never_two()
+        assert lab.wait_for_run_after(before, lab.spec.settle_timeout).member == standby.name
+        wait_for_status_text(standby, f"{leader.name} is not fit", "Read-only file system")
+    assert lab.wait_for_leader() is standby
+    lab.assert_no_overlap()
 
 
 def test_a_standby_loses_its_mount(build: Build) -> None:
     """Nothing is stopped in its favour."""
-    lab, share, leader, standby = two_heads(build)
-    before = lab.ran()
+    lab, share, leader, standby = start_lock_pool(build)
+    before = lab.newest_run()
     share.unmount(standby)
-    says(leader, f"{standby.name} is not fit", "is not there")
+    wait_for_status_text(leader, f"{standby.name} is not fit", "is not there")
     for words in (("handover",), ("drain", leader.name), ("member", "remove", leader.name)):
-        assert "refused" in typed(leader, *words, *WHY, code=1)
+        assert "refused" in run_hadelect(leader, *words, *WHY, code=1)
     share.mount(standby)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
 def test_held_and_apart(build: Build, hold: str) -> None:
     """The standby does not call for a leader, and does not become one."""
-    lab, _, leader, standby = two_heads(build)
-    typed(leader, hold, *WHY)
-    before = lab.ran()
+    lab, _, leader, standby = start_lock_pool(build)
+    run_hadelect(leader, hold, *WHY)
+    before = lab.newest_run()
     lab.net.cut(standby.number)
-    says(standby, f"{leader.name} is unreachable")
+    wait_for_status_text(standby, f"{leader.name} is unreachable")
     time.sleep(2 * lab.lease)
-    says(standby, f"{leader.name} leads", "not reachable from here")
-    typed(standby, "resume", "--lost", leader.name, code=1)
-    assert lab.alone().pid == before.pid
-    lab.never_two()
+    wait_for_status_text(standby, f"{leader.name} leads", "not reachable from here")
+    run_hadelect(standby, "resume", "--lost", leader.name, code=1)
+    assert lab.wait_for_single_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_a_rolling_restart_with_a_copied_lock_gives_no_second_leader(build: Build) -> None:
     """Every message names the manual's steps, and these steps work."""
-    lab, share, leader, standby = two_heads(build)
-    before, new = lab.ran(), share.path / "new.lock.d"
+    lab, share, leader, standby = start_lock_pool(build)
+    before, new = lab.newest_run(), share.path / "new.lock.d"
     with leader.suspended():
         shutil.copytree(share.lock, new)
     for host in lab.hosts:
         host.config.write_text(host.config.read_text().replace("had.lock", "new.lock"))
-    assert "Moving the lock" in typed(standby, "check", "config", code=1)
-    assert "Moving the lock" in typed(standby, "reload", code=1)
+    assert "Moving the lock" in run_hadelect(standby, "check", "config", code=1)
+    assert "Moving the lock" in run_hadelect(standby, "reload", code=1)
     standby.end()
     lab.net.cut(standby.number)
     standby.start()
-    says(standby, "the lock is still there", "Moving the lock")
+    wait_for_status_text(standby, "the lock is still there", "Moving the lock")
     time.sleep(SILENCE + lab.lease)
-    assert lab.ran().pid == before.pid
+    assert lab.newest_run().pid == before.pid
 
     lab.net.mend(standby.number)
     shutil.rmtree(new)
-    says(standby, "is not there", "Moving the lock")
+    wait_for_status_text(standby, "is not there", "Moving the lock")
     for host in (standby, leader):
         host.end()
     share.lock.rename(new)
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     assert "Moving the lock" not in standby.cli("check", "config").stdout
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def test_another_path_to_the_same_lock_is_no_copy(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
+    lab, share, leader, standby = start_lock_pool(build)
     standby.end()
     with standby.config.open("a") as file:
         file.write(f"HAD_LOCK_FILE = {share.path}/had.lock\n")
     standby.start()
-    assert lab.settled() is leader
-    lab.led_by(standby)
-    lab.never_two()
+    assert lab.wait_for_leader() is leader
+    lab.make_leader(standby)
+    lab.assert_no_overlap()

@@ -15,14 +15,14 @@ from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply, StatusRe
 from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host
-from tests.e2e.lab import Build, Lab, Pool
-from tests.e2e.replicas import Replicas, replicating
+from tests.e2e.lab import Build, Lab, PoolSpec
+from tests.e2e.replicas import Replicas, replication_settings
 from tests.waiting import wait_until
 
 ENOUGH = 20  # Jobs: a copy would have had some of them.
 
 
-def lists(lab: Lab, host: Host, *members: Host, **more: object) -> None:
+def configure_members(lab: Lab, host: Host, *members: Host, **more: object) -> None:
     """Write a file with these members."""
     names = ", ".join(member.name for member in members)
     host.configure({**lab.settings(host), "HAD_LIST": names, **more})
@@ -35,7 +35,7 @@ def member(host: Host, *words: str, code: int = 0) -> str:
     return done.stdout + done.stderr
 
 
-def says(host: Host, words: str) -> None:
+def wait_for_member_list_text(host: Host, words: str) -> None:
     """Wait until `member list` says this of a file: a busy member may not answer at once."""
     wait_until(
         lambda: words in member(host, "list", code=1), 60, lambda: f"it does not say {words}"
@@ -47,7 +47,7 @@ def agreed(host: Host) -> dict[str, Any]:
     return (host.status() or {}).get("agreed") or {}
 
 
-def agree_on(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
+def wait_for_agreement(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
     """Wait until these hosts know that they (or `expected`) are the members, and no change is under
     way.
     """
@@ -60,196 +60,206 @@ def agree_on(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
         numbers = {(each["term"], each["number"]) for each in known}
         return len(numbers) == 1 and all(set(each["now"]["members"]) == wanted for each in known)
 
-    wait_until(same, lab.pool.bound, lambda: f"they know {[agreed(host) for host in members]}")
+    wait_until(
+        same, lab.spec.settle_timeout, lambda: f"they know {[agreed(host) for host in members]}"
+    )
 
 
-def begun(build: Build, among: int, hosts: int, mode: str = "majority") -> tuple[Lab, list[Host]]:
+def start_pool(
+    build: Build, among: int, hosts: int, mode: str = "majority"
+) -> tuple[Lab, list[Host]]:
     """A pool of the first so many hosts, with a lease that no busy machine ends. Its journal begins
     now.
     """
-    lab = build(Pool(mode, hosts=hosts))
+    lab = build(PoolSpec(mode, hosts=hosts))
     members = lab.hosts[:among]
     for host in members:
-        lists(lab, host, *members)
+        configure_members(lab, host, *members)
     lab.start(*members)
-    lab.calm(*members)
-    lab.journal.forget()
+    lab.switch_to_long_lease(*members)
+    lab.journal.clear()
     return lab, members
 
 
-def lines(host: Host) -> int:
+def log_length(host: Host) -> int:
     return len(host.log.read_text().splitlines())
 
 
-def lives(lab: Lab) -> int:
+def scheduler_starts(lab: Lab) -> int:
     return len({run.pid for run in lab.journal.runs()})
 
 
 @proves("members_changed")
 def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -> None:
     """From one member to four and back to three, one at a time: the same scheduler all the time."""
-    lab, members = begun(build, among=1, hosts=4, mode=mode)
+    lab, members = start_pool(build, among=1, hosts=4, mode=mode)
     first = members[0]
     for new in lab.hosts[1:]:
         members.append(new)
-        lists(lab, new, *members)
+        configure_members(lab, new, *members)
         new.start()
         wait_until(new.status, 60, new.tail)
         said = member(first, "add", new.name, "--reason", "more of them")
         assert f"write this on {first.name}" in said, "its file is to be corrected"
-    agree_on(lab, *lab.hosts)
+    wait_for_agreement(lab, *lab.hosts)
     gone = members.pop(1)
     member(members[-1], "remove", gone.name)
-    agree_on(lab, *members)
-    assert lab.settled(*members) is first
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    wait_for_agreement(lab, *members)
+    assert lab.wait_for_leader(*members) is first
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
 def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     """One planned move, and the member that is out runs nothing."""
-    lab, _ = begun(build, among=3, hosts=3)
-    leader = lab.settled()
+    lab, _ = start_pool(build, among=3, hosts=3)
+    leader = lab.wait_for_leader()
     rest = lab.peers(leader)
     member(leader, "remove", leader.name, "--reason", "its machine is sold")
-    agree_on(lab, *rest)
-    assert lab.settled(*rest) in rest
-    assert lives(lab) == 2, lab.story()
-    lab.never_none_for(HowLong.STOP.seconds)
+    wait_for_agreement(lab, *rest)
+    assert lab.wait_for_leader(*rest) in rest
+    assert scheduler_starts(lab) == 2, lab.failure_report()
+    lab.assert_gaps_below(HowLong.STOP.seconds)
     assert not leader.controllees()
     assert "its machine is sold" in rest[0].cli("history").stdout
     told = leader.cli("status").stdout
     assert f"{leader.name} is not a member of this pool" in told
     assert "the pool survives no failures" in told, "its own vote counts no more"
-    written = {host: lines(host) for host in lab.hosts}
+    written = {host: log_length(host) for host in lab.hosts}
     time.sleep(2)
     for host, before in written.items():
-        assert lines(host) < before + 10, "it is told once that one runs on that is no member"
-    lab.never_two()
+        assert log_length(host) < before + 10, "it is told once that one runs on that is no member"
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
 def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     """In one change, and the new one's vote counts: it keeps the leader when another one dies."""
-    lab, members = begun(build, among=3, hosts=4)
-    leader, new = lab.settled(*members), lab.hosts[3]
+    lab, members = start_pool(build, among=3, hosts=4)
+    leader, new = lab.wait_for_leader(*members), lab.hosts[3]
     dead, other = [host for host in members if host is not leader]
     dead.power_off()
     now = [leader, other, new]
-    lists(lab, new, *now)
+    configure_members(lab, new, *now)
     new.start()
     wait_until(new.status, 60, new.tail)
     member(other, "replace", dead.name, new.name, "--reason", "its board has burnt")
-    agree_on(lab, *now)
-    assert lab.settled(*now) is leader
+    wait_for_agreement(lab, *now)
+    assert lab.wait_for_leader(*now) is leader
     other.power_off()
     time.sleep(1.5 * lab.lease)
-    assert lab.settled(leader, new) is leader
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    assert lab.wait_for_leader(leader, new) is leader
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("other_list", mode="majority")
 def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
     """--reset-membership with a file that names it alone: it listens before it leads."""
-    lab, members = begun(build, among=3, hosts=3)
-    leader = lab.settled()
+    lab, members = start_pool(build, among=3, hosts=3)
+    leader = lab.wait_for_leader()
     standby = lab.peers(leader)[-1]
     assert standby.end() == 0, standby.tail()
-    lists(lab, standby, standby)
+    configure_members(lab, standby, standby)
     done = standby.cli("had", "-p", str(standby.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
     time.sleep(1.1 * lab.lease)  # Its promise to the leader runs out.
     standby.start()
-    agree_on(lab, *members)
-    assert lab.settled() is leader
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    wait_for_agreement(lab, *members)
+    assert lab.wait_for_leader() is leader
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
 def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> None:
     """It has no program, even if the pool takes it for a member."""
-    lab, members = begun(build, among=2, hosts=3)
-    leader, new = lab.settled(*members), lab.hosts[2]
-    lists(lab, new, *members, HAD_WITNESS_LIST=new.name)
+    lab, members = start_pool(build, among=2, hosts=3)
+    leader, new = lab.wait_for_leader(*members), lab.hosts[2]
+    configure_members(lab, new, *members, HAD_WITNESS_LIST=new.name)
     new.start()
     wait_until(
-        lambda: (reply := order(leader, *members, new)) and reply.ok, lab.pool.bound, lab.story
+        lambda: (reply := request_members(leader, *members, new)) and reply.ok,
+        lab.spec.settle_timeout,
+        lab.failure_report,
     )
 
     def refused() -> bool:
         answer = leader.cli("handover", "--to", new.name, "--dry-run")
         return "it was started as a witness" in answer.stdout + answer.stderr
 
-    wait_until(refused, lab.pool.bound, lab.story)
-    assert lives(lab) == 1, lab.story()
+    wait_until(refused, lab.spec.settle_timeout, lab.failure_report)
+    assert scheduler_starts(lab) == 1, lab.failure_report()
 
 
 @proves("members_changed", mode="majority")
 def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
     """The first member's file still names it alone: it asks before it leads."""
-    lab, (first,) = begun(build, among=1, hosts=3)
+    lab, (first,) = start_pool(build, among=1, hosts=3)
     members, state, backup = list(lab.hosts), first.home / "state", first.home / "backup"
     subprocess.run(["cp", "-a", state, backup], check=True)
     for new in members[1:]:
-        lists(lab, new, *members)
+        configure_members(lab, new, *members)
         new.start()
         wait_until(new.status, 60, new.tail)
         member(first, "add", new.name)
-    agree_on(lab, *members)
+    wait_for_agreement(lab, *members)
     first.power_off()
-    leader = lab.settled(*members[1:])
+    leader = lab.wait_for_leader(*members[1:])
     shutil.rmtree(state)
     shutil.move(backup, state)
     first.start()
-    agree_on(lab, *members)
-    assert lab.settled() is leader
-    lab.never_two()
+    wait_for_agreement(lab, *members)
+    assert lab.wait_for_leader() is leader
+    lab.assert_no_overlap()
 
 
 @proves("members_changed")
 @pytest.mark.both_modes
 def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
     """Its one member is off while new ones begin with the new list: it asks before it leads."""
-    lab, (first,) = begun(build, among=1, hosts=3, mode=mode)
+    lab, (first,) = start_pool(build, among=1, hosts=3, mode=mode)
     first.end()
-    lab.never_two()
-    lab.journal.forget()  # The new ones cannot know its term, and begin below it.
+    lab.assert_no_overlap()
+    lab.journal.clear()  # The new ones cannot know its term, and begin below it.
     for host in lab.hosts:
-        lists(lab, host, *lab.hosts)
+        configure_members(lab, host, *lab.hosts)
     lab.start(*lab.hosts[1:])
-    lab.settled(*lab.hosts[1:])
+    lab.wait_for_leader(*lab.hosts[1:])
     first.start()
-    assert lab.settled(first) is first
+    assert lab.wait_for_leader(first) is first
     out = f"{lab.hosts[2].name} is not a member of this pool"
-    wait_until(lambda: out in lab.hosts[2].cli("status").stdout, lab.pool.bound, lab.story)
-    lab.never_two()
+    wait_until(
+        lambda: out in lab.hosts[2].cli("status").stdout,
+        lab.spec.settle_timeout,
+        lab.failure_report,
+    )
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="none")
 def test_two_sides_that_have_removed_each_other(build: Build) -> None:
     """Mode none: when the link is whole again, one scheduler is left."""
-    lab, (one, other) = begun(build, among=2, hosts=2, mode="none")
+    lab, (one, other) = start_pool(build, among=2, hosts=2, mode="none")
     lab.net.cut(other.number)
 
     def both() -> bool:
         return {run.member for run in lab.journal.running()} == {one.name, other.name}
 
-    wait_until(both, lab.pool.bound, lambda: "one side has no leader")
+    wait_until(both, lab.spec.settle_timeout, lambda: "one side has no leader")
     member(one, "remove", other.name, "--reason", "it is gone")
     member(other, "remove", one.name, "--reason", "it is gone")
     lab.net.mend(other.number)
-    wait_until(lambda: len(lab.journal.running()) == 1, 30, lab.story)
+    wait_until(lambda: len(lab.journal.running()) == 1, 30, lab.failure_report)
 
 
 @proves("members_changed", mode="none")
 def test_a_member_is_removed_that_does_not_hear_the_leader(build: Build) -> None:
     """Mode none: the others tell it, before their silence makes it a second leader."""
-    lab = build(Pool("none", hosts=3))
+    lab = build(PoolSpec("none", hosts=3))
     lab.start()
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     gone = next(host for host in lab.hosts if host is not leader)
     lab.net.part(leader.number, gone.number)
 
@@ -259,44 +269,46 @@ def test_a_member_is_removed_that_does_not_hear_the_leader(build: Build) -> None
             peer["member"] == gone.name and not peer["reachable"] for peer in told["members"]
         )
 
-    wait_until(unheard, lab.pool.bound, lambda: "the leader still hears it")
+    wait_until(unheard, lab.spec.settle_timeout, lambda: "the leader still hears it")
     member(leader, "remove", gone.name, "--reason", "its network is bad")
-    wait_until(lambda: gone.name not in agreed(gone)["now"]["members"], lab.pool.bound, gone.tail)
-    assert lives(lab) == 1, lab.story()
+    wait_until(
+        lambda: gone.name not in agreed(gone)["now"]["members"], lab.spec.settle_timeout, gone.tail
+    )
+    assert scheduler_starts(lab) == 1, lab.failure_report()
 
 
 @proves("members_changed", mode="majority")
 def test_two_members_get_a_witness(build: Build) -> None:
     """While the scheduler runs; from then on either member survives the other."""
-    lab, members = begun(build, among=2, hosts=3)
+    lab, members = start_pool(build, among=2, hosts=3)
     witness = lab.hosts[2]
-    leader, before = lab.settled(*members), lab.ran()
-    lists(lab, witness, *members, HAD_WITNESS_LIST=witness.name)
+    leader, before = lab.wait_for_leader(*members), lab.newest_run()
+    configure_members(lab, witness, *members, HAD_WITNESS_LIST=witness.name)
     witness.start()
     said = member(leader, "add", witness.name, "--witness")
     assert "failures that the pool survives: 1" in said
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
     leader.power_off()
     survivor = next(host for host in members if host is not leader)
-    assert lab.moved(before).member == survivor.name
+    assert lab.wait_for_run_after(before).member == survivor.name
     assert not witness.controllees()
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
 def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
     """It is named, and the list stays; --force takes it all the same."""
-    lab, members = begun(build, among=3, hosts=4)
+    lab, members = start_pool(build, among=3, hosts=4)
     off = lab.hosts[3]
-    leader = lab.settled(*members)
+    leader = lab.wait_for_leader(*members)
     assert f"no answer from {off.name}" in member(leader, "add", off.name, code=1)
-    agree_on(lab, *members)
+    wait_for_agreement(lab, *members)
     member(leader, "add", off.name, "--force")
-    agree_on(lab, *members, expected=lab.hosts)
-    assert lab.settled(*members) is leader
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    wait_for_agreement(lab, *members, expected=lab.hosts)
+    assert lab.wait_for_leader(*members) is leader
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
@@ -308,30 +320,37 @@ def test_copies_of_the_state_follow_the_members(replicated: Callable[..., Replic
     lab = pool.lab
     *old, new = lab.hosts
     for host in old:
-        lists(lab, host, *old, **{**pool.settings(host), **replicating(old, pool.state(host))})
+        configure_members(
+            lab,
+            host,
+            *old,
+            **{**pool.settings(host), **replication_settings(old, pool.state(host))},
+        )
     pool.start_all(*old)
-    lab.calm(*old)
-    leader = pool.current(*old)
-    pool.grown()
-    lists(lab, new, *lab.hosts, **pool.settings(new))
+    lab.switch_to_long_lease(*old)
+    leader = pool.wait_for_current_copies(*old)
+    pool.wait_for_more_jobs()
+    configure_members(lab, new, *lab.hosts, **pool.settings(new))
     pool.start_all(new)
     member(leader, "add", new.name)
-    assert pool.current() is leader
+    assert pool.wait_for_current_copies() is leader
     pool.kill(old[1])
     pool.start(old[1])  # By its file, which does not name the new one, until its HAD has spoken.
-    assert pool.current() is leader
+    assert pool.wait_for_current_copies() is leader
     answer = new.cli("handover", "--to", new.name, "--reason", "it is the faster machine")
     assert answer.returncode == 0, answer.stderr
-    assert pool.current() is new
-    pool.lost_nothing()
+    assert pool.wait_for_current_copies() is new
+    pool.assert_lost_nothing()
     member(new, "remove", leader.name)
-    wait_until(lambda: not pool.listed(leader)["peers"], lab.pool.bound, lambda: "it has peers")
-    pool.grown()
+    wait_until(
+        lambda: not pool.listed(leader)["peers"], lab.spec.settle_timeout, lambda: "it has peers"
+    )
+    pool.wait_for_more_jobs()
     copied = pool.jobs(leader)
-    pool.grown(ENOUGH)
+    pool.wait_for_more_jobs(ENOUGH)
     assert pool.jobs(leader) == copied, "a removed member gets copies"
-    assert pool.current(*lab.peers(leader)) is new
-    lab.never_two()
+    assert pool.wait_for_current_copies(*lab.peers(leader)) is new
+    lab.assert_no_overlap()
 
 
 @proves("other_list", mode="majority")
@@ -339,67 +358,67 @@ def test_an_empty_disk_and_an_old_file_join_again(build: Build) -> None:
     """A new machine under its old name needs no command, although its file is older than the list;
     a member whose HAD_LIST is mistyped needs none either. Their `member list` says what to correct.
     """
-    lab, members = begun(build, among=2, hosts=3)
+    lab, members = start_pool(build, among=2, hosts=3)
     first, second, third = lab.hosts
-    leader = lab.settled(*members)
-    lists(lab, third, third, second, first, HAD_LEASE_DURATION=9)  # Another order.
+    leader = lab.wait_for_leader(*members)
+    configure_members(lab, third, third, second, first, HAD_LEASE_DURATION=9)  # Another order.
     third.start()
     member(leader, "add", third.name)
-    agree_on(lab, *lab.hosts)
-    says(leader, "another order")
+    wait_for_agreement(lab, *lab.hosts)
+    wait_for_member_list_text(leader, "another order")
     # The leader needs the new member's vote while the wiped one is mute.
-    wait_until(lambda: "not yet" not in member(leader, "list", code=1), 60, lab.story)
+    wait_until(lambda: "not yet" not in member(leader, "list", code=1), 60, lab.failure_report)
     standby = next(host for host in lab.hosts[:2] if host is not leader)
     standby.power_off()
     shutil.rmtree(standby.home / "state")
     standby.start()
-    lab.settled()
-    agree_on(lab, *lab.hosts)
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    lab.wait_for_leader()
+    wait_for_agreement(lab, *lab.hosts)
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("other_list", mode="majority")
 def test_a_mistyped_list_at_the_first_start(build: Build) -> None:
     """The others agree on their list, and the member whose file is wrong takes it."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     *right, mistaken = lab.hosts
-    lists(lab, mistaken, mistaken, right[0])
+    configure_members(lab, mistaken, mistaken, right[0])
     lab.start()
-    leader = lab.calm(*right)
-    lab.journal.forget()
-    agree_on(lab, *lab.hosts)
-    assert lab.settled() is leader
-    says(mistaken, f"lacks {right[1].name}")
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+    leader = lab.switch_to_long_lease(*right)
+    lab.journal.clear()
+    wait_for_agreement(lab, *lab.hosts)
+    assert lab.wait_for_leader() is leader
+    wait_for_member_list_text(mistaken, f"lacks {right[1].name}")
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 @proves("reloaded", mode="majority")
 def test_one_reload_changes_the_lease_of_all(build: Build) -> None:
     """A file with another lease proposes it to the pool; nobody moves."""
-    lab, members = begun(build, among=3, hosts=3)
-    leader = lab.settled()
+    lab, members = start_pool(build, among=3, hosts=3)
+    leader = lab.wait_for_leader()
     standby = lab.peers(leader)[0]
     for lease in (6, 14):
-        lists(lab, standby, *members, HAD_LEASE_DURATION=lease)
+        configure_members(lab, standby, *members, HAD_LEASE_DURATION=lease)
         done = standby.cli("reload")
         assert done.returncode == 0, done.stderr
 
         def taken(wanted: float = lease) -> bool:
             return all(agreed(host)["now"]["lease_seconds"] == wanted for host in members)
 
-        wait_until(taken, lab.pool.bound, lambda: f"{[agreed(host) for host in members]}")
-    says(leader, "HAD_LEASE_DURATION = 10")
-    assert lab.settled() is leader
-    assert lives(lab) == 1, lab.story()
-    lab.never_two()
+        wait_until(taken, lab.spec.settle_timeout, lambda: f"{[agreed(host) for host in members]}")
+    wait_for_member_list_text(leader, "HAD_LEASE_DURATION = 10")
+    assert lab.wait_for_leader() is leader
+    assert scheduler_starts(lab) == 1, lab.failure_report()
+    lab.assert_no_overlap()
 
 
 # --- Faults during a change ---
 
 
-def order(asked: Host, *members: Host) -> CommandReply | None:
+def request_members(asked: Host, *members: Host) -> CommandReply | None:
     """What `hadelect member` sends, without the start of a command; None = nobody answered."""
     path = asked.home / "state" / "control.sock"
     with grpc.insecure_channel(f"unix:{path}", [("grpc.default_authority", "localhost")]) as link:
@@ -423,22 +442,22 @@ def order(asked: Host, *members: Host) -> CommandReply | None:
 def test_a_member_is_killed_in_the_middle_of_a_change(build: Build, seed: int) -> None:
     """Whoever it is, and whenever: all settle on one list, the old or the new one."""
     dice = random.Random(seed)
-    lab, three = begun(build, among=3, hosts=4)
-    lists(lab, lab.hosts[3], *lab.hosts)
+    lab, three = start_pool(build, among=3, hosts=4)
+    configure_members(lab, lab.hosts[3], *lab.hosts)
     lab.hosts[3].start()
     for _ in range(4):
-        is_large = len(agreed(lab.settled(*three))["now"]["members"]) == 4
+        is_large = len(agreed(lab.wait_for_leader(*three))["now"]["members"]) == 4
         wanted = three if is_large else lab.hosts
         asked, victim = dice.sample(three, 2)
-        change = threading.Thread(target=order, args=(asked, *wanted))
+        change = threading.Thread(target=request_members, args=(asked, *wanted))
         change.start()
         time.sleep(dice.uniform(0, 0.1))
         victim.power_off()
         victim.start()
         change.join()
-        now = agreed(lab.settled(*three))["now"]["members"]
-        agree_on(lab, *three, expected=[lab.host(name) for name in now])
-    lab.never_two()
+        now = agreed(lab.wait_for_leader(*three))["now"]["members"]
+        wait_for_agreement(lab, *three, expected=[lab.host(name) for name in now])
+    lab.assert_no_overlap()
 
 
 @proves("majority_gone", mode="majority")
@@ -446,10 +465,10 @@ def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
     """`member force` is refused while one of them was heard lately; then the survivor leads alone.
     A machine that returns all the same waits until it is added again.
     """
-    lab, _ = begun(build, among=3, hosts=3)
-    leader = lab.settled()
+    lab, _ = start_pool(build, among=3, hosts=3)
+    leader = lab.wait_for_leader()
     survivor, other = lab.peers(leader)
-    before = lab.ran()
+    before = lab.newest_run()
     lost = [word for host in (leader, other) for word in ("--lost", host.name)]
     words = ("force", "--reason", "the rack has burnt", *lost)
     assert "leads: use `hadelect member remove`" in member(survivor, *words, code=1)
@@ -461,11 +480,13 @@ def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
     def forced() -> bool:
         return survivor.cli("member", *words).returncode == 0
 
-    wait_until(forced, lab.pool.bound + HowLong.SILENCE.seconds, lambda: member(survivor, *words))
-    assert lab.moved(before, within=lab.pool.bound).member == survivor.name
+    wait_until(
+        forced, lab.spec.settle_timeout + HowLong.SILENCE.seconds, lambda: member(survivor, *words)
+    )
+    assert lab.wait_for_run_after(before, within=lab.spec.settle_timeout).member == survivor.name
     other.start()  # Its disk has the old list.
     wait_until(lambda: len(agreed(other).get("now", {}).get("members", [])) == 1, 60, other.tail)
     member(survivor, "add", other.name)
-    assert lab.settled(survivor, other) is survivor
-    assert lives(lab) == 2, lab.story()
-    lab.never_two()
+    assert lab.wait_for_leader(survivor, other) is survivor
+    assert scheduler_starts(lab) == 2, lab.failure_report()
+    lab.assert_no_overlap()

@@ -4,9 +4,9 @@ import json
 import time
 from pathlib import Path
 
-from tests.e2e.administrator import typed
+from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS, Build, Lab, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 
@@ -18,7 +18,7 @@ def mailing(home: Path) -> tuple[tuple[str, object], ...]:
     return (("HAD_MONITOR_SENDMAIL", program), ("HAD_MONITOR_STATE", home / "monitor.json"))
 
 
-def run(host: Host, home: Path) -> str:
+def run_monitor(host: Host, home: Path) -> str:
     """As cron does; returns the mail."""
     done = host.cli("monitor")
     assert done.returncode in {0, 1, 2}, done.stderr
@@ -29,15 +29,17 @@ def run(host: Host, home: Path) -> str:
     return said
 
 
-def announced(host: Host, home: Path, words: str, lab: Lab) -> str:
+def wait_for_mail(host: Host, home: Path, words: str, lab: Lab) -> str:
     """Run until that is said: a busy member may only be read by a later run."""
     mails: list[str] = []
 
     def said() -> str | None:
-        mails.append(run(host, home))
+        mails.append(run_monitor(host, home))
         return mails[-1] if words in mails[-1] else None
 
-    return wait_until(said, lab.pool.bound, lambda: f"{words!r} was not announced: {mails}")
+    return wait_until(
+        said, lab.spec.settle_timeout, lambda: f"{words!r} was not announced: {mails}"
+    )
 
 
 def test_a_bad_night(build: Build, tmp_path: Path) -> None:
@@ -45,24 +47,24 @@ def test_a_bad_night(build: Build, tmp_path: Path) -> None:
     two of three machines. Each is mailed once, and the end as well.
     """
     hook = ("HAD_POST_START", "/bin/false")
-    lab = build(Pool("majority", more=(*mailing(tmp_path), hook)))
+    lab = build(PoolSpec("majority", more=(*mailing(tmp_path), hook)))
     lab.start()
-    leader = lab.calm()
-    assert "HAD_POST_START failed" in announced(leader, tmp_path, "HAD_POST_START", lab)
+    leader = lab.switch_to_long_lease()
+    assert "HAD_POST_START failed" in wait_for_mail(leader, tmp_path, "HAD_POST_START", lab)
     heir, other = lab.peers(leader)
     assert leader.cli("handover", "--to", heir.name, "--reason", "a disk").returncode == 0
-    assert lab.settled() is heir
-    said = run(other, tmp_path)
+    assert lab.wait_for_leader() is heir
+    said = run_monitor(other, tmp_path)
     assert "handover" not in said
     assert "scheduler" not in said
     heir.power_off()
     leader.power_off()
-    said = announced(other, tmp_path, "no scheduler is known to run", lab)
+    said = wait_for_mail(other, tmp_path, "no scheduler is known to run", lab)
     assert "\nSubject: [hadelect] critical: " in f"\n{said}"
-    assert run(other, tmp_path) == ""
+    assert run_monitor(other, tmp_path) == ""
     lab.start(heir, leader)
-    lab.settled()
-    said = announced(other, tmp_path, "over: ", lab)
+    lab.wait_for_leader()
+    said = wait_for_mail(other, tmp_path, "over: ", lab)
     assert "no scheduler is known to have run for" in said
     assert "two schedulers" not in said
 
@@ -71,29 +73,29 @@ def test_two_schedulers_of_a_split_network(build: Build, tmp_path: Path) -> None
     """Mode none: each side has led. Once the sides can be asked again, the mail says for how long
     there were two schedulers.
     """
-    lab = build(Pool("none", more=mailing(tmp_path)))
+    lab = build(PoolSpec("none", more=mailing(tmp_path)))
     lab.start()
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     one, two = lab.peers(leader)
-    before = lab.ran()
-    assert "scheduler" not in run(one, tmp_path)
+    before = lab.newest_run()
+    assert "scheduler" not in run_monitor(one, tmp_path)
     lab.net.cut(lab.hosts.index(leader) + 1)
-    lab.moved(before)
+    lab.wait_for_run_after(before)
     wait_until(
         lambda: len(lab.journal.running()) == 2 or None,
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: "the sides do not both lead",
     )
     lab.net.mend(lab.hosts.index(leader) + 1)
-    lab.settled()
-    said = announced(one, tmp_path, "two schedulers ran at once for", lab)
+    lab.wait_for_leader()
+    said = wait_for_mail(one, tmp_path, "two schedulers ran at once for", lab)
     assert leader.name in said
     past = two.cli("monitor", "--since", "1h", "--format", "json")
     assert past.returncode == 2
     assert "two_schedulers" in {one["what"] for one in json.loads(past.stdout)["failures"]}
 
 
-def long_past(host: Host, lines: int, seconds_apart: int) -> None:
+def write_long_history(host: Host, lines: int, seconds_apart: int) -> None:
     """A history of reloads that ends now."""
     directory, now = host.home / "state", time.time()
     directory.mkdir(exist_ok=True)
@@ -107,22 +109,24 @@ def long_past(host: Host, lines: int, seconds_apart: int) -> None:
 
 def test_the_last_day_of_very_long_histories(build: Build, tmp_path: Path) -> None:
     """Each has ten times the default size. A day of it is more than one message of the election."""
-    lab = build(Pool("majority", more=(*mailing(tmp_path), ("MAX_HAD_HISTORY", 0))))
+    lab = build(PoolSpec("majority", more=(*mailing(tmp_path), ("MAX_HAD_HISTORY", 0))))
     for host in lab.hosts:
-        long_past(host, lines=230_000, seconds_apart=100)
+        write_long_history(host, lines=230_000, seconds_apart=100)
         assert (host.home / "state/history").stat().st_size > 40 << 20
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     standby = lab.peers(leader)[0]
 
     def page_has_all() -> bool:
         timeline = json.loads(standby.get("/timeline.json")[1])
         return bool(timeline["leaders"]) and not timeline["missing"]
 
-    wait_until(page_has_all, STARTS, lambda: standby.get("/timeline.json")[1])
-    lines = typed(standby, "history", "--pool", "--since", "24h").splitlines()
+    wait_until(page_has_all, START_TIMEOUT, lambda: standby.get("/timeline.json")[1])
+    lines = run_hadelect(standby, "history", "--pool", "--since", "24h").splitlines()
     for host in lab.hosts:
         assert 850 < sum(host.name in line and "reload" in line for line in lines) <= 864
-    assert leader.name in typed(standby, "history", "--moves", "--since", "24h")
-    wait_until(lambda: not standby.cli("monitor", "--since", "1m").returncode, STARTS, standby.tail)
-    assert lab.settled() is leader
+    assert leader.name in run_hadelect(standby, "history", "--moves", "--since", "24h")
+    wait_until(
+        lambda: not standby.cli("monitor", "--since", "1m").returncode, START_TIMEOUT, standby.tail
+    )
+    assert lab.wait_for_leader() is leader

@@ -7,20 +7,22 @@ import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.judge import terms_rise
-from tests.e2e.lab import Build, Lab, Pool
+from tests.e2e.judge import assert_terms_rise
+from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 
-def judged(lab: Lab) -> None:
+def assert_no_overlap_in_mode_majority(lab: Lab) -> None:
     """No overlap; in mode none the two sides of a partition are two pools for its length."""
-    if lab.pool.mode == "majority":
-        lab.never_two()
+    if lab.spec.mode == "majority":
+        lab.assert_no_overlap()
 
 
-def nobody_runs_on(lab: Lab, host: Host) -> None:
+def wait_for_no_scheduler_on(lab: Lab, host: Host) -> None:
     wait_until(
-        lambda: not host.controllees(), lab.pool.bound, lambda: f"{host} still runs its scheduler"
+        lambda: not host.controllees(),
+        lab.spec.settle_timeout,
+        lambda: f"{host} still runs its scheduler",
     )
 
 
@@ -29,86 +31,88 @@ def nobody_runs_on(lab: Lab, host: Host) -> None:
 @pytest.mark.both_modes
 def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
     """A leader cut off without a word: never two in majority, and one again when it is healed."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    old = lab.calm()
-    before = lab.ran()
+    old = lab.switch_to_long_lease()
+    before = lab.newest_run()
     lab.net.cut(old.number)
-    after = lab.moved(before)
+    after = lab.wait_for_run_after(before)
     assert after.member != old.name
     if mode == "majority":
-        nobody_runs_on(lab, old)
-        new = lab.calm(*lab.peers(old))
+        wait_for_no_scheduler_on(lab, old)
+        new = lab.switch_to_long_lease(*lab.peers(old))
         lab.net.mend(old.number)
-        assert lab.one() is new, "who comes back follows"
+        assert lab.wait_for_one_scheduler() is new, "who comes back follows"
     else:
-        lab.settled(*lab.peers(old))
+        lab.wait_for_leader(*lab.peers(old))
         wait_until(
-            old.controllees, lab.pool.bound, lambda: "in mode none each side of a partition leads"
+            old.controllees,
+            lab.spec.settle_timeout,
+            lambda: "in mode none each side of a partition leads",
         )
         lab.net.mend(old.number)
-        lab.one()
-    judged(lab)
+        lab.wait_for_one_scheduler()
+    assert_no_overlap_in_mode_majority(lab)
 
 
 @proves("link_cut", mode="majority")
 @pytest.mark.both_modes
 def test_the_leaders_link_is_cut_at_default_timing(build: Build) -> None:
     """The same at lease 3 s, where most pools live."""
-    lab = build(Pool("majority", preset=""))
+    lab = build(PoolSpec("majority", preset=""))
     lab.start()
-    old = lab.settled()
-    before = lab.ran()
+    old = lab.wait_for_leader()
+    before = lab.newest_run()
     lab.net.cut(old.number)
-    assert lab.moved(before).member != old.name
+    assert lab.wait_for_run_after(before).member != old.name
     lab.net.mend(old.number)
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @proves("link_blinks")
 def test_a_blink_of_the_link_moves_nobody(build: Build, mode: str) -> None:
     """A link that is gone for half a lease is no reason to move."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm(lease=15)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=15)
+    before = lab.newest_run()
     lab.net.cut(leader.number)
     time.sleep(lab.lease / 2)
     lab.net.mend(leader.number)
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 @proves("standby_cut_off")
 @pytest.mark.both_modes
 def test_a_standby_is_cut_off(build: Build, mode: str) -> None:
     """A partition with the leader on the larger side moves nobody there; healed, all agree."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm(lease=5)
-    before = lab.ran()
+    leader = lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     alone = lab.peers(leader)[-1]
     lab.net.cut(alone.number)
     time.sleep(3 * lab.lease)
     majority = [host for host in lab.hosts if host is not alone]
-    assert lab.settled(*majority) is leader
+    assert lab.wait_for_leader(*majority) is leader
     lab.net.mend(alone.number)
     if mode == "majority" or leader.number < alone.number:
-        assert lab.one() is leader
-        assert lab.alone().pid == before.pid
+        assert lab.wait_for_one_scheduler() is leader
+        assert lab.wait_for_single_run().pid == before.pid
     else:  # Both led, and the higher priority stays.
-        assert lab.one() is alone
-    judged(lab)
+        assert lab.wait_for_one_scheduler() is alone
+    assert_no_overlap_in_mode_majority(lab)
 
 
 @proves("split_heals", mode="none")
 def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
     """Mode none, two leaders meet: the higher priority keeps its scheduler untouched."""
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
     lab.start()
-    old = lab.calm(lease=5)
+    old = lab.switch_to_long_lease(lease=5)
     low = lab.peers(old)[-1]
     lab.net.cut(low.number)
     high = min(old, low, key=lambda host: host.number)
@@ -117,57 +121,59 @@ def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
         writing = {run.member: run.pid for run in lab.journal.running()}
         return writing if writing.keys() == {old.name, low.name} else None
 
-    kept = wait_until(both, lab.pool.bound, lambda: f"{low} does not lead its side")[high.name]
+    kept = wait_until(both, lab.spec.settle_timeout, lambda: f"{low} does not lead its side")[
+        high.name
+    ]
     lab.net.mend(low.number)
-    assert lab.one() is high
-    assert lab.alone().pid == kept
+    assert lab.wait_for_one_scheduler() is high
+    assert lab.wait_for_single_run().pid == kept
 
 
 @proves("chain")
 @pytest.mark.both_modes
 def test_a_chain(build: Build, mode: str) -> None:
     """A-B-C with A and C parted: B's acks tell, and there is one scheduler all the time."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    lab.calm(lease=5)
-    before = lab.ran()
+    lab.switch_to_long_lease(lease=5)
+    before = lab.newest_run()
     lab.net.part(1, 3)
     time.sleep(3 * lab.lease)
-    assert lab.alone().pid == before.pid
+    assert lab.wait_for_single_run().pid == before.pid
     lab.net.join(1, 3)
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @proves("chain")
 @pytest.mark.both_modes
 def test_a_chain_from_the_start(build: Build, mode: str) -> None:
     """Members that never met each other end up with one leader through the third."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.net.part(1, 3)
     lab.start()
-    lab.alone()
-    time.sleep(2 * lab.pool.lease)
-    lab.alone()
+    lab.wait_for_single_run()
+    time.sleep(2 * lab.spec.lease)
+    lab.wait_for_single_run()
     lab.net.join(1, 3)
-    lab.one()
-    judged(lab)
+    lab.wait_for_one_scheduler()
+    assert_no_overlap_in_mode_majority(lab)
 
 
 @proves("one_way_to_one")
 @pytest.mark.both_modes
 def test_a_one_way_link(build: Build, mode: str) -> None:
     """Frames from the leader to one standby are lost, the other way works: still one scheduler."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm(lease=5)
-    before, deaf = lab.ran(), lab.peers(leader)[0]
+    leader = lab.switch_to_long_lease(lease=5)
+    before, deaf = lab.newest_run(), lab.peers(leader)[0]
     lab.net.block(leader.number, deaf.number)
     time.sleep(3 * lab.lease)
-    assert lab.alone().pid == before.pid
+    assert lab.wait_for_single_run().pid == before.pid
     lab.net.unblock(leader.number, deaf.number)
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
@@ -175,46 +181,48 @@ def test_a_one_way_link(build: Build, mode: str) -> None:
 @pytest.mark.both_modes
 def test_everybody_alone(build: Build, mode: str) -> None:
     """All links cut: nobody runs (majority) or everybody does (none); healed, exactly one."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     for host in lab.hosts:
         lab.net.cut(host.number)
     wanted = 0 if mode == "majority" else 3
     wait_until(
         lambda: len(lab.controllees()) == wanted,
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: f"{len(lab.controllees())} schedulers, not {wanted}",
     )
     for host in lab.hosts:
         lab.net.mend(host.number)
-    lab.one()
-    judged(lab)
+    lab.wait_for_one_scheduler()
+    assert_no_overlap_in_mode_majority(lab)
 
 
 @proves("primary_lost")
 @pytest.mark.both_modes
 def test_the_returning_primary_takes_its_place(build: Build, mode: str) -> None:
     """With HAD_USE_PRIMARY the first entry leads again after its return, without overlap."""
-    lab = build(Pool(mode, more=(("HAD_USE_PRIMARY", "true"),)))
+    lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"),)))
     lab.start()
     primary = lab[0]
-    if lab.settled() is not primary:  # It may have been the last to be up.
+    if lab.wait_for_leader() is not primary:  # It may have been the last to be up.
         wait_until(
-            lambda: lab.ran().member == primary.name, lab.pool.bound, lambda: "not the primary"
+            lambda: lab.newest_run().member == primary.name,
+            lab.spec.settle_timeout,
+            lambda: "not the primary",
         )
-    before = lab.ran()
+    before = lab.newest_run()
     primary.power_off()
-    assert lab.moved(before).member != primary.name
-    lab.calm()
+    assert lab.wait_for_run_after(before).member != primary.name
+    lab.switch_to_long_lease()
     primary.start()
     wait_until(
         lambda: [run.member for run in lab.journal.running()] == [primary.name],
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: "the primary does not return",
     )
-    assert lab.one() is primary
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is primary
+    lab.assert_no_overlap()
 
 
 @proves("primary_lost", mode="majority")
@@ -223,37 +231,37 @@ def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -
     ready = tmp_path / "ready"
     ready.touch()
     asks = ("NEGOTIATOR_READY", f"/usr/bin/test -e {ready}")
-    lab = build(Pool("majority", more=(("HAD_USE_PRIMARY", "true"), asks)))
+    lab = build(PoolSpec("majority", more=(("HAD_USE_PRIMARY", "true"), asks)))
     lab.start()
     primary = lab[0]
-    wait_until(lambda: lab.settled() is primary, 60, lab.story)
-    before = lab.ran()
+    wait_until(lambda: lab.wait_for_leader() is primary, 60, lab.failure_report)
+    before = lab.newest_run()
     ready.unlink()
     primary.power_off()
-    other = lab.moved(before)
+    other = lab.wait_for_run_after(before)
     primary.start()
 
     def waits() -> bool:
         return f"{primary.name} is not ready yet" in lab[1].cli("status").stdout
 
-    wait_until(waits, lab.pool.bound, lab.story)
-    assert lab.ran().pid == other.pid
+    wait_until(waits, lab.spec.settle_timeout, lab.failure_report)
+    assert lab.newest_run().pid == other.pid
     ready.touch()
-    wait_until(lambda: lab.ran().member == primary.name, 60, lab.story)
-    lab.never_two()
+    wait_until(lambda: lab.newest_run().member == primary.name, 60, lab.failure_report)
+    lab.assert_no_overlap()
 
 
 @proves("machine_lost")
 def test_without_a_primary_nobody_returns(build: Build, mode: str) -> None:
     """Without HAD_USE_PRIMARY the returning first entry stays a standby."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    first = lab.settled()
-    before = lab.ran()
+    first = lab.wait_for_leader()
+    before = lab.newest_run()
     first.power_off()
-    lab.moved(before)
-    new = lab.calm()
+    lab.wait_for_run_after(before)
+    new = lab.switch_to_long_lease()
     first.start()
-    assert lab.one() is new
-    lab.never_two()
-    terms_rise(lab.journal)
+    assert lab.wait_for_one_scheduler() is new
+    lab.assert_no_overlap()
+    assert_terms_rise(lab.journal)

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from tests.e2e import lan
-from tests.e2e.administrator import says, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, STARTS, Build, Pool
+from tests.e2e.lab import PATIENCE, START_TIMEOUT, Build, PoolSpec
 from tests.e2e.scheduler import SLOW_STOP
 from tests.waiting import wait_until
 
@@ -26,19 +26,19 @@ def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) ->
     waited for the lease would come later. Exit code 0.
     """
     stop_timeout = ("NEGOTIATOR_STOP_TIMEOUT", 1.5)
-    lab = build(Pool(mode, manner=manner, more=(stop_timeout,)))
+    lab = build(PoolSpec(mode, manner=manner, more=(stop_timeout,)))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     assert leader.end() == 0, leader.tail()
     assert not leader.controllees()
-    assert lab.moved(before).member != leader.name
-    lab.never_none_for(HowLong.STOP.seconds)
-    lab.one()
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.assert_gaps_below(HowLong.STOP.seconds)
+    lab.wait_for_one_scheduler()
     if manner == "slow":
         stopped = next(run for run in lab.journal.runs() if run.pid == before.pid)
         assert stopped.last - before.last > (SLOW_STOP - 0.1) * 1e9, "it was given its time"
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.ci
@@ -47,83 +47,83 @@ def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
     """`handover --to` moves the scheduler there, at once and without overlap, and exits 0 when it
     is done.
     """
-    lab = build(Pool(mode, manner="slow"))
+    lab = build(PoolSpec(mode, manner="slow"))
     lab.start()
-    leader = lab.calm()
-    before, target = lab.ran(), lab.peers(leader)[-1]
+    leader = lab.switch_to_long_lease()
+    before, target = lab.newest_run(), lab.peers(leader)[-1]
     answer = leader.cli("handover", "--to", target.name, "--reason", "maintenance")
     assert answer.returncode == 0, answer.stderr
-    assert lab.moved(before).member == target.name
-    lab.never_none_for(HowLong.STOP.seconds)
-    assert lab.one() is target
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == target.name
+    lab.assert_gaps_below(HowLong.STOP.seconds)
+    assert lab.wait_for_one_scheduler() is target
+    lab.assert_no_overlap()
 
 
 @proves("handed_over")
 def test_handover_asked_of_a_standby(build: Build, mode: str) -> None:
     """The command may be given on any member; it is carried to the leader."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before, target = lab.ran(), lab.peers(leader)[0]
+    leader = lab.switch_to_long_lease()
+    before, target = lab.newest_run(), lab.peers(leader)[0]
     answer = target.cli("handover", "--to", target.name, "--reason", "maintenance")
     assert answer.returncode == 0, answer.stderr
-    assert lab.moved(before).member == target.name
-    assert lab.one() is target
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == target.name
+    assert lab.wait_for_one_scheduler() is target
+    lab.assert_no_overlap()
 
 
 @proves("handed_over")
 def test_a_handover_that_cannot_be_is_refused(build: Build, mode: str) -> None:
     """A handover to a member that is down, or as a dry run, touches nothing."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     alive, down = lab.peers(leader)
     rehearsal = leader.cli("handover", "--to", alive.name, "--dry-run")
     assert rehearsal.returncode == 0, rehearsal.stderr
     down.power_off()
     wait_until(
         lambda: not _member(leader.status(), down.name)["reachable"],
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: f"{down} still reachable",
     )
     refused = leader.cli("handover", "--to", down.name)
     assert refused.returncode == 1
     assert down.name in refused.stdout + refused.stderr
     assert leader.cli("handover", "--to", "10.77.0.99:1").returncode == 1
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
 
 
 @proves("drained_at_once", mode="majority")
 def test_two_drains_at_once_leave_a_scheduler(build: Build) -> None:
     """The scheduler is slow to stop, so the second command comes while the first one runs."""
-    lab = build(Pool("majority", witnesses=1, manner="slow"))
+    lab = build(PoolSpec("majority", witnesses=1, manner="slow"))
     lab.start()
-    lab.calm()
+    lab.switch_to_long_lease()
     heads = lab.hosts[:2]
     with ThreadPoolExecutor(len(heads)) as operators:
         answers = list(operators.map(lambda h: h.cli("drain", h.name, "--reason", "x"), heads))
     assert max(answer.returncode for answer in answers) == 1
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @proves("successor_unable", mode="majority")
 def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> None:
     """With the option that overrides the refusal, the scheduler moves there and comes back once."""
     address = ("HAD_SERVICE_ADDRESS", "10.78.0.100/24")
-    lab = build(Pool("majority", witnesses=1, preset="", more=(address,)))
+    lab = build(PoolSpec("majority", witnesses=1, preset="", more=(address,)))
     able, unable, _ = lab.hosts
     lan.run("ip", "-n", able.namespace, "address", "add", "10.78.0.1/24", "dev", "eth0")
     lab.start()
-    lab.led_by(able)
+    lab.make_leader(able)
     wait_until(lambda: _member(able.status(), unable.name)["unready_because"], PATIENCE, able.tail)
-    before = lab.ran()
+    before = lab.newest_run()
     refused = able.cli("handover", "--force", "--reason", "a trial")
-    assert (refused.returncode, lab.alone().pid) == (1, before.pid)
+    assert (refused.returncode, lab.wait_for_single_run().pid) == (1, before.pid)
     assert "no device is in its subnet" in refused.stderr
     moved = able.cli("handover", "--even-if-not-ready", within=60)
     assert "is not ready yet" in moved.stderr
@@ -132,52 +132,52 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
     def is_back() -> bool:
         return [run.member for run in lab.journal.runs()].count(able.name) == 2
 
-    wait_until(is_back, lab.pool.bound + 30, unable.tail)
-    assert lab.one(still=10) is able
+    wait_until(is_back, lab.spec.settle_timeout + 30, unable.tail)
+    assert lab.wait_for_one_scheduler(still=10) is able
     assert is_back()
     assert unable.log.read_text().count("NEGOTIATOR runs, pid") == 1
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("drained")
 def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
     """Drain moves the scheduler away and keeps it away, even when its new home dies."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    drained = lab.settled()
-    before = lab.ran()
+    drained = lab.wait_for_leader()
+    before = lab.newest_run()
     answer = drained.cli("drain", drained.name, "--reason", "disk swap")
     assert answer.returncode == 0, answer.stderr
-    assert lab.moved(before).member != drained.name
-    second = lab.settled()
+    assert lab.wait_for_run_after(before).member != drained.name
+    second = lab.wait_for_leader()
     wait_until(
         lambda: _member(second.status(), drained.name)["drained"],
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: f"{second} does not know that {drained} is drained",
     )
-    before = lab.ran()
+    before = lab.newest_run()
     second.power_off()
     third = next(host for host in lab.hosts if host not in (drained, second))
-    assert lab.moved(before).member == third.name
-    assert lab.one() is third
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == third.name
+    assert lab.wait_for_one_scheduler() is third
+    lab.assert_no_overlap()
 
 
 @proves("drained", mode="none")
 def test_an_undrained_member_leads_again(build: Build) -> None:
     """Undrained, a member may lead: nobody else being left, it does."""
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
     lab.start()
-    leader = lab.calm(lease=5)
+    leader = lab.switch_to_long_lease(lease=5)
     one, other = lab.peers(leader)
     assert leader.cli("drain", one.name, "--reason", "test").returncode == 0
     assert leader.cli("undrain", one.name, "--reason", "test").returncode == 0
-    before = lab.ran()
+    before = lab.newest_run()
     other.power_off()
     leader.power_off()
-    assert lab.moved(before).member == one.name
-    assert lab.one() is one
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == one.name
+    assert lab.wait_for_one_scheduler() is one
+    lab.assert_no_overlap()
 
 
 @proves("hooks_and_veto", mode="majority")
@@ -185,34 +185,34 @@ def test_a_mistake_in_the_schedulers_configuration_is_repaired(build: Build) -> 
     """It makes one member after the other unfit, and the last one goes on trying: once it is
     repaired, the scheduler runs. One word makes another member fit again.
     """
-    lab = build(Pool())
+    lab = build(PoolSpec())
     mistake = lab.hosts[0].home / "mistake"
     check = ("HAD_PRE_START", f"/usr/bin/test ! -e {mistake}")
     for host in lab.hosts:
         host.configure({**lab.settings(host), check[0]: check[1]})
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     mistake.touch()
     leader.kill(Part.CONTROLLEE)
     wait_until(
         lambda: sum("HAD_PRE_START" in _unfit(host) for host in lab.hosts) == 2,
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: f"not two are unfit: {list(map(_unfit, lab.hosts))}",
     )
     assert f"`hadelect retry {leader.name}`" in _unfit(leader)
     mistake.unlink()
-    assert lab.moved(before, within=60).member != leader.name
+    assert lab.wait_for_run_after(before, within=60).member != leader.name
     answer = leader.cli("retry", "--reason", "corrected")
     assert answer.returncode == 0, answer.stderr
     assert not _unfit(leader)
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("foreign_controllee", mode="majority")
 def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> None:
     """Its member says so, in status and to a monitoring system, until that scheduler has ended."""
-    lab = build(Pool())
+    lab = build(PoolSpec())
     host = lab.hosts[1]
     settings = lab.settings(host)
     script = host.home / "scheduler"
@@ -222,13 +222,15 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     script.chmod(0o755)
     host.configure({**settings, "NEGOTIATOR": script})
     lab.start()
-    lab.calm()
+    lab.switch_to_long_lease()
     leader = lab.hosts[0]
-    lab.led_by(leader)
-    before = lab.ran()
+    lab.make_leader(leader)
+    before = lab.newest_run()
     by_hand = host.service(str(script))
     wait_until(
-        lambda: "did not start it" in _unfit(host) or None, lab.pool.bound, lambda: _unfit(host)
+        lambda: "did not start it" in _unfit(host) or None,
+        lab.spec.settle_timeout,
+        lambda: _unfit(host),
     )
     assert host.metric("hadelect_foreign_controllee") == 1
     refused = leader.cli("handover", "--to", host.name)
@@ -236,39 +238,45 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
     assert f"{host.name} is not fit: scheduler runs on {host.name} with pid" in refused.stderr
     check = leader.cli("check", "pool")
     assert (check.returncode, "hadelect did not start it" in check.stdout) == (1, True)
-    assert lab.ran().pid == before.pid
+    assert lab.newest_run().pid == before.pid
     by_hand.kill()
-    wait_until(lambda: not _unfit(host) or None, lab.pool.bound, lambda: _unfit(host))
+    wait_until(lambda: not _unfit(host) or None, lab.spec.settle_timeout, lambda: _unfit(host))
     assert leader.cli("handover", "--to", host.name).returncode == 0
-    assert lab.moved(before).member == host.name
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == host.name
+    lab.assert_no_overlap()
 
 
 @proves("foreign_controllee", mode="majority")
 def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
     """The witness is the former head node. Somebody types `./scheduler` there."""
-    lab = build(Pool("majority", witnesses=1))
+    lab = build(PoolSpec("majority", witnesses=1))
     first, second, witness = lab.hosts
     script = witness.home / "scheduler"
     script.write_text("#!/bin/sh\nkill -STOP $$\n")
     script.chmod(0o755)
     witness.configure({**lab.settings(witness), "NEGOTIATOR": script})
     lab.start()
-    lab.calm()
-    lab.led_by(first)
+    lab.switch_to_long_lease()
+    lab.make_leader(first)
     by_hand = witness.service("env", "-C", str(witness.home), "./scheduler")
-    wait_until(lambda: witness.metric("hadelect_foreign_controllee") or None, STARTS, witness.tail)
+    wait_until(
+        lambda: witness.metric("hadelect_foreign_controllee") or None, START_TIMEOUT, witness.tail
+    )
     for host in (first, witness):
-        says(host, f"scheduler runs on {witness.name} with pid", "hadelect did not start it")
-        assert "did not start it" in typed(host, "check", "pool", code=1)
-    before = lab.ran()
+        wait_for_status_text(
+            host, f"scheduler runs on {witness.name} with pid", "hadelect did not start it"
+        )
+        assert "did not start it" in run_hadelect(host, "check", "pool", code=1)
+    before = lab.newest_run()
     first.kill(Part.DAEMON)
-    assert lab.moved(before).member == second.name  # This takes the witness's vote.
+    assert lab.wait_for_run_after(before).member == second.name  # This takes the witness's vote.
     by_hand.kill()
     wait_until(
-        lambda: "did not start" not in second.cli("status").stdout or None, STARTS, witness.tail
+        lambda: "did not start" not in second.cli("status").stdout or None,
+        START_TIMEOUT,
+        witness.tail,
     )
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def _unfit(host: Host) -> str:
@@ -280,32 +288,32 @@ def _unfit(host: Host) -> str:
 @proves("standby_upgraded")
 def test_reload_and_upgrade_of_a_standby_move_nobody(build: Build, mode: str) -> None:
     """SIGHUP everywhere and a standby stopped and started leave the scheduler alone."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     for host in lab.hosts:
         host.signal(signal.SIGHUP, Part.SUPERVISOR)
     standby = lab.peers(leader)[0]
     assert standby.end() == 0, standby.tail()
     standby.start()
-    assert lab.one() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_status_and_leader_tell_the_pool(build: Build) -> None:
     """`status` and `leader` say the same from every member."""
-    lab = build(Pool())
+    lab = build(PoolSpec())
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     for host in lab.hosts:
         assert host.cli("leader").stdout.strip() == leader.name
         answer = host.cli("status", "--format", "json")
         assert answer.returncode == 0, answer.stderr
         view = json.loads(answer.stdout)
         assert view["leader"] == leader.name
-        assert view["arbitration"] == lab.pool.mode
+        assert view["arbitration"] == lab.spec.mode
         assert [m["member"] for m in view["members"]] == [h.name for h in lab.hosts]
         mine = _member(view, leader.name)
         assert mine["controllee"]["pid"] == leader.pid(Part.CONTROLLEE), "the host's pid"
@@ -316,21 +324,21 @@ def test_status_and_leader_tell_the_pool(build: Build) -> None:
 
 def test_status_with_two_of_three_down(build: Build) -> None:
     """`status` answers though most are down: exit 2 without a leader, 3 when nobody answers."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    last = lab.peers(lab.settled())[0]
+    last = lab.peers(lab.wait_for_leader())[0]
     for host in lab.peers(last):
         host.power_off()
     wait_until(
         lambda: (view := last.status()) is not None and not view["leader"],
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: "still sees a leader",
     )
     answer = last.cli("status", "--format", "json", within=6 + PATIENCE)
     assert answer.returncode == 2, answer.stderr
     wait_until(
         lambda: not lab.journal.running(),
-        lab.pool.bound,
+        lab.spec.settle_timeout,
         lambda: "a majority is gone, and somebody runs",
     )
     last.power_off()

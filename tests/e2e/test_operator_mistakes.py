@@ -8,14 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import follow, one_line, says, typed
+from tests.e2e.administrator import follow_advice, one_line, run_hadelect, wait_for_status_text
 from tests.e2e.disks import Failure
 from tests.e2e.host import Host, environment
-from tests.e2e.judge import never_two
-from tests.e2e.lab import STARTS, Build, Pool
+from tests.e2e.judge import assert_no_overlap
+from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 from tests.e2e.releases import ROOT, WITHOUT_PROVENANCE, unpacked
-from tests.e2e.share import Share, two_heads
-from tests.e2e.shared_steps import SILENCE, WHY, beside_three, comes_back_with, kept_by
+from tests.e2e.share import Share, start_lock_pool
+from tests.e2e.shared_steps import (
+    SILENCE,
+    WHY,
+    restart_with,
+    start_pool_with_spare_host,
+    wait_for_holder,
+)
 from tests.waiting import wait_until
 
 # -- the mode ------------------------------------------------------------------------------------
@@ -24,64 +30,64 @@ from tests.waiting import wait_until
 @pytest.mark.parametrize("wrong", ["lock", "none"])
 def test_one_file_with_another_mode(build: Build, tmp_path: Path, wrong: str) -> None:
     """That member never leads, even alone; with its file corrected it takes part at once."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.calm(lease=3)
-    before, standby = lab.ran(), lab.peers(leader)[0]
-    comes_back_with(lab, standby, HAD_ARBITRATION=wrong, HAD_LOCK_FILE=tmp_path / "lock")
+    leader = lab.switch_to_long_lease(lease=3)
+    before, standby = lab.newest_run(), lab.peers(leader)[0]
+    restart_with(lab, standby, HAD_ARBITRATION=wrong, HAD_LOCK_FILE=tmp_path / "lock")
     lab.net.cut(standby.number)
-    typed(standby, "lock", "create", "--exported", code=int(wrong != "lock"))
-    says(standby, f"HAD_ARBITRATION = {wrong} is new here")
+    run_hadelect(standby, "lock", "create", "--exported", code=int(wrong != "lock"))
+    wait_for_status_text(standby, f"HAD_ARBITRATION = {wrong} is new here")
     time.sleep(SILENCE + lab.lease)
     lab.net.mend(standby.number)
-    comes_back_with(lab, standby)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    restart_with(lab, standby)
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_one_head_of_a_lock_pool_in_mode_none(build: Build) -> None:
-    lab, _, leader, standby = two_heads(build)
-    before = lab.ran()
-    comes_back_with(lab, standby, HAD_ARBITRATION="none")
-    says(standby, "HAD_ARBITRATION = none is new here")
+    lab, _, leader, standby = start_lock_pool(build)
+    before = lab.newest_run()
+    restart_with(lab, standby, HAD_ARBITRATION="none")
+    wait_for_status_text(standby, "HAD_ARBITRATION = none is new here")
     lab.net.cut(standby.number)
     time.sleep(SILENCE + lab.lease)
-    assert lab.alone().pid == before.pid
-    says(leader, f"{standby.name} is unreachable")
-    lab.never_two()
+    assert lab.wait_for_single_run().pid == before.pid
+    wait_for_status_text(leader, f"{standby.name} is unreachable")
+    lab.assert_no_overlap()
 
 
 def test_half_of_the_files_do_not_change_the_mode(build: Build) -> None:
     """Two of four say none. Nobody leads until the files agree."""
-    lab = build(Pool("majority", hosts=4))
+    lab = build(PoolSpec("majority", hosts=4))
     lab.start()
-    wrong = lab.peers(lab.calm(lease=3))[:2]
+    wrong = lab.peers(lab.switch_to_long_lease(lease=3))[:2]
     for host in wrong:
-        comes_back_with(lab, host, HAD_ARBITRATION="none")
-    says(wrong[0], "HAD_ARBITRATION = none is new here")
+        restart_with(lab, host, HAD_ARBITRATION="none")
+    wait_for_status_text(wrong[0], "HAD_ARBITRATION = none is new here")
     time.sleep(SILENCE + lab.lease)
     assert not lab.controllees()
     for host in wrong:
-        comes_back_with(lab, host)
-    lab.settled()
-    lab.never_two()
+        restart_with(lab, host)
+    lab.wait_for_leader()
+    lab.assert_no_overlap()
 
 
 def test_from_majority_to_lock_and_back(build: Build) -> None:
     """As the manual says: stop all, change all files, start all."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     Share(lab)
     lab.start()
     for mode in ("lock", "majority"):
-        leader = lab.settled()
+        leader = lab.wait_for_leader()
         for host in (*lab.peers(leader), leader):
             host.end()
             with host.config.open("a") as file:
                 file.write(f"HAD_ARBITRATION = {mode}\n")
         lab.start()
-    lab.settled()
-    never_two(lab.journal)
+    lab.wait_for_leader()
+    assert_no_overlap(lab.journal)
 
 
 # -- pause and disable ---------------------------------------------------------------------------
@@ -92,71 +98,73 @@ def start_clone(original: Host, clone: Host) -> None:
     shutil.copy(original.home / "state/election.record", clone.home / "state")
     clone.start("--member", original.name)
     wait_until(
-        lambda: "another HAD with this member's name" in clone.log.read_text(), STARTS, clone.tail
+        lambda: "another HAD with this member's name" in clone.log.read_text(),
+        START_TIMEOUT,
+        clone.tail,
     )
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
 def test_a_clone_of_the_holder(build: Build, hold: str) -> None:
-    lab, members, clone = beside_three(build, "majority", lease=3)
-    typed(members[0], hold, *WHY)
-    before = lab.ran()
+    lab, members, clone = start_pool_with_spare_host(build, "majority", lease=3)
+    run_hadelect(members[0], hold, *WHY)
+    before = lab.newest_run()
     start_clone(members[0], clone)
     time.sleep(SILENCE + lab.lease)
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize("how", ["disable", "disable and cut", "remove"])
 def test_a_clone_does_not_learn_that_it_needs_no_votes(build: Build, how: str) -> None:
     """While it runs, its original begins a `disable`, or becomes the only member."""
-    lab, (original, *others), clone = beside_three(build, "majority", lease=3)
-    before = lab.ran()
+    lab, (original, *others), clone = start_pool_with_spare_host(build, "majority", lease=3)
+    before = lab.newest_run()
     start_clone(original, clone)
     if how == "remove":
         for host in others:
-            typed(original, "member", "remove", host.name)
+            run_hadelect(original, "member", "remove", host.name)
     else:
-        typed(original, "disable", *WHY)
+        run_hadelect(original, "disable", *WHY)
     if how == "disable and cut":
         lab.net.cut(original.number)
     time.sleep(SILENCE + lab.lease)
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_a_disable_that_has_ended_does_not_come_back(build: Build) -> None:
     """Its holder is restored, and its network is late."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    holder = lab.calm(lease=3)
-    typed(holder, "disable", *WHY)
+    holder = lab.switch_to_long_lease(lease=3)
+    run_hadelect(holder, "disable", *WHY)
     record = holder.home / "state/election.record"
     backup = record.read_bytes()
-    typed(holder, "enable")
-    typed(holder, "handover", *WHY)
-    before = lab.ran()
+    run_hadelect(holder, "enable")
+    run_hadelect(holder, "handover", *WHY)
+    before = lab.newest_run()
     holder.power_off()
     record.write_bytes(backup)
     lab.net.cut(holder.number)
     holder.start()
-    wait_until(holder.status, STARTS, holder.tail)
+    wait_until(holder.status, START_TIMEOUT, holder.tail)
     time.sleep(5)
     lab.net.mend(holder.number)
-    assert lab.settled().name == before.member
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.wait_for_leader().name == before.member
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_orders_while_a_member_is_dead(build: Build) -> None:
     """Those that need it are refused, like their dry runs, and move nothing. --lost goes on."""
-    lab = build(Pool("majority", hosts=3))
+    lab = build(PoolSpec("majority", hosts=3))
     lab.start()
-    leader = lab.calm(lease=3)
-    before, (other, dead) = lab.ran(), lab.peers(leader)
+    leader = lab.switch_to_long_lease(lease=3)
+    before, (other, dead) = lab.newest_run(), lab.peers(leader)
     dead.power_off()
-    says(leader, f"{dead.name} is unreachable")
-    says(other, f"{dead.name} is unreachable")
+    wait_for_status_text(leader, f"{dead.name} is unreachable")
+    wait_for_status_text(other, f"{dead.name} is unreachable")
     for words in (
         ("pause", *WHY),
         ("disable", "--on", other.name, *WHY),
@@ -164,93 +172,99 @@ def test_orders_while_a_member_is_dead(build: Build) -> None:
         ("member", "replace", leader.name, "127.0.0.1:1", "--force"),
     ):
         for dry_run in (("--dry-run",), ()):
-            assert "refused" in typed(other, *words, *dry_run, code=1)
+            assert "refused" in run_hadelect(other, *words, *dry_run, code=1)
     disable = ("disable", "--on", other.name, "--lost", dead.name, *WHY)
-    typed(leader, *disable, "--dry-run")
-    assert lab.ran().pid == before.pid
-    typed(leader, *disable)
+    run_hadelect(leader, *disable, "--dry-run")
+    assert lab.newest_run().pid == before.pid
+    run_hadelect(leader, *disable)
     leader.power_off()
     dead.start()
-    kept_by(lab, other)
-    typed(dead, "enable")
-    lab.never_two()
+    wait_for_holder(lab, other)
+    run_hadelect(dead, "enable")
+    lab.assert_no_overlap()
 
 
 def test_ctrl_c_says_what_goes_on(build: Build) -> None:
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     with lab.peers(leader)[0].suspended():
         command = leader.command("pause", *WHY)
         waits = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-        wait_until(lambda: "keeps the scheduler" in leader.log.read_text(), STARTS, leader.tail)
+        wait_until(
+            lambda: "keeps the scheduler" in leader.log.read_text(), START_TIMEOUT, leader.tail
+        )
         waits.send_signal(signal.SIGINT)
-        _, printed = waits.communicate(timeout=STARTS)
+        _, printed = waits.communicate(timeout=START_TIMEOUT)
     assert (waits.returncode, printed.count("\n")) == (130, 1)
     assert "may still carry it out" in printed
 
 
 def test_a_pause_whose_leader_dies_meanwhile_is_not_called_refused(build: Build) -> None:
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     asker, slow = lab.peers(leader)
     with slow.suspended():
         command = asker.command("pause", *WHY)
         waits = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
-        wait_until(lambda: (asker.status() or {}).get("paused"), STARTS, asker.tail)
+        wait_until(lambda: (asker.status() or {}).get("paused"), START_TIMEOUT, asker.tail)
         leader.power_off()
-        _, printed = waits.communicate(timeout=STARTS)
+        _, printed = waits.communicate(timeout=START_TIMEOUT)
     assert "not known" in printed
     assert "refused" not in printed
-    follow(asker, says(asker, "NO LEADER", "resume --lost"), "resume --lost")
-    lab.settled()
-    lab.never_two()
+    follow_advice(asker, wait_for_status_text(asker, "NO LEADER", "resume --lost"), "resume --lost")
+    lab.wait_for_leader()
+    lab.assert_no_overlap()
 
 
 def test_disable_while_the_file_server_is_gone(build: Build) -> None:
-    lab, share, leader, standby = two_heads(build)
+    lab, share, leader, standby = start_lock_pool(build)
     for host in lab.hosts:
         share.unmount(host)
-    advice = says(standby, "NO LEADER", "disable --on")
-    refusal = typed(standby, "disable", "--on", standby.name, "--lost", leader.name, *WHY, code=1)
+    advice = wait_for_status_text(standby, "NO LEADER", "disable --on")
+    refusal = run_hadelect(
+        standby, "disable", "--on", standby.name, "--lost", leader.name, *WHY, code=1
+    )
     assert "--lost is not possible" in refusal
-    follow(standby, advice, "disable")
-    kept_by(lab, lab[0])
-    before = lab.ran()
-    assert "HAD_LOCK_FILE must answer" in typed(standby, "enable", code=1)
+    follow_advice(standby, advice, "disable")
+    wait_for_holder(lab, lab[0])
+    before = lab.newest_run()
+    assert "HAD_LOCK_FILE must answer" in run_hadelect(standby, "enable", code=1)
     for host in lab.hosts:
         share.mount(host)
-    wait_until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
-    lab.settled()
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    wait_until(lambda: not standby.cli("enable").returncode, START_TIMEOUT, lab.failure_report)
+    lab.wait_for_leader()
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_a_new_file_server_during_a_disable(build: Build) -> None:
     """The holder makes the new lock, and its scheduler runs on."""
-    lab, share, leader, standby = two_heads(build)
-    typed(leader, "disable", *WHY)
-    before = lab.ran()
+    lab, share, leader, standby = start_lock_pool(build)
+    run_hadelect(leader, "disable", *WHY)
+    before = lab.newest_run()
     shutil.rmtree(share.lock.rename(share.path / "gone"))
-    wait_until(lambda: standby.cli("enable", "--dry-run").returncode, STARTS, lab.story)
-    assert "leads" in typed(standby, "lock", "create", "--exported", code=1)
-    follow(leader, one_line(typed(standby, "enable", code=1)), "lock create")
-    wait_until(lambda: not standby.cli("enable").returncode, STARTS, lab.story)
-    assert lab.settled() is leader
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    wait_until(
+        lambda: standby.cli("enable", "--dry-run").returncode, START_TIMEOUT, lab.failure_report
+    )
+    assert "leads" in run_hadelect(standby, "lock", "create", "--exported", code=1)
+    follow_advice(leader, one_line(run_hadelect(standby, "enable", code=1)), "lock create")
+    wait_until(lambda: not standby.cli("enable").returncode, START_TIMEOUT, lab.failure_report)
+    assert lab.wait_for_leader() is leader
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> None:
-    lab, share, leader, _ = two_heads(build, STATE_FILE="{home}/shared/jobs")
+    lab, share, leader, _ = start_lock_pool(build, STATE_FILE="{home}/shared/jobs")
     (share.path / "jobs").touch()
     for host in lab.hosts:
         share.unmount(host)
-    says(leader, "NO LEADER", "disable --on")
+    wait_for_status_text(leader, "NO LEADER", "disable --on")
     wait_until(
         lambda: "jobs is not there" in leader.cli("disable", "--on", leader.name, *WHY).stderr,
-        STARTS,
+        START_TIMEOUT,
         leader.tail,
     )
     assert not lab.controllees()
@@ -262,24 +276,26 @@ def test_a_held_pool_of_the_last_release_is_upgraded(
     build: Build, tmp_path: Path, mode: str, hold: str
 ) -> None:
     """The scheduler never runs elsewhere, and no dry run is taken for the command itself."""
-    lab, old = build(Pool(mode)), unpacked(WITHOUT_PROVENANCE, tmp_path / "released")
+    lab, old = build(PoolSpec(mode)), unpacked(WITHOUT_PROVENANCE, tmp_path / "released")
     Share(lab)
     for host in lab.hosts:
         host.environment["PYTHONPATH"] = str(old)
     lab.start()
-    holder = lab.calm(lease=5)
-    typed(holder, hold, *WHY)
-    since = lab.ran().pid
+    holder = lab.switch_to_long_lease(lease=5)
+    run_hadelect(holder, hold, *WHY)
+    since = lab.newest_run().pid
     for host in (*lab.peers(holder), holder):
-        assert "upgrade it first" in typed(lab.peers(holder)[0], "resume", "--dry-run", code=1)
-        assert lab.ran().pid == since
+        assert "upgrade it first" in run_hadelect(
+            lab.peers(holder)[0], "resume", "--dry-run", code=1
+        )
+        assert lab.newest_run().pid == since
         host.end()
         host.environment["PYTHONPATH"] = str(ROOT)
         host.start()
-        kept_by(lab, holder)
-    typed(holder, "resume")
-    assert lab.settled() is holder
-    lab.never_two()
+        wait_for_holder(lab, holder)
+    run_hadelect(holder, "resume")
+    assert lab.wait_for_leader() is holder
+    lab.assert_no_overlap()
 
 
 # -- a way out -----------------------------------------------------------------------------------
@@ -287,59 +303,69 @@ def test_a_held_pool_of_the_last_release_is_upgraded(
 
 def test_status_says_why_had_has_refused_to_start(build: Build) -> None:
     """The survivor of `member force` reboots with its old file."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    survivor = lab.settled()
+    survivor = lab.wait_for_leader()
     for host in lab.peers(survivor):
         host.power_off()
-    follow(survivor, says(survivor, "NO LEADER", "member force"), "member force")
-    wait_until(survivor.controllees, STARTS, survivor.tail)
+    follow_advice(
+        survivor, wait_for_status_text(survivor, "NO LEADER", "member force"), "member force"
+    )
+    wait_until(survivor.controllees, START_TIMEOUT, survivor.tail)
     survivor.power_off()
     survivor.new_boot()
     survivor.start()
-    says(survivor, "refused to start", f"HAD_LIST = {survivor.name}", "systemctl start")
+    wait_for_status_text(
+        survivor, "refused to start", f"HAD_LIST = {survivor.name}", "systemctl start"
+    )
 
 
 def test_a_head_that_was_removed_goes_on_alone(build: Build) -> None:
-    lab, _, leader, standby = two_heads(build)
-    typed(leader, "member", "remove", standby.name)
+    lab, _, leader, standby = start_lock_pool(build)
+    run_hadelect(leader, "member", "remove", standby.name)
     leader.power_off()
-    follow(standby, says(standby, "NO LEADER", "member force"), "member force")
-    wait_until(standby.controllees, STARTS, standby.tail)
-    lab.never_two()
+    follow_advice(
+        standby, wait_for_status_text(standby, "NO LEADER", "member force"), "member force"
+    )
+    wait_until(standby.controllees, START_TIMEOUT, standby.tail)
+    lab.assert_no_overlap()
 
 
 def test_a_holder_that_cannot_write(build: Build) -> None:
     """`enable` and `status` name its disk; the others go on once it is switched off."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     disk, holder = lab.disk(), lab[0]
     holder.configure({**lab.settings(holder), "HAD_STATE_DIR": disk.state})
     lab.start()
-    lab.calm(lease=3)
-    lab.led_by(holder)
-    typed(holder, "disable", *WHY)
+    lab.switch_to_long_lease(lease=3)
+    lab.make_leader(holder)
+    run_hadelect(holder, "disable", *WHY)
     disk.fail(Failure.READ_ONLY)
-    assert "Read-only file system" in typed(holder, "enable", code=1)
-    says(lab[1], f"{holder.name} is not fit", "Read-only file system")
+    assert "Read-only file system" in run_hadelect(holder, "enable", code=1)
+    wait_for_status_text(lab[1], f"{holder.name} is not fit", "Read-only file system")
     holder.power_off()
-    follow(lab[1], says(lab[1], "NO LEADER", "enable --lost"), "enable --lost")
-    lab.settled()
-    lab.never_two()
+    follow_advice(
+        lab[1], wait_for_status_text(lab[1], "NO LEADER", "enable --lost"), "enable --lost"
+    )
+    lab.wait_for_leader()
+    lab.assert_no_overlap()
 
 
 def test_the_token_rises_after_member_force(build: Build) -> None:
     """The survivor has missed three leaderships."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.calm(lease=3)
+    leader = lab.switch_to_long_lease(lease=3)
     other, survivor = lab.peers(leader)
     survivor.end()
     for host in (other, leader, other):
-        typed(host, "handover", "--to", host.name, *WHY)
+        run_hadelect(host, "handover", "--to", host.name, *WHY)
     leader.power_off()
     other.power_off()
-    before = lab.ran()
+    before = lab.newest_run()
     survivor.start()
-    follow(survivor, says(survivor, "NO LEADER", "member force"), "member force")
-    assert lab.moved(before, lab.pool.bound).term > before.term
-    lab.never_two()
+    follow_advice(
+        survivor, wait_for_status_text(survivor, "NO LEADER", "member force"), "member force"
+    )
+    assert lab.wait_for_run_after(before, lab.spec.settle_timeout).term > before.term
+    lab.assert_no_overlap()

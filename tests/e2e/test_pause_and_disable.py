@@ -4,11 +4,11 @@ import time
 
 import pytest
 
-from tests.e2e.administrator import typed
+from tests.e2e.administrator import run_hadelect
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
-from tests.e2e.lab import Build, Pool
-from tests.e2e.shared_steps import kept_by, running
+from tests.e2e.lab import Build, PoolSpec
+from tests.e2e.shared_steps import members_with_scheduler, wait_for_holder
 from tests.waiting import wait_until
 
 
@@ -16,105 +16,111 @@ from tests.waiting import wait_until
 @pytest.mark.both_modes
 def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
     """It is killed and stays away, an operator starts it, its HAD restarts, the pause ends."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     other = lab.peers(leader)[0]
-    typed(other, "pause", "--reason", "a new slurm.conf")
-    assert "a new slurm.conf" in typed(other, "status", code=1)
+    run_hadelect(other, "pause", "--reason", "a new slurm.conf")
+    assert "a new slurm.conf" in run_hadelect(other, "status", code=1)
     assert leader.metric("hadelect_paused") == 1
-    before = lab.ran()
+    before = lab.newest_run()
     leader.kill(Part.CONTROLLEE)
     time.sleep(2 * lab.lease)
-    assert lab.ran().pid == before.pid, "it was started again"
-    typed(other, "restart", "--reason", "it shall read the file")
-    assert lab.moved(before).member == leader.name
-    assert "first run `hadelect resume`" in typed(other, "handover", code=1)
+    assert lab.newest_run().pid == before.pid, "it was started again"
+    run_hadelect(other, "restart", "--reason", "it shall read the file")
+    assert lab.wait_for_run_after(before).member == leader.name
+    assert "first run `hadelect resume`" in run_hadelect(other, "handover", code=1)
     leader.end()
     leader.start()
-    kept_by(lab, leader)
-    typed(other, "resume")
-    assert lab.settled() is leader
+    wait_for_holder(lab, leader)
+    run_hadelect(other, "resume")
+    assert lab.wait_for_leader() is leader
     assert leader.metric("hadelect_paused") == 0
-    before = lab.ran()
+    before = lab.newest_run()
     leader.power_off()
-    assert lab.moved(before).member != leader.name
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.assert_no_overlap()
 
 
 @proves("paused", mode="majority")
 def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> None:
     """The scheduler runs on, alone; nobody else starts one until its machine is dead."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.settled()
+    leader = lab.wait_for_leader()
     other = lab.peers(leader)[0]
-    typed(leader, "pause", "--reason", "a new switch")
-    before = lab.ran()
+    run_hadelect(leader, "pause", "--reason", "a new switch")
+    before = lab.newest_run()
     lab.net.cut(leader.number)
     time.sleep(2 * lab.lease)
-    assert "is gone for ever" in typed(other, "resume", code=1)
+    assert "is gone for ever" in run_hadelect(other, "resume", code=1)
     assert [run.pid for run in lab.journal.running()] == [before.pid]
     lab.net.mend(leader.number)
-    kept_by(lab, leader)
+    wait_for_holder(lab, leader)
     leader.power_off()
 
     def given_up() -> bool:
         return other.cli("resume", "--lost", leader.name).returncode == 0
 
-    wait_until(given_up, 60, lab.story)
-    survivor = lab.moved(before)
+    wait_until(given_up, 60, lab.failure_report)
+    survivor = lab.wait_for_run_after(before)
     leader.start()
-    assert lab.settled().name == survivor.member
-    lab.never_two()
+    assert lab.wait_for_leader().name == survivor.member
+    lab.assert_no_overlap()
 
 
 @proves("disabled", mode="majority")
 def test_without_high_availability_one_member_runs_it(build: Build) -> None:
     """On the member that was named, after a reboot, too, while all others are off."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    chosen = lab.peers(lab.settled())[-1]
-    typed(chosen, "disable", "--on", chosen.name, "--reason", "a quiet weekend")
-    kept_by(lab, chosen)
+    chosen = lab.peers(lab.wait_for_leader())[-1]
+    run_hadelect(chosen, "disable", "--on", chosen.name, "--reason", "a quiet weekend")
+    wait_for_holder(lab, chosen)
     for host in lab.peers(chosen):
         host.power_off()
-    before = lab.ran()
+    before = lab.newest_run()
     chosen.power_off()
     chosen.start()
-    assert lab.moved(before).member == chosen.name
+    assert lab.wait_for_run_after(before).member == chosen.name
     for host in lab.peers(chosen):
         host.start()
-    kept_by(lab, chosen)
-    typed(chosen, "enable")
-    assert lab.settled() is chosen
-    lab.never_two()
+    wait_for_holder(lab, chosen)
+    run_hadelect(chosen, "enable")
+    assert lab.wait_for_leader() is chosen
+    lab.assert_no_overlap()
 
 
 @proves("paused", mode="majority")
 def test_a_pause_ends_by_itself(build: Build) -> None:
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.settled()
-    typed(leader, "pause", "--for", "2s", "--reason", "a short one")
-    wait_until(lambda: (leader.status() or {"paused": 1})["paused"] is None, 30, lab.story)
-    assert lab.settled() is leader
-    lab.never_none_for(HowLong.STOP.seconds)
-    lab.never_two()
+    leader = lab.wait_for_leader()
+    run_hadelect(leader, "pause", "--for", "2s", "--reason", "a short one")
+    wait_until(lambda: (leader.status() or {"paused": 1})["paused"] is None, 30, lab.failure_report)
+    assert lab.wait_for_leader() is leader
+    lab.assert_gaps_below(HowLong.STOP.seconds)
+    lab.assert_no_overlap()
 
 
 @proves("pause_runs_out", mode="majority")
 def test_a_pause_runs_out_though_its_holder_is_cut_off(build: Build) -> None:
     """The holder's scheduler ends, the next one starts, and no operator is needed."""
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
-    typed(leader, "pause", "--for", "10s", "--reason", "a new switch")
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
+    run_hadelect(leader, "pause", "--for", "10s", "--reason", "a new switch")
     lab.net.cut(leader.number)
-    wait_until(lambda: set(running(lab)) - {leader.name}, HowLong.PAUSE.within(lab.pool), lab.story)
-    successor = lab.moved(before)
+    wait_until(
+        lambda: set(members_with_scheduler(lab)) - {leader.name},
+        HowLong.PAUSE.within(lab.spec),
+        lab.failure_report,
+    )
+    successor = lab.wait_for_run_after(before)
     lab.net.mend(leader.number)
-    assert lab.settled().name == successor.member
-    wait_until(lambda: leader.metric("hadelect_paused") == 0, lab.pool.bound, lab.story)
-    lab.never_two()
+    assert lab.wait_for_leader().name == successor.member
+    wait_until(
+        lambda: leader.metric("hadelect_paused") == 0, lab.spec.settle_timeout, lab.failure_report
+    )
+    lab.assert_no_overlap()

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import Build, Lab, Pool
-from tests.e2e.probe import PROBE, check_of
+from tests.e2e.lab import Build, Lab, PoolSpec
+from tests.e2e.probe import PROBE, probe_status
 from tests.waiting import wait_until
 
 HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP", "HAD_ON_LEADER_CHANGE")
@@ -33,7 +33,7 @@ def with_hooks(lab: Lab) -> Path:
     return told
 
 
-def hooks_told(told: Path, *names: str) -> list[list[str]]:
+def hook_calls(told: Path, *names: str) -> list[list[str]]:
     lines = [line.split() for line in told.read_text().splitlines()]
     return [line for line in lines if line[0] in names]
 
@@ -45,7 +45,7 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
     """
     probe = tmp_path / "probe.py"
     probe.write_text(PROBE)
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     more = {
         "NEGOTIATOR_CHECK": f"{sys.executable} -I -S {probe} {lab.journal.path}",
         "NEGOTIATOR_CHECK_INTERVAL": 0.3,
@@ -55,30 +55,36 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
     for host in lab.hosts:
         host.configure({**lab.settings(host), **more})
     lab.start()
-    leader = lab.calm()
+    leader = lab.switch_to_long_lease()
     unable = lab.peers(leader)[0]
     gone = script(unable.home / "probe", "#!/bin/false\n")
     missing = {"NEGOTIATOR_CHECK": gone, "NEGOTIATOR_START_GRACE": 0}
     unable.configure({**lab.settings(unable), **more, **missing})
     assert unable.cli("reload").returncode == 0
-    before = lab.ran()
+    before = lab.newest_run()
     leader.signal(signal.SIGSTOP, Part.CONTROLLEE)
-    again = lab.moved(before)
+    again = lab.wait_for_run_after(before)
     assert (again.member, again.term) == (before.member, before.term)
-    assert lab.one() is leader
+    assert lab.wait_for_one_scheduler() is leader
     assert "NEGOTIATOR hangs: 2 probes in a row failed" in leader.tail(400)
     assert leader.metric("hadelect_controllee_restarts_total", cause="check") == 1
     assert leader.metric("hadelect_controllee_check_failures_total") >= 2
-    wait_until(lambda: check_of(leader)["state"] == "passing", lab.pool.bound, leader.tail)
+    wait_until(
+        lambda: probe_status(leader)["state"] == "passing", lab.spec.settle_timeout, leader.tail
+    )
     gone.unlink()  # It was there at the reload, else that would have been refused.
     assert leader.cli("handover", "--to", unable.name, "--wait", "20").returncode == 0
-    assert lab.settled() is unable
-    moved = lab.ran()
-    wait_until(lambda: "gave no result" in check_of(unable)["because"], lab.pool.bound, unable.tail)
+    assert lab.wait_for_leader() is unable
+    moved = lab.newest_run()
+    wait_until(
+        lambda: "gave no result" in probe_status(unable)["because"],
+        lab.spec.settle_timeout,
+        unable.tail,
+    )
     time.sleep(2)  # Several probes.
-    assert lab.alone().pid == moved.pid
-    assert check_of(unable)["failures"] == 0
-    lab.never_two()
+    assert lab.wait_for_single_run().pid == moved.pid
+    assert probe_status(unable)["failures"] == 0
+    lab.assert_no_overlap()
 
 
 @proves("failing_controllee")
@@ -86,7 +92,7 @@ def test_negotiator_churn(build: Build, mode: str) -> None:
     """F1: a primary whose scheduler always fails is unfit after its restarts; another one leads and
     is left alone, and status says why.
     """
-    lab = build(Pool(mode, more=(("HAD_USE_PRIMARY", "true"), ("HAD_RESTART_LIMIT", 2))))
+    lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"), ("HAD_RESTART_LIMIT", 2))))
     first, *others = lab.hosts
     why = "NEGOTIATOR ended 2 times within HAD_RESTART_WINDOW"
     broken = {"NEGOTIATOR_ARGS": "-I -S -E -c 'raise SystemExit(\"no such cluster\")'"}
@@ -99,15 +105,15 @@ def test_negotiator_churn(build: Build, mode: str) -> None:
             return False
         return any(why in m["unfit_because"] for m in view["members"] if m["member"] == first.name)
 
-    wait_until(unfit, 2 * lab.pool.bound, lambda: f"{others[0].status()}")
-    assert lab.calm(*others, lease=5) in others
-    run = lab.alone()
+    wait_until(unfit, 2 * lab.spec.settle_timeout, lambda: f"{others[0].status()}")
+    assert lab.switch_to_long_lease(*others, lease=5) in others
+    run = lab.wait_for_single_run()
     time.sleep(3 * lab.lease)
-    assert lab.alone().pid == run.pid, "the good scheduler was stopped"
+    assert lab.wait_for_single_run().pid == run.pid, "the good scheduler was stopped"
     said = others[0].cli("status").stdout
     assert why in said
     assert "stderr: no such cluster; once that is repaired" in said
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("hooks_and_veto")
@@ -115,58 +121,58 @@ def test_hooks_of_a_handover(build: Build, mode: str) -> None:
     """The old leader's HAD_POST_STOP is over before the new leader's HAD_PRE_START begins; a veto
     moves on to the next member.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     told = with_hooks(lab)
     lab.start()
     old, new, last = lab.hosts
 
     def begun_on(host: Host) -> bool:
-        return [line[-1] for line in hooks_told(told, "HAD_POST_START")][-1:] == [host.name]
+        return [line[-1] for line in hook_calls(told, "HAD_POST_START")][-1:] == [host.name]
 
-    lab.calm()
-    lab.led_by(old)
-    wait_until(lambda: begun_on(old), lab.pool.bound, told.read_text)
-    begun = len(hooks_told(told, *HOOKS[:4]))
+    lab.switch_to_long_lease()
+    lab.make_leader(old)
+    wait_until(lambda: begun_on(old), lab.spec.settle_timeout, told.read_text)
+    begun = len(hook_calls(told, *HOOKS[:4]))
     assert old.cli("handover", "--to", new.name, "--wait", "20").returncode == 0
-    lab.settled()
-    wait_until(lambda: begun_on(new), lab.pool.bound, told.read_text)
-    assert [(line[0], line[-1]) for line in hooks_told(told, *HOOKS[:4])[begun:]] == [
+    lab.wait_for_leader()
+    wait_until(lambda: begun_on(new), lab.spec.settle_timeout, told.read_text)
+    assert [(line[0], line[-1]) for line in hook_calls(told, *HOOKS[:4])[begun:]] == [
         ("HAD_PRE_STOP", old.name),
         ("HAD_POST_STOP", old.name),
         ("HAD_PRE_START", new.name),
         ("HAD_POST_START", new.name),
     ]
-    planned = {line[-1]: line[1] for line in hooks_told(told, "HAD_PRE_START")}
+    planned = {line[-1]: line[1] for line in hook_calls(told, "HAD_PRE_START")}
     assert planned[new.name] == "1", "handed over"
-    before = lab.ran()
+    before = lab.newest_run()
     for host in (old, new):  # The new daemon of the one that is killed may stand again.
         (host.home / "veto").touch()
     new.kill(Part.DAEMON)
-    assert lab.moved(before).member == last.name
-    planned = {line[-1]: line[1] for line in hooks_told(told, "HAD_PRE_START")}
+    assert lab.wait_for_run_after(before).member == last.name
+    planned = {line[-1]: line[1] for line in hook_calls(told, "HAD_PRE_START")}
     assert planned[old.name] == planned[last.name] == "0", "killed, then vetoed"
     assert old.metric("hadelect_hook_failures_total", hook="pre_start") == 1
-    changes = hooks_told(told, "HAD_ON_LEADER_CHANGE")
+    changes = hook_calls(told, "HAD_ON_LEADER_CHANGE")
     assert {line[-1] for line in changes} == {host.name for host in lab.hosts}
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("hook_hangs")
 def test_a_hook_that_hangs_at_pre_stop(build: Build, mode: str) -> None:
     """A clean stop waits for it, no longer than HAD_HOOK_TIMEOUT; the next one starts at once."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     for host in lab.hosts:
         hook = script(host.home / "hook", "#!/bin/sh\ntrap '' TERM\nexec sleep 60\n")
         host.configure({**lab.settings(host), "HAD_PRE_STOP": hook, "HAD_HOOK_TIMEOUT": 1.5})
     lab.start()
-    leader = lab.calm()
-    before = lab.ran()
+    leader = lab.switch_to_long_lease()
+    before = lab.newest_run()
     began = time.monotonic()
     assert leader.end() == 0
     assert time.monotonic() - began > 1.4
-    assert lab.moved(before).member != leader.name
-    lab.never_none_for(HowLong.STOP.seconds)
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member != leader.name
+    lab.assert_gaps_below(HowLong.STOP.seconds)
+    lab.assert_no_overlap()
 
 
 @proves("fence_refuses", mode="none")
@@ -174,7 +180,7 @@ def test_fence_command(build: Build) -> None:
     """Mode none: as long as HAD_FENCE_COMMAND refuses nobody takes over from a silent leader; once
     it permits somebody does.
     """
-    lab = build(Pool("none"))
+    lab = build(PoolSpec("none"))
 
     def fenced(host: Host) -> Path:
         return host.home / "fenced"
@@ -183,15 +189,19 @@ def test_fence_command(build: Build) -> None:
         fence = script(host.home / "fence", f"#!/bin/sh\ntest -e {fenced(host)}\n")
         host.configure({**lab.settings(host), "HAD_FENCE_COMMAND": fence})
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     leader.power_off()
     refused = "HAD_FENCE_COMMAND failed"
     others = lab.peers(leader)
-    wait_until(lambda: any(refused in host.tail(400) for host in others), lab.pool.bound, lab.story)
-    time.sleep(2 * lab.pool.lease)
-    assert lab.ran().pid == before.pid
+    wait_until(
+        lambda: any(refused in host.tail(400) for host in others),
+        lab.spec.settle_timeout,
+        lab.failure_report,
+    )
+    time.sleep(2 * lab.spec.lease)
+    assert lab.newest_run().pid == before.pid
     for host in others:
         fenced(host).touch()
-    assert lab.moved(before, 30).member != leader.name
-    lab.never_two()
+    assert lab.wait_for_run_after(before, 30).member != leader.name
+    lab.assert_no_overlap()

@@ -13,10 +13,10 @@ import pytest
 
 from tests.e2e import slurm
 from tests.e2e.host import Host
-from tests.e2e.lab import CALM, STORY, Build, Lab, Pool
+from tests.e2e.lab import FAILURE_REPORT, LONG_LEASE, Build, Lab, PoolSpec
 from tests.e2e.prometheus_server import RULES, Prometheus, program, prometheus
 from tests.e2e.replicas import Replicas
-from tests.e2e.split_reports import moves, note_of
+from tests.e2e.split_reports import moves, split_brain_note
 from tests.waiting import wait_until
 
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
@@ -39,7 +39,7 @@ def test_the_rules_are_right_and_proved() -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-def every_panel_has_data(seen: Prometheus) -> None:
+def wait_for_data_in_every_panel(seen: Prometheus) -> None:
     """The queries of the dashboard, as Grafana would send them."""
     panels = json.loads(DASHBOARD.read_text())["panels"]
     for panel in panels:
@@ -49,10 +49,10 @@ def every_panel_has_data(seen: Prometheus) -> None:
                 asked = asked.replace("== 0", "== 1")  # None is cut.
             if panel["title"] == "Faults":
                 asked += " or vector(0)"  # There need be none.
-            becomes(lambda asked=asked: seen.ask("query", query=asked)["result"], f"said {asked}")
+            wait_for(lambda asked=asked: seen.ask("query", query=asked)["result"], f"said {asked}")
 
 
-def becomes(holds: Callable[[], object], words: str, within: float = 30.0) -> None:
+def wait_for(holds: Callable[[], object], words: str, within: float = 30.0) -> None:
     wait_until(lambda: holds() or None, within, lambda: f"never {words}")
 
 
@@ -60,24 +60,26 @@ def test_three_members_are_scraped_and_a_standby_alone_raises_the_alarm(
     build: Build, tmp_path: Path
 ) -> None:
     """All three answer; two machines die, and what the third says is enough."""
-    lab = build(Pool("majority", preset="fast"))
+    lab = build(PoolSpec("majority", preset="fast"))
     program("prometheus")
     lab.start()
-    leader = lab.calm(lease=5)
+    leader = lab.switch_to_long_lease(lease=5)
     last = lab.peers(leader)[0]
     with prometheus(tmp_path / "all", last, lab.hosts) as seen:
-        becomes(lambda: seen.value("sum(up)") == 3, "were three scraped")
-        becomes(lambda: seen.value("sum(hadelect_is_leader)") == 1, "did one lead")
-        becomes(lambda: seen.value("max(hadelect_redundancy)") == 1, "was there redundancy")
+        wait_for(lambda: seen.value("sum(up)") == 3, "were three scraped")
+        wait_for(lambda: seen.value("sum(hadelect_is_leader)") == 1, "did one lead")
+        wait_for(lambda: seen.value("max(hadelect_redundancy)") == 1, "was there redundancy")
         assert "HadelectNoLeader" not in seen.firing()
-        every_panel_has_data(seen)
+        wait_for_data_in_every_panel(seen)
     with prometheus(tmp_path / "one", last, [last]) as seen:
-        becomes(lambda: seen.value("max(hadelect_peer_controllee_up)") == 1, "did it run elsewhere")
-        becomes(lambda: not seen.firing(), "was it calm")  # At its start Prometheus is blind.
+        wait_for(
+            lambda: seen.value("max(hadelect_peer_controllee_up)") == 1, "did it run elsewhere"
+        )
+        wait_for(lambda: not seen.firing(), "was it calm")  # At its start Prometheus is blind.
         for host in lab.peers(last):
             host.power_off()
         wanted = {"HadelectNoLeader", "HadelectPeerDown", "HadelectRedundancyLost"}
-        becomes(lambda: wanted <= seen.firing(), f"did {wanted} fire")
+        wait_for(lambda: wanted <= seen.firing(), f"did {wanted} fire")
 
 
 SPLIT_SECONDS = 20
@@ -94,16 +96,16 @@ FIRED = {
 def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
     """Four pools at once, with the rules as they are shipped."""
     program("prometheus")
-    more = (("HAD_LEASE_DURATION", CALM),)
-    witnessed = Pool("majority", witnesses=1, servers=1, preset="", more=more)
+    more = (("HAD_LEASE_DURATION", LONG_LEASE),)
+    witnessed = PoolSpec("majority", witnesses=1, servers=1, preset="", more=more)
     labs = {name: build(witnessed) for name in ("drain", "standby", "outage")}
-    labs["split"] = build(Pool("none", hosts=2, servers=1, preset="", more=more))
+    labs["split"] = build(PoolSpec("none", hosts=2, servers=1, preset="", more=more))
     for host in labs["outage"].hosts:
         host.environment["HADELECT_POOL_NAME"] = "queue"
     for lab in labs.values():
         lab.start()
     for lab in labs.values():
-        lab.led_by(lab[0])
+        lab.make_leader(lab[0])
     with ExitStack() as stack:
         seen = {
             name: stack.enter_context(
@@ -112,21 +114,21 @@ def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
             for name, lab in labs.items()
         }
         for one in seen.values():
-            becomes(lambda one=one: one.value("min(hadelect_redundancy)") == 1, "was it scraped")
+            wait_for(lambda one=one: one.value("min(hadelect_redundancy)") == 1, "was it scraped")
 
         drained = labs["drain"][0]
         assert drained.cli("drain", drained.name, within=ALERT_SECONDS).returncode == 0
-        labs["drain"].settled()
+        labs["drain"].wait_for_leader()
         for host in (drained, labs["standby"][1], *labs["outage"].hosts[:2]):
             host.power_off()
         split_twice(labs["split"], seen["split"])
 
         for name, wanted in FIRED.items():
             has_fired = lambda name=name, wanted=wanted: wanted <= seen[name].fired()  # noqa: E731
-            becomes(has_fired, f"did {wanted} fire", ALERT_SECONDS)
+            wait_for(has_fired, f"did {wanted} fire", ALERT_SECONDS)
         drained.new_boot()
         drained.start()
-        becomes(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "was it back")
+        wait_for(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "was it back")
         assert {name: one.fired() for name, one in seen.items()} == FIRED
         assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1  # Pending.
         assert seen["outage"].description("HadelectUsersNotServed") == (
@@ -134,7 +136,11 @@ def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
             " See `hadelect --pool-name queue help too_few_members`."
         )
     for name in ("drain", "standby", "outage"):
-        assert [note_of(host) for host in labs[name].hosts if host.up and note_of(host)] == []
+        assert [
+            split_brain_note(host)
+            for host in labs[name].hosts
+            if host.up and split_brain_note(host)
+        ] == []
 
 
 @pytest.mark.timeout(900)
@@ -142,11 +148,13 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
     """Prometheus goes on scraping both daemons of all four machines."""
     program("prometheus")
     lab = build(
-        Pool("majority", hosts=4, servers=1, preset="", more=(("HAD_LEASE_DURATION", CALM),))
+        PoolSpec(
+            "majority", hosts=4, servers=1, preset="", more=(("HAD_LEASE_DURATION", LONG_LEASE),)
+        )
     )
     replicas = Replicas(lab, REPLICATION_HTTP_ADDRESS=":9461")
     replicas.start_all()
-    retired = replicas.current()
+    retired = replicas.wait_for_current_copies()
     *staying, dead = lab.peers(retired)
     with prometheus(
         tmp_path / "prometheus", lab.servers[0], lab.hosts, hurried=False, ports=(9460, 9461)
@@ -162,32 +170,32 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
             about = (f'{{{ours}, {label}=~"{host.address}:.*"}}' for label in labels)
             return seen.labels("__name__", " or ".join(about))
 
-        def is_forgotten(host: Host) -> None:
+        def wait_until_forgotten(host: Host) -> None:
             wait_until(lambda: not series_of(host), ALERT_SECONDS, lambda: str(series_of(host)))
 
-        becomes(lambda: seen.value("sum(up)") == 8, "were all scraped")
+        wait_for(lambda: seen.value("sum(up)") == 8, "were all scraped")
         assert series_of(retired)
         remove(retired)
-        is_forgotten(retired)
+        wait_until_forgotten(retired)
 
-        lab.settled(*staying, dead)
+        lab.wait_for_leader(*staying, dead)
         dead.power_off()
-        becomes(lambda: seen.firing() >= LOST, f"did {LOST} fire", ALERT_SECONDS)
+        wait_for(lambda: seen.firing() >= LOST, f"did {LOST} fire", ALERT_SECONDS)
         remove(dead)
-        is_forgotten(dead)
+        wait_until_forgotten(dead)
         dead.new_boot()
         replicas.start_all(dead)
-        becomes(lambda: seen.value("sum(up)") == 8, "was the dead machine back")
-        is_forgotten(dead)
+        wait_for(lambda: seen.value("sum(up)") == 8, "was the dead machine back")
+        wait_until_forgotten(dead)
         assert seen.fired() - {"HadelectDegraded"} == LOST
         degraded = 'last_over_time(ALERTS{alertname="HadelectDegraded", alertstate="firing"}[1h])'
         assert seen.labels("name", degraded) <= {"needs_both_members"}
 
         # Without a leader, the last member dials the removed ones again, as guests.
-        lab.settled(*staying).power_off()
+        lab.wait_for_leader(*staying).power_off()
         dead.power_off()
         wanted = FIRED["outage"] - LOST
-        becomes(lambda: wanted <= seen.firing(), f"did {wanted} fire", ALERT_SECONDS)
+        wait_for(lambda: wanted <= seen.firing(), f"did {wanted} fire", ALERT_SECONDS)
         assert series_of(retired) == series_of(dead) == set()
 
 
@@ -197,10 +205,10 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
     if reason := slurm.unavailable():
         pytest.skip(reason)
     with (
-        closing(slurm.Pool(tmp_path)) as pool,
+        closing(slurm.SlurmLab(tmp_path)) as pool,
         prometheus(tmp_path / "prometheus", pool.node, pool.heads, hurried=False) as seen,
     ):
-        request.node.stash[STORY] = pool.story
+        request.node.stash[FAILURE_REPORT] = pool.failure_report
         for head in pool.heads:
             shutil.copy(slurm.DEPLOY / "hadelect.conf", head.config)
         pool.boot()
@@ -208,15 +216,15 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
         def losses() -> set[str]:
             return seen.labels("lost_at", 'ALERTS{alertname="HadelectJobsLost"}')
 
-        def healthy_leader() -> slurm.Head:
+        def healthy_leader() -> slurm.SlurmHeadNode:
             status = partial(pool.heads[0].cli, "status", within=ALERT_SECONDS)
             wait_until(lambda: status().returncode == 0, ALERT_SECONDS, lambda: status().stdout)
-            return pool.leader()
+            return pool.wait_for_leader()
 
         def move() -> None:
             old = healthy_leader()
             pool.submit(1, "--hold", "--wrap=true")
-            pool.led_by(next(head for head in pool.heads if head is not old))
+            pool.make_leader(next(head for head in pool.heads if head is not old))
             time.sleep(10)  # For three scrapes.
 
         def lose_a_job() -> set[str]:
@@ -224,8 +232,8 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
             old.replication.kill()
             (job,) = pool.submit(1, "--hold", "--wrap=true")
             pool.cut(old)
-            becomes(lambda: losses() - before, "did a new alert fire", ALERT_SECONDS)
-            pool.leader()
+            wait_for(lambda: losses() - before, "did a new alert fire", ALERT_SECONDS)
+            pool.wait_for_leader()
             assert job not in pool.jobs()
             pool.net.mend(old.number)
             old.new_boot()
@@ -246,24 +254,27 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
 def split_twice(lab: Lab, seen: Prometheus) -> None:
     """The first split ends by itself. In the second, the administrator stops one side."""
     first, second = lab.hosts
-    part(lab)
+    split_pool(lab)
     time.sleep(SPLIT_SECONDS)
     lab.net.join(first.number, second.number)
-    assert lab.settled() is first
-    becomes(lambda: note_of(first) and note_of(second), "did both have the note")
-    becomes(lambda: "HadelectSplitBrain" in seen.firing(), "did the alert fire")
-    assert f"{first.name} and {second.name} both ran a scheduler for " in note_of(first)
+    assert lab.wait_for_leader() is first
+    wait_for(lambda: split_brain_note(first) and split_brain_note(second), "did both have the note")
+    wait_for(lambda: "HadelectSplitBrain" in seen.firing(), "did the alert fire")
+    assert f"{first.name} and {second.name} both ran a scheduler for " in split_brain_note(first)
     begin, end = moves(first)[-2:]
     assert (begin["to"], begin["split"]["members"]) == (second.name, [first.name, second.name])
     assert begin["split"]["seconds"] >= SPLIT_SECONDS
     assert (end["from"], end["to"], end["gap_seconds"]) == (second.name, first.name, 0)
 
-    old = note_of(first)
-    part(lab)
+    old = split_brain_note(first)
+    split_pool(lab)
     assert second.end() == 0
     lab.net.join(first.number, second.number)
     second.start()
-    becomes(lambda: note_of(first) != old and note_of(second), "did both have a new note")
+    wait_for(
+        lambda: split_brain_note(first) != old and split_brain_note(second),
+        "did both have a new note",
+    )
     # The first scheduler has started before the lines that are read here.
     since = moves(first, "--since", end["time"][:19])
     assert [(move["to"], move["split"] is not None) for move in since][-2:] == [
@@ -272,6 +283,6 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
     ]
 
 
-def part(lab: Lab) -> None:
+def split_pool(lab: Lab) -> None:
     lab.net.part(lab[0].number, lab[1].number)
-    becomes(lambda: len(lab.journal.running()) == 2, "did a second scheduler start")
+    wait_for(lambda: len(lab.journal.running()) == 2, "did a second scheduler start")

@@ -16,8 +16,8 @@ import pytest
 
 from tests.e2e.administrator import one_line
 from tests.e2e.host import Host
-from tests.e2e.judge import never_two
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.judge import assert_no_overlap
+from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.random_faults import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
 from tests.e2e.share import Share
 from tests.waiting import wait_until
@@ -56,7 +56,7 @@ class Operator:
         )
 
     def command(self) -> None:
-        leader = self.lab.host(self.lab.ran().member)
+        leader = self.lab.host(self.lab.newest_run().member)
         host = leader if self.dice.random() < 0.6 else self.dice.choice(self.lab.hosts)
         self.codes[self.types(host, self.idea(host)).returncode] += 1
 
@@ -72,7 +72,7 @@ class Operator:
             return
         right = host.config.read_text()
         mode = self.dice.choice(
-            [m for m in ("none", "majority", "lock") if m != self.lab.pool.mode]
+            [m for m in ("none", "majority", "lock") if m != self.lab.spec.mode]
         )
         day.note(f"{host} is restarted in mode {mode}")
         try:
@@ -104,21 +104,32 @@ class Operator:
 @pytest.mark.timeout(LENGTH + 600)
 @pytest.mark.parametrize("mode", ["majority", "lock"])
 @pytest.mark.release
-def test_a_tired_operator(build: Callable[[Pool], Lab], mode: str) -> None:
+def test_a_tired_operator(build: Callable[[PoolSpec], Lab], mode: str) -> None:
     """Never two; and after each round a scheduler comes back, at most by what `status` names."""
-    lab = build(Pool(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
-    he = Operator(day, Share(lab))
-    faults = (kill_part, power_off, cut, he.command_with_one_off, he.wrong_mode, he.bad_mount)
+    operator = Operator(day, Share(lab))
+    faults = (
+        kill_part,
+        power_off,
+        cut,
+        operator.command_with_one_off,
+        operator.wrong_mode,
+        operator.bad_mount,
+    )
     lab.start()
-    lab.settled()
-    evening = time.monotonic() + LENGTH
+    lab.wait_for_leader()
+    end = time.monotonic() + LENGTH
     with contextlib.ExitStack() as at_the_end:
-        at_the_end.callback(lambda: print("\n".join(day.told), f"\nexit codes: {dict(he.codes)}"))
-        while time.monotonic() < evening:
-            he.command()
-            he.command()
+        at_the_end.callback(
+            lambda: print("\n".join(day.told), f"\nexit codes: {dict(operator.codes)}")
+        )
+        while time.monotonic() < end:
+            operator.command()
+            operator.command()
             one_fault(day, faults)
-            wait_until(he.follows_status, lab.pool.bound + 2 * 15, lab.story)
-    never_two(lab.journal)
-    assert he.codes[0]
+            wait_until(
+                operator.follows_status, lab.spec.settle_timeout + 2 * 15, lab.failure_report
+            )
+    assert_no_overlap(lab.journal)
+    assert operator.codes[0]

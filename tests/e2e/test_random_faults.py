@@ -15,8 +15,8 @@ import pytest
 
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.judge import never_two
-from tests.e2e.lab import Build, Pool
+from tests.e2e.judge import assert_no_overlap
+from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.random_faults import (
     LENGTH,
     SEED,
@@ -81,13 +81,13 @@ def change_members(day: Day, host: Host) -> None:
     one = day.dice.choice(day.lab.hosts)
     words = ["member", day.dice.choice(["add", "remove"]), one.name]
     words += ["--force"] if words[1] == "add" and day.dice.random() < 0.3 else []
-    in_trouble(day, host, words)
+    run_during_a_fault(day, host, words)
 
 
-def in_trouble(day: Day, host: Host, words: list[str]) -> None:
+def run_during_a_fault(day: Day, host: Host, words: list[str]) -> None:
     """An operator types this, and the machine fails before the answer."""
     day.note(f"{host}: hadelect {' '.join(words)}")
-    asked = threading.Thread(target=typed, args=(host, *words))
+    asked = threading.Thread(target=try_command, args=(host, *words))
     asked.start()
     time.sleep(day.some_leases(0.5))
     with contextlib.suppress(AssertionError, ProcessLookupError):
@@ -95,7 +95,7 @@ def in_trouble(day: Day, host: Host, words: list[str]) -> None:
     asked.join()
 
 
-def typed(host: Host, *words: str) -> None:
+def try_command(host: Host, *words: str) -> None:
     """Its answer does not matter: the member that was asked may have died."""
     with contextlib.suppress(subprocess.TimeoutExpired):
         host.cli(*words, within=60)
@@ -106,18 +106,18 @@ def typed(host: Host, *words: str) -> None:
 def test_a_bad_day(build: Build, mode: str) -> None:
     """Whatever goes wrong, one thing at a time, there are never two; and one in the end."""
     # Schedulers are killed more often than any restart limit would bear.
-    lab = build(Pool(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     processes: tuple[Fault, ...] = (kill_part, freeze_part, power_off, stop)
     links: tuple[Fault, ...] = (cut, one_way)
     lab.start()
-    lab.settled()
-    evening = time.monotonic() + LENGTH
-    while time.monotonic() < evening:
+    lab.wait_for_leader()
+    end = time.monotonic() + LENGTH
+    while time.monotonic() < end:
         one_fault(day, processes if mode == "none" else (*processes, *links))
     print("\n".join(day.told))
-    lab.one()
-    lab.never_two()
+    lab.wait_for_one_scheduler()
+    lab.assert_no_overlap()
 
 
 @pytest.mark.timeout(LENGTH + 300)
@@ -127,28 +127,30 @@ def test_a_bad_day_for_members(build: Build) -> None:
     """The list changes while members die, freeze and are cut off: never two; and in the end all can
     be members again.
     """
-    lab = build(Pool(hosts=4, more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec(hosts=4, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     lab.start()
-    lab.settled()
-    evening = time.monotonic() + LENGTH
-    while time.monotonic() < evening:
-        wait_until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
+    lab.wait_for_leader()
+    end = time.monotonic() + LENGTH
+    while time.monotonic() < end:
+        wait_until(
+            lab.journal.running, lab.spec.settle_timeout + 2 * 15, lambda: "nobody runs a scheduler"
+        )
         one_fault(day, (change_members, change_members, kill_part, power_off, cut))
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
 
     def all_are_members() -> bool:
         """Whoever is missing is added, by the leader."""
-        leader = lab.host(lab.ran().member)
+        leader = lab.host(lab.newest_run().member)
         agreed = (leader.status() or {}).get("agreed") or {"now": {"members": ()}}
         missing = {host.name for host in lab.hosts} - set(agreed["now"]["members"])
         for name in missing:
-            typed(leader, "member", "add", name)
+            try_command(leader, "member", "add", name)
         return not missing
 
-    wait_until(all_are_members, 120, lab.story)
-    lab.settled(within=lab.pool.bound + 2 * 15)
-    lab.never_two()
+    wait_until(all_are_members, 120, lab.failure_report)
+    lab.wait_for_leader(within=lab.spec.settle_timeout + 2 * 15)
+    lab.assert_no_overlap()
 
 
 @pytest.mark.timeout(LENGTH + 240)
@@ -158,19 +160,23 @@ def test_a_bad_day_for_disks(build: Build) -> None:
     """Disks are lost or restored from backups and leases change, while schedulers run behind cut
     links: there are never two, and one in the end.
     """
-    lab = build(Pool(more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     faults = (forget_while_cut, forget_while_cut, lose_disk, restore_backup, new_lease, kill_part)
     lab.start()
-    lab.settled()
-    evening = time.monotonic() + LENGTH
-    while time.monotonic() < evening:
+    lab.wait_for_leader()
+    end = time.monotonic() + LENGTH
+    while time.monotonic() < end:
         # Each fault finds a scheduler that runs; it may take two of the longest leases to have one.
-        wait_until(lab.journal.running, lab.pool.bound + 2 * 15, lambda: "nobody runs a scheduler")
+        wait_until(
+            lab.journal.running, lab.spec.settle_timeout + 2 * 15, lambda: "nobody runs a scheduler"
+        )
         one_fault(day, faults)
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
-    lab.settled(within=lab.pool.bound + 2 * 15)
-    never_two(lab.journal)  # Terms may fall: all who knew the last one may have lost their disks.
+    lab.wait_for_leader(within=lab.spec.settle_timeout + 2 * 15)
+    assert_no_overlap(
+        lab.journal
+    )  # Terms may fall: all who knew the last one may have lost their disks.
 
 
 def change_hold(day: Day, host: Host) -> None:
@@ -185,7 +191,7 @@ def change_hold(day: Day, host: Host) -> None:
             ["resume"],
         ]
     )
-    in_trouble(day, host, words)
+    run_during_a_fault(day, host, words)
 
 
 @pytest.mark.timeout(LENGTH + 300)
@@ -195,12 +201,12 @@ def test_a_bad_day_for_a_held_pool(build: Build) -> None:
     """Whoever keeps the scheduler is killed, frozen and cut off: never two; and when the pool is
     held no more, one leads as ever.
     """
-    lab = build(Pool(more=(("HAD_RESTART_LIMIT", 1000),)))
+    lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     lab.start()
-    lab.settled()
-    evening = time.monotonic() + LENGTH
-    while time.monotonic() < evening:
+    lab.wait_for_leader()
+    end = time.monotonic() + LENGTH
+    while time.monotonic() < end:
         one_fault(day, (change_hold, change_hold, kill_part, freeze_part, power_off, cut))
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
 
@@ -208,9 +214,9 @@ def test_a_bad_day_for_a_held_pool(build: Build) -> None:
         """The one that keeps the scheduler may have to hear a majority first."""
         views = [host.status() or {} for host in lab.hosts]
         if any(view.get("paused") for view in views):
-            typed(lab.hosts[0], "resume")
+            try_command(lab.hosts[0], "resume")
         return all(view.get("leader") and not view["paused"] for view in views)
 
-    wait_until(is_free, 120, lab.story)
-    lab.settled(within=lab.pool.bound + 2 * 15)
-    lab.never_two()
+    wait_until(is_free, 120, lab.failure_report)
+    lab.wait_for_leader(within=lab.spec.settle_timeout + 2 * 15)
+    lab.assert_no_overlap()

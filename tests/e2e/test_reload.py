@@ -15,19 +15,19 @@ from tests.e2e import replicas
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, Part
-from tests.e2e.lab import Build, Lab, Pool
+from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.processes import ROOT
 from tests.waiting import wait_until
 
 STORM = 100
 
 
-def facts(lab: Lab, leader: Host) -> tuple[Any, ...]:
+def leader_and_pids(lab: Lab, leader: Host) -> tuple[Any, ...]:
     """Who leads in which term, with which processes: what no reload changes."""
     status = leader.status()
     assert status is not None
     pids = tuple(leader.pid(part) for part in Part)
-    return status["leader"], status["term"], pids, lab.ran().pid
+    return status["leader"], status["term"], pids, lab.newest_run().pid
 
 
 def rewrite(lab: Lab, host: Host, **settings: object) -> None:
@@ -51,10 +51,10 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     """The same file, other timings, one more node, a syntax error, another arbitration: same pids,
     same term; what is refused keeps the old configuration and raises the metric.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = facts(lab, leader)
+    leader = lab.switch_to_long_lease()
+    before = leader_and_pids(lab, leader)
     failed = "hadelect_config_reload_failed"
 
     assert reload(leader) == (0, {"ok": True, "variables": [], "problems": [], "warnings": []})
@@ -92,28 +92,32 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     rewrite(lab, leader)
     assert reload(leader)[0] == 0
     assert leader.metric(failed) == 0
-    assert lab.one() is leader
-    assert facts(lab, leader) == before
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert leader_and_pids(lab, leader) == before
+    lab.assert_no_overlap()
 
 
 def test_a_restart_takes_what_was_reloaded(build: Build, mode: str) -> None:
     """The scheduler's new environment holds from its next start on, and `restart` is one: on the
     same leader, in the same term, as often as one likes.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before, term = lab.ran(), (leader.status() or {})["term"]
+    leader = lab.switch_to_long_lease()
+    before, term = lab.newest_run(), (leader.status() or {})["term"]
     rewrite(lab, leader, NEGOTIATOR_ENVIRONMENT="COLOUR=green")
     code, answer = reload(leader)
     assert (code, outcomes(answer)) == (0, {"NEGOTIATOR_ENVIRONMENT": "needs a restart"})
-    assert lab.ran().pid == before.pid
+    assert lab.newest_run().pid == before.pid
     for _ in range(4):  # The restart limit is 3.
         last = leader.pid(Part.CONTROLLEE)
         done = lab.peers(leader)[0].cli("restart", "--reason", "it is to be green")
         assert done.returncode == 0, done.stderr
-        wait_until(lambda p=last: leader.pid(Part.CONTROLLEE) not in (None, p), lab.pool.bound, str)  # type: ignore[misc]
+        wait_until(
+            lambda p=last: leader.pid(Part.CONTROLLEE) not in (None, p),
+            lab.spec.settle_timeout,
+            str,
+        )  # type: ignore[misc]
         environment = Path(f"/proc/{leader.pid(Part.CONTROLLEE)}/environ").read_bytes()
         assert b"COLOUR=green" in environment.split(b"\0")
     status = leader.status()
@@ -121,42 +125,42 @@ def test_a_restart_takes_what_was_reloaded(build: Build, mode: str) -> None:
     assert (status["leader"], status["term"]) == (leader.name, term)
     assert not any("restart" in words for words in status["warnings"])
     assert "it is to be green" in leader.cli("history").stdout
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 @proves("reloaded")
 def test_a_storm_of_signals(build: Build, mode: str) -> None:
     """A hundred SIGHUPs at the supervisor, with the file changing meanwhile: nothing moves."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = facts(lab, leader)
+    leader = lab.switch_to_long_lease()
+    before = leader_and_pids(lab, leader)
     for turn in range(STORM):
         for host in lab.hosts:
             if turn % 10 == 0:
                 rewrite(lab, host, HAD_LEASE_DURATION=9 + turn % 3)
             host.signal(signal.SIGHUP, Part.SUPERVISOR)
     assert reload(leader)[0] == 0
-    assert lab.one(still=3.0) is leader
-    assert facts(lab, leader) == before
-    lab.never_two()
+    assert lab.wait_for_one_scheduler(still=3.0) is leader
+    assert leader_and_pids(lab, leader) == before
+    lab.assert_no_overlap()
 
 
 @proves("reloaded_midway")
 def test_a_reload_in_the_middle_of_a_failover_and_a_handover(build: Build, mode: str) -> None:
     """Every member reloads other timings while the leader's place is taken: one scheduler."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.settled()
-    before = lab.ran()
+    leader = lab.wait_for_leader()
+    before = lab.newest_run()
     leader.kill(Part.DAEMON)
     for host in lab.peers(leader):
         rewrite(lab, host, HAD_LEASE_DURATION=2)
         host.signal(signal.SIGHUP, Part.SUPERVISOR)
-    lab.moved(before)
-    lab.one()
-    leader = lab.calm()
-    before, target = lab.ran(), lab.peers(leader)[0]
+    lab.wait_for_run_after(before)
+    lab.wait_for_one_scheduler()
+    leader = lab.switch_to_long_lease()
+    before, target = lab.newest_run(), lab.peers(leader)[0]
     move = subprocess.Popen(
         leader.command("handover", "--to", target.name), stdout=subprocess.DEVNULL
     )
@@ -164,9 +168,9 @@ def test_a_reload_in_the_middle_of_a_failover_and_a_handover(build: Build, mode:
         rewrite(lab, host, HAD_LEASE_DURATION=9)
         host.signal(signal.SIGHUP, Part.SUPERVISOR)
     assert move.wait(30) == 0
-    assert lab.moved(before).member == target.name
-    assert lab.one() is target
-    lab.never_two()
+    assert lab.wait_for_run_after(before).member == target.name
+    assert lab.wait_for_one_scheduler() is target
+    lab.assert_no_overlap()
 
 
 @proves("reloaded_commands")
@@ -174,10 +178,10 @@ def test_hooks_and_a_probe_come_live(build: Build, mode: str) -> None:
     """A probe is run for the scheduler that runs already, a hook at the next stop; nothing moves
     before that, not by a probe that always fails either: it has the start grace.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     lab.start()
-    leader = lab.calm()
-    before = facts(lab, leader)
+    leader = lab.switch_to_long_lease()
+    before = leader_and_pids(lab, leader)
     probed, told = leader.home / "probed", leader.home / "told"
     for name, text in (("probe", f"touch {probed}; exit 1"), ("hook", f"touch {told}")):
         path = leader.home / name
@@ -187,14 +191,14 @@ def test_hooks_and_a_probe_come_live(build: Build, mode: str) -> None:
     rewrite(lab, leader, **new, HAD_PRE_STOP=leader.home / "hook")
     code, answer = reload(leader)
     assert (code, outcomes(answer)) == (0, dict.fromkeys([*new, "HAD_PRE_STOP"], "applied"))
-    wait_until(probed.exists, lab.pool.bound, leader.tail)
-    assert lab.one() is leader
-    assert facts(lab, leader) == before
+    wait_until(probed.exists, lab.spec.settle_timeout, leader.tail)
+    assert lab.wait_for_one_scheduler() is leader
+    assert leader_and_pids(lab, leader) == before
     assert not told.exists()
     assert leader.cli("handover", "--wait", "20").returncode == 0
     assert told.exists()
-    assert lab.one() is not leader
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is not leader
+    lab.assert_no_overlap()
 
 
 @proves("reloaded_disk")
@@ -203,24 +207,24 @@ def test_a_reload_with_the_state_directory_full_or_gone(
     build: Build, failure: Failure, mode: str
 ) -> None:
     """It is answered in the log, and nothing moves."""
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
     disks = {host: lab.disk() for host in lab.hosts}
     states = {host: {"HAD_STATE_DIR": disk.state} for host, disk in disks.items()}
     for host in lab.hosts:
         rewrite(lab, host, **states[host])
     lab.start()
-    leader = lab.calm(lease=5)
-    before = facts(lab, leader)
+    leader = lab.switch_to_long_lease(lease=5)
+    before = leader_and_pids(lab, leader)
     disks[leader].fail(failure)
     rewrite(lab, leader, **states[leader], NEGOTIATOR_STOP_TIMEOUT=3)
     leader.signal(signal.SIGHUP, Part.SUPERVISOR)
-    wait_until(lambda: ": reload" in leader.log.read_text(), lab.pool.bound, leader.tail)
+    wait_until(lambda: ": reload" in leader.log.read_text(), lab.spec.settle_timeout, leader.tail)
     time.sleep(2 * lab.lease)
-    assert lab.alone().pid == before[-1]
+    assert lab.wait_for_single_run().pid == before[-1]
     disks[leader].repair()
-    assert lab.one() is leader
-    assert facts(lab, leader) == before
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert leader_and_pids(lab, leader) == before
+    lab.assert_no_overlap()
 
 
 # --- certificates ---
@@ -231,7 +235,7 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
     """A new certificate is used from the next connection on, an expired one is refused; the
     scheduler does not notice, and no stream is lost.
     """
-    lab = build(Pool(mode))
+    lab = build(PoolSpec(mode))
 
     def renew(host: Host, days: int) -> dict[str, object]:
         """In place; what the configuration says of it."""
@@ -241,8 +245,8 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
     for host in lab.hosts:
         rewrite(lab, host, **renew(host, 2))
     lab.start()
-    leader = lab.calm()
-    before = facts(lab, leader)
+    leader = lab.switch_to_long_lease()
+    before = leader_and_pids(lab, leader)
     ends = "hadelect_certificate_expiry_timestamp_seconds"
     first = leader.metric(ends)
 
@@ -254,17 +258,17 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
     standby = lab.peers(leader)[0]
     assert standby.end() == 0
     standby.start()
-    assert lab.settled() is leader
+    assert lab.wait_for_leader() is leader
 
     renew(leader, -1)
     code, answer = reload(leader)
     assert (code, leader.metric("hadelect_config_reload_failed")) == (1, 1)
     assert "expired" in answer["problems"][0]
     assert leader.metric(ends) > first
-    assert lab.one() is leader
-    assert facts(lab, leader) == before
-    wait_until(lambda: "expired" in leader.log.read_text(), lab.pool.bound, leader.tail)
-    lab.never_two()
+    assert lab.wait_for_one_scheduler() is leader
+    assert leader_and_pids(lab, leader) == before
+    wait_until(lambda: "expired" in leader.log.read_text(), lab.spec.settle_timeout, leader.tail)
+    lab.assert_no_overlap()
 
 
 @proves("certificates_renewed", mode="majority")
@@ -278,8 +282,8 @@ def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_
         tls = certify(tmp_path, f"IP:{host.address}")
         files = {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
         rewrite(lab, host, **pool.settings(host), **files)
-    leader = pool.running()
-    before = facts(lab, leader)
+    leader = pool.start_and_wait()
+    before = leader_and_pids(lab, leader)
 
     client = certify(tmp_path, "DNS:client.example")
     crowd = [sys.executable, "-m", "tests.e2e.crowd", f"{leader.address}:{port}", "3000"]
@@ -292,5 +296,5 @@ def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_
         assert (callers.returncode, callers.stdout.read()) == (0, "")
 
     assert leader.replication.poll() is None
-    assert facts(lab, leader) == before
-    lab.never_two()
+    assert leader_and_pids(lab, leader) == before
+    lab.assert_no_overlap()

@@ -6,10 +6,10 @@ from functools import partial
 
 import pytest
 
-from tests.e2e.administrator import typed
+from tests.e2e.administrator import run_hadelect
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import PATIENCE, STARTS
+from tests.e2e.lab import PATIENCE, START_TIMEOUT
 from tests.e2e.replicas import PORT, Replicas, Replicated
 from tests.waiting import wait_until
 
@@ -26,51 +26,51 @@ def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
     """
     pool = replicated(mode, REPLICATION_KEEP=1000)  # A slow run makes hundreds of versions.
     pool.start_all()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
     for target in (pool.lab.peers(leader)[1], leader):
-        pool.grown()
+        pool.wait_for_more_jobs()
         answer = leader.cli("handover", "--to", target.name, "--reason", "maintenance")
         assert answer.returncode == 0, answer.stderr
-        leader = pool.current()
+        leader = pool.wait_for_current_copies()
         assert leader is target
-        pool.lost_nothing()
-    pool.grown()
-    before = pool.lab.ran()
+        pool.assert_lost_nothing()
+    pool.wait_for_more_jobs()
+    before = pool.lab.newest_run()
     assert leader.end() == 0, leader.tail()
-    pool.lab.moved(before)
-    pool.current(*pool.lab.peers(leader))
-    pool.lost_nothing()
+    pool.lab.wait_for_run_after(before)
+    pool.wait_for_current_copies(*pool.lab.peers(leader))
+    pool.assert_lost_nothing()
     assert not pool.saved(*pool.lab.peers(leader))
-    goes_back(pool, *pool.lab.peers(leader))
-    pool.lab.never_two()
+    assert_old_version_can_be_restored(pool, *pool.lab.peers(leader))
+    pool.lab.assert_no_overlap()
 
 
-def goes_back(pool: Replicas, *members: Host) -> None:
+def assert_old_version_can_be_restored(pool: Replicas, *members: Host) -> None:
     """An operator wants what was there before the last jobs; while a scheduler runs he is told how
     to get it, and when none does he gets it, on a standby, too.
     """
-    leader = pool.current(*members)
-    with pool.quiet(*members) as (version, jobs):
+    leader = pool.wait_for_current_copies(*members)
+    with pool.scheduler_frozen(*members) as (version, jobs):
         pass
-    pool.grown()
+    pool.wait_for_more_jobs()
     wanted = ("state", "restore", version, "--reason", "jobs were deleted by mistake")
     refused = leader.cli(*wanted)
     assert refused.returncode == 1
     assert "add --yes" in refused.stderr
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     standby = next(host for host in members if host is not leader)
     for host in (standby, leader):
         assert host.end() == 0
     assert leader.cli("state", "show", version).returncode == 0
-    assert "brings those files back" in typed(standby, *wanted)
+    assert "brings those files back" in run_hadelect(standby, *wanted)
     pool.lab.start(*members)
-    pool.lab.moved(before, pool.lab.pool.bound)
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
     # The scheduler may have been frozen between a job and its number in `last`.
-    assert pool.found() in {jobs, jobs + 1}, "not what the version held"
+    assert pool.jobs_at_start() in {jobs, jobs + 1}, "not what the version held"
     why = "jobs were deleted by mistake"
     wait_until(lambda: why in standby.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
-    pool.current(*members)
+    pool.wait_for_current_copies(*members)
     assert [copy.concern for copy in pool.saved(*members)] == ["kept", "kept"]
 
 
@@ -81,16 +81,16 @@ def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
-    before, known = pool.lab.ran(), pool.grown(ENOUGH)
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs(ENOUGH)
     pool.power_off(leader)
-    pool.lab.moved(before)
-    pool.lost_at_most(LAG, known)
+    pool.lab.wait_for_run_after(before)
+    pool.assert_lost_at_most(LAG, known)
     pool.start_all(leader)
-    pool.current()
-    pool.everywhere(pool.ledger.taken())
-    pool.lab.never_two()
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.ledger.last_job())
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_split")
@@ -101,37 +101,37 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    old = pool.current()
-    before, known = pool.lab.ran(), pool.grown(ENOUGH)
+    pool.lab.switch_to_long_lease(lease=5)
+    old = pool.wait_for_current_copies()
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs(ENOUGH)
     old.net.cut(old.number)
-    pool.lab.moved(before)
-    pool.lost_at_most(LAG, known)
-    pool.grown()
+    pool.lab.wait_for_run_after(before)
+    pool.assert_lost_at_most(LAG, known)
+    pool.wait_for_more_jobs()
     if mode == "majority":  # With as many jobs, both sides have the same files: nothing to save.
-        pool.grown(max(pool.jobs(old) - pool.ledger.taken(), 0) + 20)
+        pool.wait_for_more_jobs(max(pool.jobs(old) - pool.ledger.last_job(), 0) + 20)
     old.net.mend(old.number)
-    leader = pool.current()
+    leader = pool.wait_for_current_copies()
     assert mode == "none" or leader is not old
-    pool.everywhere(pool.ledger.taken())
+    pool.wait_for_job_everywhere(pool.ledger.last_job())
     kept = [copy for copy in pool.saved(*pool.lab.peers(leader)) if (copy.files / "jobs").exists()]
     assert kept, f"no jobs were saved: {pool.saved()}"
     copy = kept[0]
     host, jobs = copy.host, len((copy.files / "jobs").read_text().split())
     for name in ("hadelect_replica_conflicts_total", "hadelect_replica_asides"):
         wait_until(partial(host.metric, name), PATIENCE, lambda: "it is not counted")
-    assert copy.name in typed(host, "history")
+    assert copy.name in run_hadelect(host, "history")
     if mode == "none":
-        before = pool.lab.ran()
+        before = pool.lab.newest_run()
         pool.stop_hads()
-        typed(host, "state", "restore", copy.name, "--reason", "these jobs matter more")
+        run_hadelect(host, "state", "restore", copy.name, "--reason", "these jobs matter more")
         pool.lab.start()
-        pool.lab.moved(before, pool.lab.pool.bound)
-        assert pool.found() == jobs
-    typed(host, "state", "forget", copy.name, "--reason", "looked at")
+        pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+        assert pool.jobs_at_start() == jobs
+    run_hadelect(host, "state", "forget", copy.name, "--reason", "looked at")
     assert copy not in pool.saved(host)
     if mode == "majority":
-        pool.lab.never_two()
+        pool.lab.assert_no_overlap()
 
 
 @proves("replication_daemon_killed")
@@ -141,9 +141,9 @@ def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm()
-    leader = pool.current()
-    before, standby = pool.lab.ran(), pool.lab.peers(leader)[0]
+    pool.lab.switch_to_long_lease()
+    leader = pool.wait_for_current_copies()
+    before, standby = pool.lab.newest_run(), pool.lab.peers(leader)[0]
     pool.kill(leader)
     wait_until(
         lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it does not answer"
@@ -153,52 +153,57 @@ def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
     assert check.returncode == 1
     assert f"the replication daemon {leader.address}:{PORT} does not answer here" in check.stdout
     pool.start(leader)
-    assert pool.current() is leader
+    assert pool.wait_for_current_copies() is leader
     with pool.frozen(leader):
         wait_until(lambda: pool.problem(leader), PATIENCE + 3, lambda: "nobody says that it hangs")
     pool.kill(standby)
     pool.start(standby)
     standby.kill(Part.DAEMON)
-    assert pool.current() is leader
-    assert pool.lab.ran().pid == before.pid, "the scheduler was touched"
-    pool.grown()
+    assert pool.wait_for_current_copies() is leader
+    assert pool.lab.newest_run().pid == before.pid, "the scheduler was touched"
+    pool.wait_for_more_jobs()
     answer = leader.cli("handover", "--to", standby.name, "--reason", "it all works")
     assert answer.returncode == 0, answer.stderr
-    pool.current()
-    pool.lost_nothing()
-    pool.lab.never_two()
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.lab.assert_no_overlap()
 
 
 @proves("replication_daemon_killed", mode="majority")
 def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Replicated) -> None:
     pool = replicated("majority")
-    leader = pool.running()
+    leader = pool.start_and_wait()
     pool.kill(leader)
     wait_until(lambda: pool.problem(leader), PATIENCE + 3, leader.tail)
-    pool.grown()
-    before = pool.lab.ran()
+    pool.wait_for_more_jobs()
+    before = pool.lab.newest_run()
     leader.kill(Part.CONTROLLEE)
-    assert pool.lab.moved(before).member == leader.name
-    pool.lost_nothing()
+    assert pool.lab.wait_for_run_after(before).member == leader.name
+    pool.assert_lost_nothing()
 
 
 @proves("replication_daemon_killed")
 @pytest.mark.parametrize("ends", ["its HAD is killed", "a power cut"])
 def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends) -> None:
     pool = replicated(mode)
-    leader = pool.running(scripts=10)
+    leader = pool.start_and_wait(scripts=10)
     winner = pool.lab.peers(leader)[0]
-    before, known = pool.lab.ran(), pool.grown()
-    pool.everywhere(known)
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     with pool.frozen(winner):
-        wait_until(lambda: not pool.copies(winner)[winner.name]["ready"], STARTS, winner.tail)
+        wait_until(
+            lambda: not pool.copies(winner)[winner.name]["ready"], START_TIMEOUT, winner.tail
+        )
         if ends == "a power cut":
             pool.power_cut(leader)
         else:
             leader.kill(Part.DAEMON)
-        assert pool.lab.moved(before, pool.lab.pool.bound + STARTS).member != winner.name
-    pool.lost_at_most(2, known)
-    pool.lab.never_two()
+        assert (
+            pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout + START_TIMEOUT).member
+            != winner.name
+        )
+    pool.assert_lost_at_most(2, known)
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_cold_start")
@@ -206,8 +211,8 @@ def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends)
 def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated, mode: str) -> None:
     """Two members have lost all, and the one that has the state comes up late."""
     pool = replicated(mode)
-    has_state = pool.running(scripts=10)
-    others, before = pool.lab.peers(has_state), pool.lab.ran()
+    has_state = pool.start_and_wait(scripts=10)
+    others, before = pool.lab.peers(has_state), pool.lab.newest_run()
     pool.stop_all()
     began, may_end = has_state.home / "began", has_state.home / "may_end"
     hook = has_state.home / "hook"
@@ -224,11 +229,11 @@ def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated,
     def all_know() -> bool:
         return all(copy and copy["known"] for copy in pool.copies(others[0]).values())
 
-    wait_until(all_know, pool.lab.pool.bound, others[0].tail)
+    wait_until(all_know, pool.lab.spec.settle_timeout, others[0].tail)
     may_end.touch()
-    pool.lab.moved(before, pool.lab.pool.bound)
-    pool.lost_nothing()
-    pool.have_scripts(10)
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(10)
 
 
 @proves("state_cold_start")
@@ -240,22 +245,22 @@ def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -
     pool = replicated(mode)
     pool.start_all()
     first, second, last = pool.lab.hosts
-    pool.lab.calm(lease=5)
-    pool.current()
-    pool.lab.led_by(last)
-    assert pool.current() is last
+    pool.lab.switch_to_long_lease(lease=5)
+    pool.wait_for_current_copies()
+    pool.lab.make_leader(last)
+    assert pool.wait_for_current_copies() is last
     for behind in (first, second):
         pool.kill(behind)
-    pool.grown(4)
-    before = pool.lab.ran()
+    pool.wait_for_more_jobs(4)
+    before = pool.lab.newest_run()
     pool.power_off()
     pool.lose_live(second)
     pool.start_all()
-    pool.lab.moved(before, pool.lab.pool.bound)
-    pool.lost_nothing()
-    pool.current()
-    pool.everywhere(pool.ledger.taken())
-    pool.lab.never_two()
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+    pool.assert_lost_nothing()
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.ledger.last_job())
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_deleted")
@@ -267,10 +272,10 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
-    before, known = pool.lab.ran(), pool.grown()
-    pool.everywhere(known)
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     pool.lose_live(leader)
     way = "`hadelect state restore "
 
@@ -278,18 +283,20 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
         return all(way in str((host.status() or {}).get("warnings")) for host in pool.lab.hosts)
 
     wait_until(
-        named, pool.lab.pool.bound, lambda: f"not every member names the way: {leader.status()}"
+        named,
+        pool.lab.spec.settle_timeout,
+        lambda: f"not every member names the way: {leader.status()}",
     )
     refused = leader.cli("state", "accept", "--accept-empty-state", "--reason", "is it this?")
     assert refused.returncode == 1
     assert way in refused.stderr
     answer = leader.cli("restart")
     assert answer.returncode == 0, answer.stderr
-    pool.lab.moved(before)
-    pool.lost_at_most(0, known)
-    pool.current()
-    pool.everywhere(pool.grown())
-    pool.lab.never_two()
+    pool.lab.wait_for_run_after(before)
+    pool.assert_lost_at_most(0, known)
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_gone")
@@ -299,41 +306,43 @@ def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mo
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    pool.current()
-    pool.everywhere(pool.grown())
-    before = pool.lab.ran()
-    with pool.quiet():
+    pool.lab.switch_to_long_lease(lease=5)
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
+    before = pool.lab.newest_run()
+    with pool.scheduler_frozen():
         pool.power_off()
     pool.lose_all(*pool.lab.hosts)
     pool.start_all()
     host = pool.lab.hosts[1]
     wants = "--accept-empty-state"
     wait_until(
-        lambda: wants in pool.problem(host), pool.lab.pool.bound, lambda: f"{pool.copies(host)}"
+        lambda: wants in pool.problem(host),
+        pool.lab.spec.settle_timeout,
+        lambda: f"{pool.copies(host)}",
     )
-    assert pool.lab.ran().pid == before.pid, "it was started on nothing"
+    assert pool.lab.newest_run().pid == before.pid, "it was started on nothing"
     assert wants in host.cli("explain").stdout
     assert host.cli("status").returncode == 2
     answer = host.cli("state", "accept", wants, "--reason", "the array burnt")
     assert answer.returncode == 0, answer.stderr
-    pool.lab.moved(before)
-    pool.current()
-    assert pool.ledger.began()[-1].number == 0
+    pool.lab.wait_for_run_after(before)
+    pool.wait_for_current_copies()
+    assert pool.ledger.starts()[-1].number == 0
     wait_until(lambda: "the array burnt" in host.log.read_text(), PATIENCE, host.tail)
-    pool.everywhere(pool.grown())
-    pool.lab.never_two()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
+    pool.lab.assert_no_overlap()
 
 
 @proves("standby_damaged")
 def test_status_shows_how_far_a_long_copy_is(replicated: Replicated, mode: str) -> None:
     """On the leader, too."""
     pool = replicated(mode, REPLICATION_RATE_LIMIT="1 MB")
-    leader = pool.running()
+    leader = pool.start_and_wait()
     (pool.state(leader) / "large").write_bytes(os.urandom(64 << 20))
 
     def percent() -> int | None:
         return pool.copies(leader)[pool.lab.peers(leader)[0].name]["fetched_percent"]
 
-    assert wait_until(percent, pool.lab.pool.bound, leader.tail) < 100
+    assert wait_until(percent, pool.lab.spec.settle_timeout, leader.tail) < 100
     assert ", copying " in leader.cli("status").stdout

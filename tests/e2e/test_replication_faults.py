@@ -23,9 +23,9 @@ def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
     """
     pool = replicated(mode, REPLICATION_MAX_LAG=MAX_LAG)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
-    before, standbys = pool.lab.ran(), pool.lab.peers(leader)
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
+    before, standbys = pool.lab.newest_run(), pool.lab.peers(leader)
     with pool.frozen(leader):
         known = pool.jobs(leader)
         time.sleep(MAX_LAG + 0.5)
@@ -34,20 +34,20 @@ def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
     wants = "--accept-loss"
     refusing = wait_until(
         lambda: next((host for host in standbys if wants in host.cli("explain").stdout), None),
-        pool.lab.pool.bound,
+        pool.lab.spec.settle_timeout,
         lambda: f"nobody says so: {[host.cli('explain').stdout for host in standbys]}",
     )
-    assert pool.lab.ran().pid == before.pid, "it was started on old state"
+    assert pool.lab.newest_run().pid == before.pid, "it was started on old state"
     assert refusing.cli("status").returncode == 2
     answer = refusing.cli("state", "accept", wants, "--reason", "its disk burnt")
     assert answer.returncode == 0, answer.stderr
-    pool.lab.moved(before)
-    pool.lost_at_most(3, known)
+    pool.lab.wait_for_run_after(before)
+    pool.assert_lost_at_most(3, known)
     assert "its disk burnt" in refusing.cli("history").stdout
     pool.start_all(leader)
-    pool.current()
+    pool.wait_for_current_copies()
     assert pool.saved(leader), "what it alone had is kept"
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @proves("replica_disk_full", "replica_disk_read_only")
@@ -58,43 +58,43 @@ def test_a_disk_takes_no_copy(replicated: Replicated, mode: str) -> None:
     pool = replicated(mode)
     disk = pool.lab.disk()
     leader, _, broken = pool.lab.hosts
-    pool.on_disk(broken, disk.path)
+    pool.put_state_on(broken, disk.path)
     pool.start_all()
-    pool.lab.calm()
-    pool.current()
-    pool.lab.led_by(leader)
-    assert pool.current() is leader
-    before = pool.lab.ran()
-    pool.everywhere(pool.grown())
+    pool.lab.switch_to_long_lease()
+    pool.wait_for_current_copies()
+    pool.lab.make_leader(leader)
+    assert pool.wait_for_current_copies() is leader
+    before = pool.lab.newest_run()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
     disk.fail(Failure.FULL)
     (pool.state(leader) / "big").write_bytes(b"\1" * (1 << 20))
-    stands(pool, leader, broken, "make room")
+    assert_copy_is_stalled(pool, leader, broken, "make room")
     disk.repair()
-    pool.current()
+    pool.wait_for_current_copies()
     assert (pool.state(broken) / "big").exists()
     remount(disk.path, "ro")
-    stands(pool, leader, broken, "mount it read-write")
+    assert_copy_is_stalled(pool, leader, broken, "mount it read-write")
     remount(disk.path, "rw")
-    pool.current()
-    pool.everywhere(pool.grown())
-    assert pool.lab.ran().pid == before.pid, "the scheduler was touched"
-    pool.lab.never_two()
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
+    assert pool.lab.newest_run().pid == before.pid, "the scheduler was touched"
+    pool.lab.assert_no_overlap()
 
 
-def says_it(pool: Replicas, host: Host, other: Host, said: str) -> None:
+def wait_for_peer_trouble(pool: Replicas, host: Host, other: Host, said: str) -> None:
     wait_until(
         lambda: said in pool.trouble(host, other),
-        pool.lab.pool.bound,
+        pool.lab.spec.settle_timeout,
         lambda: f"it does not say it: {pool.listed(host)['peers']}",
     )
 
 
-def stands(pool: Replicas, leader: Host, broken: Host, remedy: str) -> None:
+def assert_copy_is_stalled(pool: Replicas, leader: Host, broken: Host, remedy: str) -> None:
     """One copy goes no further than it was, whole, and everybody can know it."""
-    pool.grown()
+    pool.wait_for_more_jobs()
     wait_until(
         lambda: remedy in pool.problem(broken),
-        pool.lab.pool.bound + 10,
+        pool.lab.spec.settle_timeout + 10,
         lambda: f"it does not say it: {pool.copies(broken)}",
     )
     assert not pool.torn(broken)
@@ -127,25 +127,25 @@ def test_another_key_is_no_member(replicated: Replicated, mode: str) -> None:
     """
     pool = replicated(mode)
     right, wrong = b"sixteen bytes at least", b"something else, as long"
-    pool.keyed(right)
+    pool.set_key(right)
     stranger = pool.lab.hosts[2]
     pool.key(stranger).write_bytes(wrong)
     pool.start_all(*pool.lab.hosts[:2])  # Else it may be elected first, on a busy machine.
     # A start waits for the word of all daemons, and a little for one that is not there.
-    pool.current(*pool.lab.hosts[:2], within=pool.lab.pool.bound + 5)
+    pool.wait_for_current_copies(*pool.lab.hosts[:2], within=pool.lab.spec.settle_timeout + 5)
     pool.start_all(stranger)
-    leader = pool.lab.calm(*pool.lab.hosts[:2])
-    before = pool.lab.ran()
+    leader = pool.lab.switch_to_long_lease(*pool.lab.hosts[:2])
+    before = pool.lab.newest_run()
     said = "has another key; make REPLICATION_KEY_FILE the same"
     for host, other in ((leader, stranger), (stranger, leader)):
-        says_it(pool, host, other, said)
+        wait_for_peer_trouble(pool, host, other, said)
     assert pool.jobs(stranger) == -1
     pool.key(stranger).write_bytes(right)
     pool.kill(stranger)
     pool.start(stranger)
-    pool.current()
-    pool.everywhere(pool.grown())
-    assert pool.lab.ran().pid == before.pid, "the scheduler was touched"
+    pool.wait_for_current_copies()
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
+    assert pool.lab.newest_run().pid == before.pid, "the scheduler was touched"
 
 
 @pytest.mark.full
@@ -157,35 +157,41 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
     """
     pool = replicated(mode)
     pool.start_all()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
     apart, third = pool.lab.peers(leader)
     assert leader.cli("status").returncode == 0
     apart.net.close_port(apart.number, PORT)
-    wait_until(lambda: pool.trouble(leader, apart), pool.lab.pool.bound, lambda: "still connected")
-    before = pool.lab.ran()
-    pool.grown()
+    wait_until(
+        lambda: pool.trouble(leader, apart), pool.lab.spec.settle_timeout, lambda: "still connected"
+    )
+    before = pool.lab.newest_run()
+    pool.wait_for_more_jobs()
     refused = leader.cli("handover", "--to", apart.name, "--reason", "maintenance")
-    assert refused.returncode == 1, f"{pool.found()} of {pool.ledger.taken()} jobs are left"
+    assert refused.returncode == 1, (
+        f"{pool.jobs_at_start()} of {pool.ledger.last_job()} jobs are left"
+    )
     assert "replication daemon" in refused.stderr
-    assert pool.lab.ran().pid == before.pid, "the scheduler was touched"
+    assert pool.lab.newest_run().pid == before.pid, "the scheduler was touched"
     for host in pool.lab.hosts:
-        warned(host, leader, apart)
+        wait_for_disconnection_warning(host, leader, apart)
     answer = leader.cli("handover", "--reason", "maintenance")
     assert answer.returncode == 0, answer.stderr
-    assert pool.current(leader, third) is third
-    pool.lost_nothing()
-    before = pool.lab.ran()
+    assert pool.wait_for_current_copies(leader, third) is third
+    pool.assert_lost_nothing()
+    before = pool.lab.newest_run()
     pool.kill(leader)
-    wait_until(lambda: pool.trouble(third, leader), pool.lab.pool.bound, lambda: "still connected")
+    wait_until(
+        lambda: pool.trouble(third, leader), pool.lab.spec.settle_timeout, lambda: "still connected"
+    )
     assert third.cli("drain", third.name).returncode == 1
     assert third.end() == 0
-    pool.lab.moved(before)
+    pool.lab.wait_for_run_after(before)
     assert "may be lost" in third.log.read_text()
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
-def warned(host: Host, one: Host, other: Host) -> None:
+def wait_for_disconnection_warning(host: Host, one: Host, other: Host) -> None:
     """Whoever looks there knows that the replication daemons of these two cannot talk."""
     one, other = sorted((one, other), key=lambda member: member.number)  # As in HAD_LIST.
 

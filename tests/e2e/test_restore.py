@@ -8,9 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import alarm_of, command_in, one_line, says, status_ok, typed, warning
+from tests.e2e.administrator import (
+    command_in,
+    one_line,
+    run_hadelect,
+    wait_for_alarm,
+    wait_for_status_ok,
+    wait_for_status_text,
+    wait_for_warning,
+)
 from tests.e2e.host import Host, environment
-from tests.e2e.lab import STARTS
+from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, Replicated, delete_content, scripts_in, write_scripts
 from tests.e2e.shared_steps import end_scheduler
@@ -22,13 +30,13 @@ UNFINISHED = "a restore of the state is not finished"
 
 def after_rm_rf(pool: Replicas) -> tuple[Host, list[str]]:
     """Gives the leader, and the command that its alarm names."""
-    leader = pool.running(scripts=SCRIPTS)
-    with pool.quiet():
+    leader = pool.start_and_wait(scripts=SCRIPTS)
+    with pool.scheduler_frozen():
         delete_content(pool.state(leader))
-    pool.have_scripts(0)
+    pool.wait_for_scripts(0)
     for host in pool.lab.hosts:
-        alarm_of(host)
-    return leader, command_in(alarm_of(leader), "state restore")
+        wait_for_alarm(host)
+    return leader, command_in(wait_for_alarm(leader), "state restore")
 
 
 def is_paused(host: Host) -> bool:
@@ -42,21 +50,23 @@ def test_one_command_on_a_standby_while_the_third_member_is_off(
     pool = keyed(mode)
     leader, _ = after_rm_rf(pool)
     standby, third = pool.lab.peers(leader)
-    restore, before = command_in(alarm_of(standby), "state restore"), pool.lab.ran()
+    restore, before = command_in(wait_for_alarm(standby), "state restore"), pool.lab.newest_run()
     pool.power_off(third)
-    says(leader, "is unreachable")
-    assert "add --yes" in typed(standby, *restore, code=1)
-    assert pool.lab.ran().pid == before.pid
-    assert "runs again" in typed(standby, *restore, "--yes")
-    pool.have_scripts(SCRIPTS, leader, standby)
-    pool.grown()
+    wait_for_status_text(leader, "is unreachable")
+    assert "add --yes" in run_hadelect(standby, *restore, code=1)
+    assert pool.lab.newest_run().pid == before.pid
+    assert "runs again" in run_hadelect(standby, *restore, "--yes")
+    pool.wait_for_scripts(SCRIPTS, leader, standby)
+    pool.wait_for_more_jobs()
     assert not is_paused(leader)
     pool.start_all(third)
-    pool.have_scripts(SCRIPTS)
-    status_ok(pool.lab.hosts)  # The alarm has ended, even on the head node that was off.
-    assert typed(standby, "state", "forget", restore[2], "--pool").count("is deleted on") == 3
+    pool.wait_for_scripts(SCRIPTS)
+    wait_for_status_ok(pool.lab.hosts)  # The alarm has ended, even on the head node that was off.
+    assert (
+        run_hadelect(standby, "state", "forget", restore[2], "--pool").count("is deleted on") == 3
+    )
     assert restore[2] not in [copy.name for copy in pool.saved()]
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @pytest.mark.parametrize(("hold", "end"), [("pause", "resume"), ("disable", "enable")])
@@ -64,16 +74,16 @@ def test_an_operators_hold_stays(keyed: Replicated, hold: str, end: str) -> None
     """In a pause nobody is asked, and the scheduler waits for `resume`."""
     pool = keyed("majority")
     leader, restore = after_rm_rf(pool)
-    starts = len(pool.ledger.began())
-    typed(leader, hold, "--reason", "my own")
-    typed(leader, *restore, *(["--yes"] if hold == "disable" else []))
-    pool.have_scripts(SCRIPTS)
-    assert "my own" in one_line(typed(leader, "status", code=1))
-    assert hold == "disable" or len(pool.ledger.began()) == starts
-    typed(leader, end)
-    pool.grown()
-    pool.have_scripts(SCRIPTS)
-    pool.lab.never_two()
+    starts = len(pool.ledger.starts())
+    run_hadelect(leader, hold, "--reason", "my own")
+    run_hadelect(leader, *restore, *(["--yes"] if hold == "disable" else []))
+    pool.wait_for_scripts(SCRIPTS)
+    assert "my own" in one_line(run_hadelect(leader, "status", code=1))
+    assert hold == "disable" or len(pool.ledger.starts()) == starts
+    run_hadelect(leader, end)
+    pool.wait_for_more_jobs()
+    pool.wait_for_scripts(SCRIPTS)
+    pool.lab.assert_no_overlap()
 
 
 def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
@@ -82,17 +92,17 @@ def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
     leader, _ = after_rm_rf(pool)
     for count, host in enumerate(pool.lab.peers(leader), start=1):
         write_scripts(host.home / "state/replication/aside/mine/0.state", count)
-    listed = typed(leader, "state", "restore", "mine", "--reason", "trial", "--yes", code=1)
+    listed = run_hadelect(leader, "state", "restore", "mine", "--reason", "trial", "--yes", code=1)
     assert "different copies" in listed
     assert not is_paused(leader)
-    typed(leader, *command_in(listed.partition("); ")[2], "state restore"), "--yes")
-    pool.have_scripts(2)
+    run_hadelect(leader, *command_in(listed.partition("); ")[2], "state restore"), "--yes")
+    pool.wait_for_scripts(2)
     assert not [copy for copy in pool.saved(leader) if "mine" in copy.name]
 
 
 def test_a_backup_on_any_head_node_names_what_the_leader_does_not_copy(keyed):
     pool = keyed("majority")
-    leader = pool.running(scripts=SCRIPTS)
+    leader = pool.start_and_wait(scripts=SCRIPTS)
     (leader.home / "elsewhere").mkdir()
     (pool.state(leader) / "moved").symlink_to(leader.home / "elsewhere")
     with (pool.state(leader) / "huge").open("wb") as huge:
@@ -100,30 +110,32 @@ def test_a_backup_on_any_head_node_names_what_the_leader_does_not_copy(keyed):
     omitted = ("moved ->", "huge is not replicated")
     for host in (leader, pool.lab.peers(leader)[0]):
         for words in omitted:
-            says(host, words)
-        said = typed(host, "state", "backup", str(host.home / "state.tar"))
+            wait_for_status_text(host, words)
+        said = run_hadelect(host, "state", "backup", str(host.home / "state.tar"))
         assert [said.count(words) for words in omitted] == [1, 1]
 
 
 def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
     """The leader fetches it. Nothing of it is left, whether the operator agrees or not."""
     pool = keyed("majority")
-    leader = pool.running(scripts=SCRIPTS)
-    standby, before = pool.lab.peers(leader)[0], pool.lab.ran()
+    leader = pool.start_and_wait(scripts=SCRIPTS)
+    standby, before = pool.lab.peers(leader)[0], pool.lab.newest_run()
     file = str(standby.home / "backup\udcff.tar")
-    assert typed(standby, "state", "backup", file) == ""
-    with pool.quiet():
+    assert run_hadelect(standby, "state", "backup", file) == ""
+    with pool.scheduler_frozen():
         delete_content(pool.state(leader))
-    pool.have_scripts(0)
+    pool.wait_for_scripts(0)
     restore = ("state", "restore", file, "--reason", "trial")
-    assert "add --yes" in typed(standby, *restore, code=1)
-    assert "needs a HAD_SCHEDULER" in typed(standby, *restore, "--yes", "--next-job-id=9", code=1)
-    assert pool.lab.ran().pid == before.pid
-    assert "skips no job ids" in typed(standby, *restore, "--yes")
-    pool.have_scripts(SCRIPTS)
-    pool.grown()
+    assert "add --yes" in run_hadelect(standby, *restore, code=1)
+    assert "needs a HAD_SCHEDULER" in run_hadelect(
+        standby, *restore, "--yes", "--next-job-id=9", code=1
+    )
+    assert pool.lab.newest_run().pid == before.pid
+    assert "skips no job ids" in run_hadelect(standby, *restore, "--yes")
+    pool.wait_for_scripts(SCRIPTS)
+    pool.wait_for_more_jobs()
     assert not [copy for copy in pool.saved() if "backup" in copy.name]
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 def failed_restore(pool: Replicas) -> tuple[Host, str]:
@@ -131,24 +143,28 @@ def failed_restore(pool: Replicas) -> tuple[Host, str]:
     leader, restore = after_rm_rf(pool)
     with (leader.home / "state/state.lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)
-        assert UNFINISHED in one_line(typed(leader, *restore, "--yes", code=1))
+        assert UNFINISHED in one_line(run_hadelect(leader, *restore, "--yes", code=1))
     return leader, restore[2]
 
 
 def test_a_copy_without_files_is_refused_before_the_stop(keyed: Replicated) -> None:
     pool = keyed("majority")
-    leader, before = pool.running(), pool.lab.ran()
+    leader, before = pool.start_and_wait(), pool.lab.newest_run()
     (pool.lab.peers(leader)[0].home / "state/replication/aside/hollow/0.state").mkdir(parents=True)
-    said = typed(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
+    said = run_hadelect(leader, "state", "restore", "hollow", "--reason", "trial", "--yes", code=1)
     assert "nothing to restore" in one_line(said)
-    pool.grown()
-    assert (pool.lab.ran().pid, is_paused(leader), pool.saved(leader)) == (before.pid, False, [])
+    pool.wait_for_more_jobs()
+    assert (pool.lab.newest_run().pid, is_paused(leader), pool.saved(leader)) == (
+        before.pid,
+        False,
+        [],
+    )
 
 
 def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(keyed: Replicated) -> None:
     pool = keyed("majority")
-    leader = pool.running(scripts=SCRIPTS)
-    typed(leader, "state", "backup", file := str(leader.home / "backup.tar"))
+    leader = pool.start_and_wait(scripts=SCRIPTS)
+    run_hadelect(leader, "state", "backup", file := str(leader.home / "backup.tar"))
     keyboard, terminal = os.openpty()
     command, shown = leader.command("state", "restore", file, "--reason", "trial"), b""
     with subprocess.Popen(command, stdin=terminal, stderr=terminal, env=environment()) as asking:
@@ -164,27 +180,29 @@ def test_after_a_failure_nothing_starts_until_it_is_repeated(keyed: Replicated, 
     """Not by `resume` or `restart`, not after a power cut, and not on another member."""
     pool = keyed(mode)
     leader, good = failed_restore(pool)
-    standby, starts = pool.lab.peers(leader)[0], len(pool.ledger.began())
+    standby, starts = pool.lab.peers(leader)[0], len(pool.ledger.starts())
     for command in ("resume", "restart", "handover"):
-        assert UNFINISHED in one_line(typed(standby, command, code=1))
+        assert UNFINISHED in one_line(run_hadelect(standby, command, code=1))
     pool.power_cut(leader)
-    says(standby, "does not answer")
+    wait_for_status_text(standby, "does not answer")
     pool.start_all(leader)
-    advice = says(standby, UNFINISHED, "NEGOTIATOR stopped")
+    advice = wait_for_status_text(standby, UNFINISHED, "NEGOTIATOR stopped")
     assert "hadelect restart" not in advice
-    assert len(pool.ledger.began()) == starts
-    assert "runs again" in typed(standby, *command_in(advice, f"state restore {good}"))
-    pool.have_scripts(SCRIPTS)
+    assert len(pool.ledger.starts()) == starts
+    assert "runs again" in run_hadelect(standby, *command_in(advice, f"state restore {good}"))
+    pool.wait_for_scripts(SCRIPTS)
     assert not is_paused(leader)
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 def test_a_failed_restore_can_be_given_up(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader, _ = failed_restore(pool)
     standby = pool.lab.peers(leader)[0]
-    typed(standby, *command_in(says(standby, UNFINISHED), "state restore --cancel"))
-    pool.grown()
+    run_hadelect(
+        standby, *command_in(wait_for_status_text(standby, UNFINISHED), "state restore --cancel")
+    )
+    pool.wait_for_more_jobs()
     assert not is_paused(leader)
     assert UNFINISHED not in one_line(leader.cli("status").stdout)
 
@@ -193,16 +211,16 @@ def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
     pool = keyed("majority", manner="plain")
     write_scripts(pool.state(pool.lab.hosts[0]), SCRIPTS)
     pool.start()
-    typed(pool.lab.hosts[0], "state", "adopt", "--reason", "trial")
+    run_hadelect(pool.lab.hosts[0], "state", "adopt", "--reason", "trial")
     pool.lab.start()
-    pool.lab.calm(lease=5)
-    leader = pool.current()
+    pool.lab.switch_to_long_lease(lease=5)
+    leader = pool.wait_for_current_copies()
     pool.lose_live(leader)
-    advice = warning(leader, "the state is missing", "state restore")
-    answer = typed(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
+    advice = wait_for_warning(leader, "the state is missing", "state restore")
+    answer = run_hadelect(pool.lab.peers(leader)[0], *command_in(advice, "state restore"), "--yes")
     assert "brings those files back" not in answer  # There was nothing to replace.
-    pool.have_scripts(SCRIPTS)
-    status_ok(pool.lab.hosts)
+    pool.wait_for_scripts(SCRIPTS)
+    wait_for_status_ok(pool.lab.hosts)
 
 
 def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_path: Path) -> None:
@@ -218,14 +236,14 @@ def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_p
     assert (declined.returncode, stops.exists()) == (1, False)
     with subprocess.Popen(command, stdin=terminal, env=environment()) as interrupted:
         os.write(keyboard, b"y\n")
-        wait_until(stops.exists, STARTS, leader.tail)
+        wait_until(stops.exists, START_TIMEOUT, leader.tail)
         interrupted.send_signal(signal.SIGINT)
     for fd in (keyboard, terminal):
         os.close(fd)
     assert interrupted.returncode == 130
     stops.unlink()
-    pool.have_scripts(SCRIPTS)
-    pool.grown()
+    pool.wait_for_scripts(SCRIPTS)
+    pool.wait_for_more_jobs()
     hook.write_text("")
 
 
@@ -237,22 +255,24 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
     pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
     leader, restore = after_rm_rf(pool)
     with subprocess.Popen(leader.command(*restore, "--yes"), env=environment()) as command:
-        wait_until(stops.exists, STARTS, leader.tail)
+        wait_until(stops.exists, START_TIMEOUT, leader.tail)
         hook.unlink()
         hook.touch()
         assert scripts_in(pool.state(leader).with_name(".state.hadelect")) == SCRIPTS
         if is_killed:
             pool.kill(leader)
-        last = pool.grown()
+        last = pool.wait_for_more_jobs()
         stops.unlink()
     if is_killed:
         pool.start(leader)
-        wait_until(lambda: leader.cli(*restore, "--yes").returncode == 0, STARTS, leader.tail)
+        wait_until(
+            lambda: leader.cli(*restore, "--yes").returncode == 0, START_TIMEOUT, leader.tail
+        )
     assert command.returncode == is_killed
-    pool.have_scripts(SCRIPTS)
+    pool.wait_for_scripts(SCRIPTS)
     saved = [file for copy in pool.saved(leader) for file in copy.files.glob("last")]
     assert max(int(file.read_text()) for file in saved) >= last
-    pool.current()
+    pool.wait_for_current_copies()
 
 
 def test_daemons_of_the_last_release_restore_as_they_did(keyed: Replicated, tmp_path: Path) -> None:
@@ -261,9 +281,9 @@ def test_daemons_of_the_last_release_restore_as_they_did(keyed: Replicated, tmp_
     for host in pool.lab.hosts:
         host.environment["PYTHONPATH"] = str(release)
     leader, restore = after_rm_rf(pool)
-    assert "stop the HADs" in typed(leader, *restore, "--yes", code=1)
-    typed(leader, "pause", "--reason", "a script")
+    assert "stop the HADs" in run_hadelect(leader, *restore, "--yes", code=1)
+    run_hadelect(leader, "pause", "--reason", "a script")
     end_scheduler(leader)
-    typed(leader, *restore)
-    typed(leader, "resume")
-    pool.have_scripts(SCRIPTS)
+    run_hadelect(leader, *restore)
+    run_hadelect(leader, "resume")
+    pool.wait_for_scripts(SCRIPTS)

@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.administrator import (
-    BOTH_COMMANDS,
-    alarm_of,
-    all_ok,
+    RESTORE_AND_FORGET,
     command_in,
     forget_alarms,
-    not_ok,
-    typed,
+    run_hadelect,
+    wait_for_alarm,
+    wait_for_all_checks_ok,
+    wait_for_degraded,
 )
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import STARTS
+from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, delete_content, needs_rsync, rsync, scripts_in
 from tests.e2e.shared_steps import end_scheduler
 from tests.waiting import wait_until
@@ -33,25 +33,25 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
     says so. The printed commands bring it back, undo that, and end the alarm.
     """
     pool = keyed(mode)
-    leader = pool.running(scripts=40)
-    standby, known = pool.lab.peers(leader)[0], pool.grown()
-    pool.everywhere(known)
+    leader = pool.start_and_wait(scripts=40)
+    standby, known = pool.lab.peers(leader)[0], pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     delete_content(pool.state(leader))
-    alarms = {host: alarm_of(host) for host in pool.lab.hosts}
-    not_ok(standby, *BOTH_COMMANDS)
+    alarms = {host: wait_for_alarm(host) for host in pool.lab.hosts}
+    wait_for_degraded(standby, *RESTORE_AND_FORGET)
     pool.stop_hads()
-    answer = typed(standby, *command_in(alarms[standby], "state restore"))
-    pool.have_scripts(40, standby)
-    answer = typed(standby, *command_in(answer, "state restore"))
-    pool.have_scripts(0, standby)
-    typed(standby, *command_in(answer, "state restore"))
+    answer = run_hadelect(standby, *command_in(alarms[standby], "state restore"))
+    pool.wait_for_scripts(40, standby)
+    answer = run_hadelect(standby, *command_in(answer, "state restore"))
+    pool.wait_for_scripts(0, standby)
+    run_hadelect(standby, *command_in(answer, "state restore"))
     pool.lab.start()
-    pool.current()
-    pool.lost_at_most(0, known)
-    pool.have_scripts(40)
+    pool.wait_for_current_copies()
+    pool.assert_lost_at_most(0, known)
+    pool.wait_for_scripts(40)
     forget_alarms(pool.lab.hosts)
-    all_ok(pool.lab.hosts)
-    pool.lab.never_two()
+    wait_for_all_checks_ok(pool.lab.hosts)
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_emptied")
@@ -59,17 +59,17 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
 def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, before: str) -> None:
     """Although only one version is kept, and although one before it had more files."""
     pool = keyed(mode, REPLICATION_KEEP=1)
-    leader, scripts = pool.running(scripts=60), 60
+    leader, scripts = pool.start_and_wait(scripts=60), 60
     if before == "a purge":
         scripts = 40
         for number in range(scripts, 60):
             (pool.state(leader) / "scripts" / str(number)).unlink()
-        pool.have_scripts(scripts)
-    with pool.quiet():
+        pool.wait_for_scripts(scripts)
+    with pool.scheduler_frozen():
         delete_content(pool.state(leader))
-    pool.have_scripts(0)
+    pool.wait_for_scripts(0)
     for host in pool.lab.hosts:
-        alarm_of(host)
+        wait_for_alarm(host)
         assert scripts in [scripts_in(copy.files) for copy in pool.alarms(host)]
 
 
@@ -77,93 +77,93 @@ def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, befo
 def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: str) -> None:
     """The next scheduler starts on the edited files. Each member has saved those before, once."""
     pool = keyed(mode)
-    leader = pool.running(scripts=10)
-    typed(leader, "pause", "--reason", "two jobs crash the scheduler")
+    leader = pool.start_and_wait(scripts=10)
+    run_hadelect(leader, "pause", "--reason", "two jobs crash the scheduler")
     end_scheduler(leader)
-    pool.everywhere(pool.jobs(leader))
+    pool.wait_for_job_everywhere(pool.jobs(leader))
     for left in (9, 8):
         (pool.state(leader) / "scripts" / str(left)).unlink()
-        pool.have_scripts(left)
-    before = pool.lab.ran()
-    typed(leader, "resume")
-    pool.lab.moved(before)
-    pool.current()
-    pool.lost_nothing()
-    pool.have_scripts(8)
+        pool.wait_for_scripts(left)
+    before = pool.lab.newest_run()
+    run_hadelect(leader, "resume")
+    pool.lab.wait_for_run_after(before)
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(8)
     for host in pool.lab.hosts:
-        not_ok(host, host.name, *BOTH_COMMANDS)
+        wait_for_degraded(host, host.name, *RESTORE_AND_FORGET)
     assert [scripts_in(copy.files) for copy in pool.saved()] == [10, 10, 10]
 
-    typed(leader, "pause", "--reason", "they were the wrong two")
+    run_hadelect(leader, "pause", "--reason", "they were the wrong two")
     end_scheduler(leader)
-    typed(leader, *command_in(alarm_of(leader), "state restore"))
-    before = pool.lab.ran()
-    typed(leader, "resume")
-    pool.lab.moved(before)
-    pool.have_scripts(10)
-    all_ok(pool.lab.hosts)
+    run_hadelect(leader, *command_in(wait_for_alarm(leader), "state restore"))
+    before = pool.lab.newest_run()
+    run_hadelect(leader, "resume")
+    pool.lab.wait_for_run_after(before)
+    pool.wait_for_scripts(10)
+    wait_for_all_checks_ok(pool.lab.hosts)
     assert [scripts_in(copy.files) for copy in pool.saved()].count(10) == 3
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_edited")
 def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, mode: str) -> None:
     """The last leader of a stopped pool loses both its copies, and gets them from a standby."""
     pool = keyed(mode)
-    leader = pool.running(scripts=10)
+    leader = pool.start_and_wait(scripts=10)
     pool.stop_hads()
     pool.stop(leader)
     state = pool.state(leader)
     for directory in (state, state.with_name(f".{state.name}.hadelect")):
         shutil.rmtree(directory)
     pool.start(leader)
-    pool.have_scripts(10)
+    pool.wait_for_scripts(10)
     (state / "scripts" / "9").unlink()
-    pool.have_scripts(9)
+    pool.wait_for_scripts(9)
     pool.lab.start()
     for host in pool.lab.peers(leader):
-        alarm_of(host)
+        wait_for_alarm(host)
         assert [scripts_in(copy.files) for copy in pool.alarms(host)] == [10]
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_edited")
 def test_an_edit_under_a_frozen_standby_is_saved(keyed: Replicated, mode: str) -> None:
     """Most of its files are deleted, and one is new. The pool's state stays as it is."""
     pool = keyed(mode)
-    standby = pool.lab.peers(pool.running(scripts=10))[0]
+    standby = pool.lab.peers(pool.start_and_wait(scripts=10))[0]
     with pool.frozen(standby):
         delete_content(pool.state(standby) / "scripts")
         (pool.state(standby) / "notes").write_text("only here")
-        pool.grown()
-    alarm_of(standby)
-    pool.have_scripts(10)
+        pool.wait_for_more_jobs()
+    wait_for_alarm(standby)
+    pool.wait_for_scripts(10)
     assert any((copy.files / "notes").exists() for copy in pool.alarms(standby))
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 def backed_up(pool: Replicas) -> tuple[Host, Path]:
     """The leader has 20 scripts, and a backup of the time when it had 10."""
-    leader = pool.running(scripts=10)
-    with pool.quiet():
+    leader = pool.start_and_wait(scripts=10)
+    with pool.scheduler_frozen():
         backup = shutil.copytree(pool.state(leader), leader.home / "backup")
     pool.submit(leader, 20)
-    pool.everywhere(pool.grown(7))
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs(7))
     return leader, backup
 
 
-def comes_back(pool: Replicas, standby: Host, known: int) -> None:
+def assert_restore_undoes_the_rollback(pool: Replicas, standby: Host, known: int) -> None:
     """All members have saved the 20 scripts, and the printed command brings them back."""
-    pool.have_scripts(10)
-    alarms = {host: alarm_of(host) for host in pool.lab.hosts}
-    not_ok(standby, *BOTH_COMMANDS)
+    pool.wait_for_scripts(10)
+    alarms = {host: wait_for_alarm(host) for host in pool.lab.hosts}
+    wait_for_degraded(standby, *RESTORE_AND_FORGET)
     pool.stop_hads()
-    typed(standby, *command_in(alarms[standby], "state restore"))
+    run_hadelect(standby, *command_in(alarms[standby], "state restore"))
     pool.lab.start()
-    pool.current()
-    pool.have_scripts(20)
-    pool.lost_at_most(0, known)
-    pool.lab.never_two()
+    pool.wait_for_current_copies()
+    pool.wait_for_scripts(20)
+    pool.assert_lost_at_most(0, known)
+    pool.lab.assert_no_overlap()
 
 
 @needs_rsync
@@ -173,22 +173,24 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
     """A backup is copied in while the leader's replication daemon is away."""
     pool = keyed("majority")
     leader, backup = backed_up(pool)
-    typed(leader, "pause", "--reason", "back to yesterday")
-    before, known = pool.lab.ran(), pool.grown()
-    pool.everywhere(known)
+    run_hadelect(leader, "pause", "--reason", "back to yesterday")
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     with pool.frozen(leader):
         if daemon == "killed":
             pool.kill(leader)
         end_scheduler(leader)
         rsync(backup, pool.state(leader))
-        typed(leader, "resume")
-        wait_until(lambda: "state is not ready" in leader.log.read_text(), STARTS, leader.tail)
+        run_hadelect(leader, "resume")
+        wait_until(
+            lambda: "state is not ready" in leader.log.read_text(), START_TIMEOUT, leader.tail
+        )
         assert "hadelect-replication" in leader.cli("status").stdout
-        assert pool.lab.ran().pid == before.pid
+        assert pool.lab.newest_run().pid == before.pid
     if daemon == "killed":
         pool.start(leader)
-    assert pool.lab.moved(before, STARTS).member == leader.name
-    comes_back(pool, pool.lab.peers(leader)[0], known)
+    assert pool.lab.wait_for_run_after(before, START_TIMEOUT).member == leader.name
+    assert_restore_undoes_the_rollback(pool, pool.lab.peers(leader)[0], known)
 
 
 @needs_rsync
@@ -201,18 +203,18 @@ def test_a_backup_is_copied_in_between_two_starts(keyed: Replicated, tmp_path, t
     leader, backup = backed_up(pool)
     standbys = pool.lab.peers(leader)
     for standby in standbys:
-        typed(standby, "drain", standby.name, "--reason", "away")
-    before, known = pool.lab.ran(), pool.grown()
-    pool.everywhere(known)
+        run_hadelect(standby, "drain", standby.name, "--reason", "away")
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     if trouble == "is vetoed":
         veto.touch()
     leader.kill(Part.CONTROLLEE)
-    wait_until(lambda: "is tried again here" in leader.log.read_text(), STARTS, leader.tail)
-    pool.everywhere(pool.jobs(leader))
+    wait_until(lambda: "is tried again here" in leader.log.read_text(), START_TIMEOUT, leader.tail)
+    pool.wait_for_job_everywhere(pool.jobs(leader))
     rsync(backup, pool.state(leader))
     veto.unlink(missing_ok=True)
-    assert pool.lab.moved(before, STARTS).member == leader.name
-    comes_back(pool, standbys[0], known)
+    assert pool.lab.wait_for_run_after(before, START_TIMEOUT).member == leader.name
+    assert_restore_undoes_the_rollback(pool, standbys[0], known)
 
 
 @needs_rsync
@@ -230,9 +232,9 @@ def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: st
     if stopped == "all daemons":
         pool.start()
     pool.lab.start()
-    pool.current()
-    assert pool.found() < known
-    comes_back(pool, pool.lab.peers(leader)[0], known)
+    pool.wait_for_current_copies()
+    assert pool.jobs_at_start() < known
+    assert_restore_undoes_the_rollback(pool, pool.lab.peers(leader)[0], known)
 
 
 @needs_rsync
@@ -243,7 +245,7 @@ def test_a_backup_is_copied_over_a_running_leader(keyed: Replicated) -> None:
     leader, backup = backed_up(pool)
     known = min(pool.jobs(host) for host in pool.lab.hosts)
     rsync(backup, pool.state(leader))
-    comes_back(pool, pool.lab.peers(leader)[0], known)
+    assert_restore_undoes_the_rollback(pool, pool.lab.peers(leader)[0], known)
 
 
 @proves("no_room_to_save")
@@ -255,16 +257,16 @@ def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) 
     leader, _, small = pool.lab.hosts
     settings = {**pool.lab.settings(small), **pool.settings(small)}
     small.configure({**settings, "HAD_STATE_DIR": pool.lab.disk().state})
-    pool.running(scripts=40, leader=leader)
+    pool.start_and_wait(scripts=40, leader=leader)
     with pool.frozen(leader):  # A version with only a few files less would be no accident.
         delete_content(pool.state(leader))
-    text = not_ok(leader, small.name, "cannot be saved", "--accept-unsaved")
+    text = wait_for_degraded(leader, small.name, "cannot be saved", "--accept-unsaved")
     assert scripts_in(pool.state(small)) == 40
-    typed(small, *command_in(text, "state accept"))
-    pool.have_scripts(0)
-    pool.current()
+    run_hadelect(small, *command_in(text, "state accept"))
+    pool.wait_for_scripts(0)
+    pool.wait_for_current_copies()
     assert not pool.saved(small)
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @contextlib.contextmanager
@@ -287,59 +289,59 @@ def stranger_writing(state: Path) -> Iterator[set[str]]:
         writer.join()
 
 
-def has_lost_none(pool: Replicas, host: Host, names: set[str]) -> None:
+def wait_until_live_or_saved(pool: Replicas, host: Host, names: set[str]) -> None:
     def lost() -> set[str]:
         places = [pool.state(host), *(copy.files for copy in pool.saved(host))]
         return names - {path.name for place in places for path in place.iterdir()}
 
     assert names
-    wait_until(lambda: not lost(), STARTS, lambda: f"lost: {sorted(lost())}")
+    wait_until(lambda: not lost(), START_TIMEOUT, lambda: f"lost: {sorted(lost())}")
 
 
 @proves("standby_damaged")
 def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
-    standby = pool.lab.peers(pool.running(scripts=40))[0]
+    standby = pool.lab.peers(pool.start_and_wait(scripts=40))[0]
     with stranger_writing(pool.state(standby)) as names:
-        alarm_of(standby)
-    has_lost_none(pool, standby, names)
+        wait_for_alarm(standby)
+    wait_until_live_or_saved(pool, standby, names)
 
 
 @proves("standby_damaged")
 def test_what_is_written_during_a_restore_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
-    leader = pool.running(scripts=40)
-    pool.everywhere(pool.grown())
+    leader = pool.start_and_wait(scripts=40)
+    pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
     standby = pool.lab.peers(leader)[0]
     pool.stop_hads()
     version = "{term}.{sequence}".format_map(pool.listed(standby)["versions"][0]["version"])
     with stranger_writing(pool.state(standby)) as names:
-        typed(standby, "state", "restore", version, "--reason", "a trial")
-    has_lost_none(pool, standby, names)
+        run_hadelect(standby, "state", "restore", version, "--reason", "a trial")
+    wait_until_live_or_saved(pool, standby, names)
 
 
 def daemon_killed(pool: Replicas, leader: Host) -> None:
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     leader.kill(Part.DAEMON)
-    pool.lab.moved(before)
+    pool.lab.wait_for_run_after(before)
 
 
 def machine_lost(pool: Replicas, leader: Host) -> None:
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     pool.power_cut(leader)
-    pool.lab.moved(before)
+    pool.lab.wait_for_run_after(before)
     pool.start_all(leader)
 
 
 def cable_pulled(pool: Replicas, leader: Host) -> None:
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     leader.net.cut(leader.number)
-    pool.lab.moved(before)
+    pool.lab.wait_for_run_after(before)
     leader.net.mend(leader.number)
 
 
 def handed_over(_: Replicas, leader: Host) -> None:
-    typed(leader, "handover", "--reason", "maintenance")
+    run_hadelect(leader, "handover", "--reason", "maintenance")
 
 
 def pool_restarted(pool: Replicas, _: Host) -> None:
@@ -355,17 +357,17 @@ def test_ordinary_failovers_alarm_nobody(keyed: Replicated, mode: str) -> None:
     does not pile up.
     """
     pool = keyed(mode)
-    host = pool.running(scripts=10)
+    host = pool.start_and_wait(scripts=10)
     ways = [daemon_killed, machine_lost, handed_over, pool_restarted]
     for fail in (*ways, *[cable_pulled] * (LEFTOVERS + 1)):
-        pool.lab.led_by(host)
-        pool.grown()
+        pool.lab.make_leader(host)
+        pool.wait_for_more_jobs()
         fail(pool, host)
-        pool.current()
-        pool.everywhere(pool.grown())
+        pool.wait_for_current_copies()
+        pool.wait_for_job_everywhere(pool.wait_for_more_jobs())
         assert {copy.concern for copy in pool.saved()} <= {"leftover"}, fail.__name__
     assert max(len(pool.saved(member)) for member in pool.lab.hosts) <= LEFTOVERS
-    pool.have_scripts(10)
-    all_ok(pool.lab.hosts)
+    pool.wait_for_scripts(10)
+    wait_for_all_checks_ok(pool.lab.hosts)
     if mode == "majority":
-        pool.lab.never_two()
+        pool.lab.assert_no_overlap()

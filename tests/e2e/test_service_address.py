@@ -16,9 +16,9 @@ from hadelect.net.neighbours import ETH_P_ARP, REPLY
 from hadelect.supervisor import netlink
 from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
-from tests.e2e.administrator import says, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.host import ROOT, Host, Part, environment
-from tests.e2e.lab import STARTS, Build, Lab, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.share import Share
 from tests.waiting import wait_until
 
@@ -35,22 +35,22 @@ def shown(address: str) -> str:
     return address.partition("/")[0] + "/"
 
 
-def has(host: Host, address: str = V4) -> bool:
+def has_address(host: Host, address: str = V4) -> bool:
     return shown(address) in ip(host, "address", "show")
 
 
 def owners(lab: Lab, address: str = V4) -> list[Host]:
-    return [host for host in lab.hosts if has(host, address)]
+    return [host for host in lab.hosts if has_address(host, address)]
 
 
-def started(build: Build, mode: str = "majority", address: str = V4, **more: object) -> Lab:
+def start_pool(build: Build, mode: str = "majority", address: str = V4, **more: object) -> Lab:
     settings = (("HAD_SERVICE_ADDRESS", address), *more.items())
-    lab = build(Pool(mode, servers=1, preset="", more=settings))
+    lab = build(PoolSpec(mode, servers=1, preset="", more=settings))
     lab.net.add_ipv6()
     if mode == "lock":
         Share(lab)
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     return lab
 
 
@@ -65,11 +65,13 @@ def send_one_packet(client: Host, address: str) -> None:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with lan.socket_in(client.namespace, socket.SOCK_DGRAM, family) as link:
         link.sendto(b"", (address.partition("/")[0], 9))
-    wait_until(lambda: neighbour(client, address), STARTS, lambda: "nobody answers for the address")
+    wait_until(
+        lambda: neighbour(client, address), START_TIMEOUT, lambda: "nobody answers for the address"
+    )
 
 
-def learns_of(client: Host, address: str, leader: Host) -> None:
-    wait_until(lambda: neighbour(client, address) == leader.number, STARTS, leader.tail)
+def wait_for_neighbour(client: Host, address: str, leader: Host) -> None:
+    wait_until(lambda: neighbour(client, address) == leader.number, START_TIMEOUT, leader.tail)
 
 
 @pytest.mark.parametrize("address", [V4, V6, f"{V4} dev eth0"])
@@ -78,15 +80,15 @@ def test_it_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str)
     plain, seen, hook = address.split(maxsplit=1)[0], tmp_path / "seen", tmp_path / "hook"
     hook.write_text(f"echo $HADELECT_HOOK $(ip address show | grep -cF {shown(plain)}) >> {seen}")
     hooks = dict.fromkeys(("HAD_PRE_START", "HAD_PRE_STOP", "HAD_POST_STOP"), f"/bin/sh {hook}")
-    lab = started(build, address=address, **hooks)
-    first, (client,) = lab.calm(), lab.servers
+    lab = start_pool(build, address=address, **hooks)
+    first, (client,) = lab.switch_to_long_lease(), lab.servers
     assert owners(lab, plain) == [first]
-    assert f"service address: {plain}" in typed(lab.peers(first)[0], "status")
+    assert f"service address: {plain}" in run_hadelect(lab.peers(first)[0], "status")
     send_one_packet(client, plain)
-    typed(first, "handover", *WHY)
-    second = lab.settled()
+    run_hadelect(first, "handover", *WHY)
+    second = lab.wait_for_leader()
     assert owners(lab, plain) == [second]
-    learns_of(client, plain, second)
+    wait_for_neighbour(client, plain, second)
     expected = {"HAD_PRE_START 1", "HAD_PRE_STOP 1", "HAD_POST_STOP 0"}
     assert set(seen.read_text().splitlines()) == expected
 
@@ -108,8 +110,8 @@ def test_it_is_gone_before_the_next_one_starts(
     """The next leader's hook counts the hosts that have it."""
     counted, hook = tmp_path / "counted", tmp_path / "hook"
     hook.touch()
-    lab = started(build, mode, address, HAD_PRE_START=f"/bin/sh {hook}")
-    leader, before = lab.settled(), lab.ran()
+    lab = start_pool(build, mode, address, HAD_PRE_START=f"/bin/sh {hook}")
+    leader, before = lab.wait_for_leader(), lab.newest_run()
     looks = "; ".join(f"ip -n {host.namespace} address show" for host in lab.hosts)
     hook.write_text(f"({looks}) | grep -cF {shown(address)} >> {counted}")
     everything = (Part.SUPERVISOR, Part.DAEMON, Part.INIT, Part.CONTROLLEE)
@@ -120,111 +122,117 @@ def test_it_is_gone_before_the_next_one_starts(
         "cut": lambda: lab.net.cut(leader.number),
     }
     faults[fault]()
-    lab.moved(before, lab.pool.bound)
+    lab.wait_for_run_after(before, lab.spec.settle_timeout)
     assert set(counted.read_text().split()) == {"1"}
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
 def test_it_stays_while_the_pool_is_held(build: Build, hold: str) -> None:
     """The kernel reports no removal, although the leader is cut off for two leases."""
-    lab = started(build)
-    leader = lab.calm(lease=3)
+    lab = start_pool(build)
+    leader = lab.switch_to_long_lease(lease=3)
     monitor = leader.service("ip", "monitor", "address")
-    typed(leader, hold, *WHY)
+    run_hadelect(leader, hold, *WHY)
     leader.kill(Part.CONTROLLEE)
     lab.net.cut(leader.number)
     renewals = leader.log.read_text().count(shown(V4)) + 10 * int(lab.lease)
-    wait_until(lambda: leader.log.read_text().count(shown(V4)) > renewals, STARTS, leader.tail)
+    wait_until(
+        lambda: leader.log.read_text().count(shown(V4)) > renewals, START_TIMEOUT, leader.tail
+    )
     monitor.terminate()
     assert "Deleted" not in leader.log.read_text()
     assert owners(lab) == [leader]
 
 
 def test_it_is_announced_when_a_split_has_healed(build: Build) -> None:
-    lab = started(build, "none")
-    lab.calm(lease=3)
-    lab.led_by(lab[0])
-    leader, before, (client,) = lab[0], lab.ran(), lab.servers
+    lab = start_pool(build, "none")
+    lab.switch_to_long_lease(lease=3)
+    lab.make_leader(lab[0])
+    leader, before, (client,) = lab[0], lab.newest_run(), lab.servers
     send_one_packet(client, V4)
     lab.net.cut(leader.number)
-    learns_of(client, V4, lab.host(lab.moved(before, lab.pool.bound).member))
+    wait_for_neighbour(
+        client, V4, lab.host(lab.wait_for_run_after(before, lab.spec.settle_timeout).member)
+    )
     lab.net.mend(leader.number)
-    assert lab.settled() is leader
-    learns_of(client, V4, leader)
+    assert lab.wait_for_leader() is leader
+    wait_for_neighbour(client, V4, leader)
     assert owners(lab) == [leader]
 
 
 @pytest.mark.parametrize("address", [V4, V6])
 def test_another_machine_answers_for_it(build: Build, address: str) -> None:
-    lab = started(build, address=address)
-    leader, (other,) = lab.calm(), lab.servers
+    lab = start_pool(build, address=address)
+    leader, (other,) = lab.switch_to_long_lease(), lab.servers
     ip(other, "address", "add", address, "dev", "eth0", *["nodad"] * (address == V6))
     for host in (leader, lab.peers(leader)[0]):
-        says(host, "more than one machine answers", f"00:{other.number:02x}")
+        wait_for_status_text(host, "more than one machine answers", f"00:{other.number:02x}")
     ip(other, "address", "delete", address, "dev", "eth0")
-    wait_until(lambda: not (leader.status() or {})["warnings"], STARTS, leader.tail)
+    wait_until(lambda: not (leader.status() or {})["warnings"], START_TIMEOUT, leader.tail)
 
 
 def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build) -> None:
     """Ours comes back first. With a wrong prefix it is still the source of nothing."""
-    lab = started(build, address="10.77.0.100/25")
-    leader = lab.calm()
+    lab = start_pool(build, address="10.77.0.100/25")
+    leader = lab.switch_to_long_lease()
     ip(leader, "address", "flush", "dev", "eth0")
-    wait_until(lambda: has(leader), STARTS, leader.tail)
+    wait_until(lambda: has_address(leader), START_TIMEOUT, leader.tail)
     ip(leader, "address", "add", f"{leader.address}/24", "dev", "eth0")
     assert f"src {leader.address} " in ip(leader, "route", "get", lab.servers[0].address)
-    wait_until(lambda: not leader.cli("handover").returncode, STARTS, leader.tail)
-    assert has(leader, leader.address)
-    assert not has(leader)
+    wait_until(lambda: not leader.cli("handover").returncode, START_TIMEOUT, leader.tail)
+    assert has_address(leader, leader.address)
+    assert not has_address(leader)
 
 
 def test_a_member_without_ipv6_makes_way(build: Build) -> None:
     more = (("HAD_SERVICE_ADDRESS", f"{V6} dev eth0"), ("HAD_USE_PRIMARY", "true"))
-    lab = build(Pool("majority", preset="", more=more))
+    lab = build(PoolSpec("majority", preset="", more=more))
     lan.run(*lab[0].inside(), "sysctl", "net.ipv6.conf.eth0.disable_ipv6=1")
     lab.start()
-    says(lab[1], f"{lab[0].name} is not ready yet", "HAD_SERVICE_ADDRESS")
-    wait_until(lambda: owners(lab, V6) == [lab.settled()], STARTS, lab.story)
+    wait_for_status_text(lab[1], f"{lab[0].name} is not ready yet", "HAD_SERVICE_ADDRESS")
+    wait_until(
+        lambda: owners(lab, V6) == [lab.wait_for_leader()], START_TIMEOUT, lab.failure_report
+    )
 
 
 @pytest.mark.parametrize("lifetime", ["forever", "3600"], ids=["static", "by DHCP"])
 def test_a_fixed_address_is_never_removed(build: Build, lifetime: str) -> None:
     """That member is not ready, so another one leads."""
-    lab = build(Pool("majority", preset="", more=(("HAD_SERVICE_ADDRESS", V4),)))
+    lab = build(PoolSpec("majority", preset="", more=(("HAD_SERVICE_ADDRESS", V4),)))
     first, second, _ = lab.hosts
     ip(first, "address", "add", V4, "dev", "eth0", "valid_lft", lifetime, "preferred_lft", lifetime)
-    assert "fixed address" in typed(first, "check", "config", code=1)
+    assert "fixed address" in run_hadelect(first, "check", "config", code=1)
     lab.start()
-    says(second, f"{first.name} is not ready yet", "fixed address")
+    wait_for_status_text(second, f"{first.name} is not ready yet", "fixed address")
     first.end()
-    assert has(first)
+    assert has_address(first)
 
 
 def test_a_leader_that_loses_the_device_makes_way(build: Build) -> None:
-    lab = build(Pool("majority", preset="", more=(("HAD_SERVICE_ADDRESS", "10.78.0.100/24"),)))
+    lab = build(PoolSpec("majority", preset="", more=(("HAD_SERVICE_ADDRESS", "10.78.0.100/24"),)))
     for host in lab.hosts:
         ip(host, "link", "add", "users", "up", "type", "veth", "peer", "name", "switch")
         ip(host, "link", "set", "switch", "up")
         ip(host, "address", "add", f"10.78.0.{host.number}/24", "dev", "users")
     lab.start()
-    leader, before = lab.calm(), lab.ran()
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
     ip(leader, "link", "set", "switch", "down")
-    successor = lab.host(lab.moved(before, STARTS).member)
-    says(successor, f"{leader.name} is not ready yet", "users is down")
+    successor = lab.host(lab.wait_for_run_after(before, START_TIMEOUT).member)
+    wait_for_status_text(successor, f"{leader.name} is not ready yet", "users is down")
     assert owners(lab, "10.78.0.100/24") == [successor]
-    lab.never_two()
+    lab.assert_no_overlap()
 
 
 def test_the_hook_script_goes_on_working(build: Build) -> None:
     hook = f"{ROOT}/deploy/slurm/service-address {V4} eth0"
     names = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
-    lab = build(Pool("majority", servers=1, more=tuple(dict.fromkeys(names, hook).items())))
+    lab = build(PoolSpec("majority", servers=1, more=tuple(dict.fromkeys(names, hook).items())))
     lab.start()
-    first, (client,) = lab.calm(), lab.servers
+    first, (client,) = lab.switch_to_long_lease(), lab.servers
     send_one_packet(client, V4)
-    typed(first, "handover", *WHY)
-    assert owners(lab) == [lab.settled()] != [first]
-    learns_of(client, V4, lab.settled())
+    run_hadelect(first, "handover", *WHY)
+    assert owners(lab) == [lab.wait_for_leader()] != [first]
+    wait_for_neighbour(client, V4, lab.wait_for_leader())
 
 
 # --- The address follows the device ---
@@ -241,9 +249,11 @@ def add_card(lab: Lab, host: Host, address: str, name: str = "eth1", last: int =
     lan.ip(host.namespace, f"address add {address} dev {name}", f"link set {name} up")
 
 
-def remembers(client: Host, address: str, last: int) -> None:
+def wait_for_neighbour_card(client: Host, address: str, last: int) -> None:
     """Wait until the client has this card in its table. It never asks by itself."""
-    wait_until(lambda: neighbour(client, address) == last, STARTS, lambda: ip(client, "neighbour"))
+    wait_until(
+        lambda: neighbour(client, address) == last, START_TIMEOUT, lambda: ip(client, "neighbour")
+    )
 
 
 def is_announcement(arp: bytes, address: str) -> bool:
@@ -259,19 +269,21 @@ def never_asks_again(client: Host) -> None:
 @pytest.mark.parametrize("address", [V4, V6])
 def test_a_new_hardware_address_is_announced(build: Build, address: str) -> None:
     """A bond may change its hardware address together with its active port."""
-    lab = started(build, "none", address)
-    leader, (client,) = lab.calm(lease=3), lab.servers
+    lab = start_pool(build, "none", address)
+    leader, (client,) = lab.switch_to_long_lease(lease=3), lab.servers
     for peer in lab.peers(leader):  # The lab has written the old one into their tables.
         peer.end()
     never_asks_again(client)
     send_one_packet(client, address)
     ip(leader, "link", "set", "eth0", "address", "02:00:00:00:00:77")
-    remembers(client, address, 0x77)
+    wait_for_neighbour_card(client, address, 0x77)
 
 
 def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
     users = "10.78.0.100/24"
-    lab = build(Pool("none", hosts=1, servers=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
+    lab = build(
+        PoolSpec("none", hosts=1, servers=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),))
+    )
     (leader,), (client,) = lab.hosts, lab.servers
     add_card(lab, leader, "10.78.0.1/24")
     ip(client, "address", "add", "10.78.0.2/24", "dev", "eth0")
@@ -279,7 +291,7 @@ def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
     lan.run(*leader.inside(), "sysctl", "net.ipv4.conf.all.arp_ignore=1")
     with lan.socket_in(client.namespace, socket.SOCK_DGRAM, socket.AF_PACKET) as link:
         link.bind(("eth0", ETH_P_ARP))
-        link.settimeout(STARTS)
+        link.settimeout(START_TIMEOUT)
         lab.start()
         for _ in ANNOUNCE_AFTER_MS:  # Wait until the first announcements are over.
             while not is_announcement(link.recv(100), users):
@@ -288,13 +300,13 @@ def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
     send_one_packet(client, users)
     ip(leader, "link", "delete", "eth1")
     add_card(lab, leader, "10.78.0.1/24", last=0x78)
-    remembers(client, users, 0x78)
+    wait_for_neighbour_card(client, users, 0x78)
 
 
 @pytest.mark.parametrize("second", ["10.78.0.1/24", "10.77.0.77/24"], ids=["other", "same subnet"])
 def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second: str) -> None:
     """Neither for the leader nor for a standby. A machine that really has the address is found."""
-    lab = build(Pool("none", hosts=2, servers=1))
+    lab = build(PoolSpec("none", hosts=2, servers=1))
     (leader, standby), (other,), address = lab.hosts, lab.servers, parse(V4)
     add_card(lab, leader, second)
     ip(
@@ -329,7 +341,7 @@ def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second
 )
 def test_its_route_outlives_another_pools_address(build: Build, first: str, second: str) -> None:
     """The machine has no address of its own in that subnet."""
-    host = build(Pool("none", hosts=2)).hosts[0]
+    host = build(PoolSpec("none", hosts=2)).hosts[0]
     addresses = [parse(f"{text} dev eth0") for text in (first, second)]
 
     def take_both_and_lose_the_first() -> None:
@@ -341,13 +353,13 @@ def test_its_route_outlives_another_pools_address(build: Build, first: str, seco
 
     lan.within_namespace(host.namespace, take_both_and_lose_the_first)
     interface = addresses[1].interface
-    assert has(host, second)
+    assert has_address(host, second)
     assert str(interface.network) in ip(host, f"-{interface.version}", "route")
 
 
 def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build) -> None:
     users = "10.78.0.100/24"
-    lab = build(Pool("none", hosts=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
+    lab = build(PoolSpec("none", hosts=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
     (leader,) = lab.hosts
     add_card(lab, leader, "10.78.0.1/24")
     add_card(lab, leader, "10.78.0.2/24", "eth2", 0x78)
@@ -356,21 +368,21 @@ def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build)
     def is_on(device: str) -> bool:
         return shown(users) in ip(leader, "address", "show", device)
 
-    wait_until(lambda: is_on("eth1"), STARTS, leader.tail)
+    wait_until(lambda: is_on("eth1"), START_TIMEOUT, leader.tail)
     lan.ip(lab.net.bridge, "link set eth1-1 down")
-    wait_until(lambda: is_on("eth2") and not is_on("eth1"), STARTS, leader.tail)
+    wait_until(lambda: is_on("eth2") and not is_on("eth1"), START_TIMEOUT, leader.tail)
 
 
 def test_an_address_that_becomes_fixed_on_the_leader_is_only_a_warning(build: Build) -> None:
     """SlurmctldPrimaryOnProg adds it like this. The leader stays ready, so nothing moves."""
-    lab = started(build)
-    leader, before = lab.calm(), lab.ran()
+    lab = start_pool(build)
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
     ip(leader, "address", "add", V4, "dev", "eth0")
-    says(leader, "fixed address")
+    wait_for_status_text(leader, "fixed address")
     # This warning takes two more looks. A leader in trouble would have moved by then.
     ip(lab.servers[0], "address", "add", V4, "dev", "eth0")
-    says(leader, "more than one machine answers")
-    assert (lab.settled(), lab.ran().term) == (leader, before.term)
+    wait_for_status_text(leader, "more than one machine answers")
+    assert (lab.wait_for_leader(), lab.newest_run().term) == (leader, before.term)
     leader.end()
     assert V4 in ip(leader, "address", "show")
 
@@ -390,14 +402,14 @@ def check_config(host: Host, names: str) -> subprocess.CompletedProcess[str]:
 def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
     """The daemon starts and leads, as `check config` says. That member is off."""
     more = (("HAD_LIST", "10.77.0.1:51450, cm2:51450"), ("HAD_SERVICE_ADDRESS", "10.77.0.2/24"))
-    lab = build(Pool("none", hosts=2, more=more))
+    lab = build(PoolSpec("none", hosts=2, more=more))
     first, names = lab[0], "10.77.0.2 cm2"
     first.configure(lab.settings(first))
     assert "would start, but no other head node would take" in check_config(first, names).stdout
     first.had = first.service(*with_names(first, names, "had"))
-    wait_until(first.controllees, STARTS, first.tail)
-    says(first, "it is the address of cm2:51450")
-    assert not has(first, "10.77.0.2/24")
+    wait_until(first.controllees, START_TIMEOUT, first.tail)
+    wait_for_status_text(first, "it is the address of cm2:51450")
+    assert not has_address(first, "10.77.0.2/24")
 
 
 @pytest.mark.parametrize(
@@ -413,7 +425,7 @@ def test_advice_for_a_name_with_several_addresses_of_one_family(
     build: Build, addresses: tuple[str, ...], is_advised: bool
 ) -> None:
     """Login nodes often share a name. The exit code stays 0."""
-    lab = build(Pool("majority", hosts=2, more=(("HAD_WITNESS_LIST", "login:51450"),)))
+    lab = build(PoolSpec("majority", hosts=2, more=(("HAD_WITNESS_LIST", "login:51450"),)))
     lab[0].configure(lab.settings(lab[0]))
     done = check_config(lab[0], "\n".join(f"{one} login" for one in addresses))
     assert done.returncode == 0, done.stdout
@@ -422,17 +434,20 @@ def test_advice_for_a_name_with_several_addresses_of_one_family(
 
 def test_a_thread_that_is_kept_waiting_does_not_keep_the_caller(build: Build) -> None:
     """The status says so. Afterwards only the newest order counts."""
-    (host,), goes_on = build(Pool("none", hosts=1)).hosts, threading.Event()
+    (host,), goes_on = build(PoolSpec("none", hosts=1)).hosts, threading.Event()
     holder = AddressHolder(
-        parse(V4), owner=lambda: NoOwner.NOBODY if goes_on.wait(STARTS) else NoOwner.NOT_KNOWN_YET
+        parse(V4),
+        owner=lambda: NoOwner.NOBODY if goes_on.wait(START_TIMEOUT) else NoOwner.NOT_KNOWN_YET,
     )
     holder.authority = (boottime_ms() + 600_000, 600_000)
     lan.within_namespace(host.namespace, lambda: holder.take(0.01))  # Its thread stays in there.
-    wait_until(lambda: "does not answer" in holder.trouble, STARTS, lambda: holder.trouble)
+    wait_until(lambda: "does not answer" in holder.trouble, START_TIMEOUT, lambda: holder.trouble)
     holder.release(0.01)
     holder.take(0.01)
-    assert not has(host)
+    assert not has_address(host)
     goes_on.set()
-    wait_until(lambda: has(host) and not holder.trouble, STARTS, lambda: holder.trouble)
-    holder.release(STARTS)
-    assert not has(host)
+    wait_until(
+        lambda: has_address(host) and not holder.trouble, START_TIMEOUT, lambda: holder.trouble
+    )
+    holder.release(START_TIMEOUT)
+    assert not has_address(host)

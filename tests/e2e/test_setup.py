@@ -9,9 +9,9 @@ import sys
 
 from tests import needs
 from tests.docs.api_reader import Reader, wait_for_text
-from tests.e2e.administrator import status_ok, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_ok
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
-from tests.e2e.lab import SCHEDULER, STARTS, Build, Lab, Pool
+from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.waiting import wait_until
 
 EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
@@ -38,12 +38,12 @@ def carried(first: Host, host: Host) -> str:
 
 
 def states(host: Host) -> list[str]:
-    rows = json.loads(typed(host, "certs", "list", "--format", "json"))
+    rows = json.loads(run_hadelect(host, "certs", "list", "--format", "json"))
     return [row["state"] for row in rows if row["kind"] == "in use"]
 
 
 def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
-    lab = build(Pool("majority", hosts=4, servers=1, preset=""))
+    lab = build(PoolSpec("majority", hosts=4, servers=1, preset=""))
     (first, second, witness, newcomer), (client,) = lab.hosts, lab.servers
     init(
         first,
@@ -54,36 +54,36 @@ def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
     for host in (second, witness):
         assert "check config: OK" in init(host, "--from", carried(first, host))
     lab.start(first, second, witness)
-    lab.settled()
-    typed(witness, "drill", "--yes", "--stay", "0")
-    before = lab.ran()
+    lab.wait_for_leader()
+    run_hadelect(witness, "drill", "--yes", "--stay", "0")
+    before = lab.newest_run()
 
-    typed(first, "certs", "issue", client.address, "--client")
+    run_hadelect(first, "certs", "issue", client.address, "--client")
     init(client, "--from", carried(first, client))
     ends = second.metric(EXPIRY)
-    typed(first, "certs", "renew", "--days", "4000")
+    run_hadelect(first, "certs", "renew", "--days", "4000")
     assert states(first) == ["current", "not_installed", "not_installed"]
     for host in (second, witness, client):
-        typed(host, "certs", "install", carried(first, host))
+        run_hadelect(host, "certs", "install", carried(first, host))
     assert states(first) == ["current"] * 3
     assert all(host.metric(EXPIRY) > ends for host in (first, second, witness))
-    assert typed(client, "leader").strip() == before.member
+    assert run_hadelect(client, "leader").strip() == before.member
 
-    typed(first, "certs", "issue", newcomer.address)
+    run_hadelect(first, "certs", "issue", newcomer.address)
     assert f"hadelect member add {newcomer.name}" in init(
         newcomer, "--from", carried(first, newcomer)
     )
     newcomer.start()
-    wait_until(newcomer.status, STARTS, newcomer.tail)
-    typed(first, "member", "add", newcomer.name)
-    status_ok(lab.hosts)
+    wait_until(newcomer.status, START_TIMEOUT, newcomer.tail)
+    run_hadelect(first, "member", "add", newcomer.name)
+    wait_for_status_ok(lab.hosts)
     shutil.rmtree(first.config.parent / "tls/issued")  # Only the agreed list has the newcomer now.
     assert states(first) == ["current"] * 4
-    typed(first, "certs", "renew")
-    typed(newcomer, "certs", "install", carried(first, newcomer))
+    run_hadelect(first, "certs", "renew")
+    run_hadelect(newcomer, "certs", "install", carried(first, newcomer))
     assert states(first) == ["current", "not_installed", "not_installed", "current"]
-    assert lab.ran().pid == before.pid
-    lab.never_two()
+    assert lab.newest_run().pid == before.pid
+    lab.assert_no_overlap()
 
 
 def options(lab: Lab) -> tuple[str, ...]:
@@ -93,14 +93,14 @@ def options(lab: Lab) -> tuple[str, ...]:
 
 @needs.module("grpc_tools").mark
 def test_the_api_pages_examples_work_with_the_certificates_of_init(build: Build) -> None:
-    lab = build(Pool("none", hosts=2, preset=""))
+    lab = build(PoolSpec("none", hosts=2, preset=""))
     first, second = lab.hosts
     with contextlib.closing(Reader(first.home, first.inside())) as reader:
         reader.find_grpcurl()
         init(first, *options(lab))
         init(second, "--from", carried(first, second))
         lab.start(first, second)
-        leader = lab.settled()
+        leader = lab.wait_for_leader()
         reader.places = {"cm1:51450": leader.name, "/etc/": f"{first.home}/etc/"}
         transcript, channel = reader.blocks("With TLS")
         reader.follow(transcript)
@@ -113,40 +113,40 @@ def test_the_api_pages_examples_work_with_the_certificates_of_init(build: Build)
         (reader.home / "leader.py").write_text(re.sub("channel = .*\n", channel, program))
         _, output = reader.start("python leader.py")
         wait_for_text(output, f"The leader is {leader.name}\n")
-        typed(leader, "handover")
+        run_hadelect(leader, "handover")
         wait_for_text(output, f"The new leader is {lab.peers(leader)[0].name}\n")
 
 
 def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
     """The second head is stopped as soon as the first one runs, and is told how to join."""
-    lab = build(Pool("none", hosts=2, preset=""))
+    lab = build(PoolSpec("none", hosts=2, preset=""))
     first, second = lab.hosts
     for host in lab.hosts:
         init(host, *options(lab))
     lab.start(first)
-    wait_until(first.status, STARTS, first.tail)
+    wait_until(first.status, START_TIMEOUT, first.tail)
     assert "another authority" in init(second, *options(lab), code=1)
     shutil.rmtree(second.home / "etc")
     assert "hadelect init --from" in init(second, *options(lab), "--force", code=1)
     assert not second.config.exists()
     assert "systemctl stop" not in init(second, "--from", carried(first, second))
     lab.start(second)
-    lab.settled()
-    lab.never_two()
+    lab.wait_for_leader()
+    lab.assert_no_overlap()
 
 
 def test_a_running_pool_gets_tls(build: Build) -> None:
     """Each machine's first step is to stop the whole pool. A new head must not add TLS alone."""
-    lab = build(Pool("none", hosts=2))
+    lab = build(PoolSpec("none", hosts=2))
     first, second = lab.hosts
     lab.start(first)
-    wait_until(first.status, STARTS, first.tail)
+    wait_until(first.status, START_TIMEOUT, first.tail)
     by_hand = second.config
     assert "copy hadelect.conf" in init(second, *options(lab), code=1)
     second.config = by_hand
     lab.start(second)
-    lab.settled()
+    lab.wait_for_leader()
     for printed in (init(first, *options(lab)), init(second, "--from", carried(first, second))):
         assert re.search(r"^1\. .* runs without TLS.* Stop the whole pool", printed, re.MULTILINE)
         assert "one machine at a time" not in printed
-    lab.never_two()
+    lab.assert_no_overlap()

@@ -15,46 +15,46 @@ from tests.e2e import slurm
 from tests.e2e.administrator import (
     command_in,
     forget_alarms,
-    not_ok,
-    status_ok,
-    typed,
+    run_hadelect,
+    wait_for_degraded,
+    wait_for_status_ok,
 )
-from tests.e2e.lab import PATIENCE, STORY
+from tests.e2e.lab import FAILURE_REPORT, PATIENCE
 from tests.e2e.replicas import delete_content
-from tests.e2e.slurm import Pool
+from tests.e2e.slurm import SlurmLab
 from tests.waiting import wait_until
 
 HELD = ("--hold", "--wrap=true")
 
 
 @pytest.fixture
-def pool(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pool]:
+def pool(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[SlurmLab]:
     if reason := slurm.unavailable():
         pytest.skip(reason)
-    pool = Pool(tmp_path)
-    request.node.stash[STORY] = pool.story
+    pool = SlurmLab(tmp_path)
+    request.node.stash[FAILURE_REPORT] = pool.failure_report
     yield pool
     pool.close()
 
 
-def test_no_job_is_lost(pool: Pool) -> None:
+def test_no_job_is_lost(pool: SlurmLab) -> None:
     """A pool of three head nodes loses the leader's machine, hands over, and is switched off as a
     whole; then the member with the oldest state is the first to come back and leads. Every job that
     was there is there, one that runs runs on, and no number is given twice.
     """
     cm1, cm2, cm3 = pool.heads
     pool.boot()
-    pool.led_by(cm1)
+    pool.make_leader(cm1)
     go = pool.node.home / "run" / "go"
     (running,) = pool.submit(
         1, "--output=/run/said", "--wrap=until [ -e /run/go ]; do sleep 0.1; done; echo done"
     )
     jobs = {running, *pool.submit(20, *HELD)}
-    pool.replicated(max(jobs), *pool.heads)
+    pool.wait_for_job_on(max(jobs), *pool.heads)
     assert [head.metric("hadelect_replica_asides") for head in pool.heads] == [0, 0, 0]
 
     pool.cut(cm1)
-    pool.led_by(cm2)
+    pool.make_leader(cm2)
     assert set(pool.jobs()) == jobs
     assert pool.jobs()[running] == "RUNNING"
     after_the_cut = pool.submit(5, *HELD)
@@ -68,12 +68,12 @@ def test_no_job_is_lost(pool: Pool) -> None:
         "handover", "--to", cm3.name, "--wait", "30", "--reason", "kernel upgrade", within=60
     )
     assert moved.returncode == 0, moved.stdout + moved.stderr
-    assert pool.leader() is cm3
+    assert pool.wait_for_leader() is cm3
     assert set(pool.jobs()) == jobs
     after_the_handover = pool.submit(5, *HELD)
     assert min(after_the_handover) == max(jobs) + 1
     jobs |= {*after_the_handover}
-    pool.replicated(max(jobs), cm2, cm3)
+    pool.wait_for_job_on(max(jobs), cm2, cm3)
     assert cm1.next_job() <= min(after_the_cut), "the oldest state should be on cm1"
 
     for head in (cm2, cm3):
@@ -81,7 +81,7 @@ def test_no_job_is_lost(pool: Pool) -> None:
     pool.net.mend(cm1.number)
     for head in pool.heads:
         head.boot()
-    pool.led_by(cm1)
+    pool.make_leader(cm1)
     assert set(pool.jobs()) == jobs
     assert pool.jobs()[running] == "RUNNING"
     (last,) = pool.submit(1, *HELD)
@@ -91,12 +91,12 @@ def test_no_job_is_lost(pool: Pool) -> None:
     assert not any(hooks), hooks
 
 
-def test_a_mistake_in_slurm_conf(pool: Pool) -> None:
+def test_a_mistake_in_slurm_conf(pool: SlurmLab) -> None:
     """`scontrol reconfigure` on the leader refuses it, and the same slurmctld goes on. One that
     crashes is seen at once, though it runs in the background, and starts again with all jobs.
     """
     pool.boot()
-    leader = pool.leader()
+    leader = pool.wait_for_leader()
     before = leader.controllees()
     conf = leader.home / "slurm" / "pool.conf"
     right = conf.read_text()
@@ -109,7 +109,7 @@ def test_a_mistake_in_slurm_conf(pool: Pool) -> None:
     jobs = {*pool.submit(3, *HELD)}
     assert leader.controllees() == before
 
-    pool.replicated(max(jobs), leader)
+    pool.wait_for_job_on(max(jobs), leader)
     os.kill(before[0], signal.SIGKILL)
     wait_until(
         lambda: (
@@ -119,42 +119,42 @@ def test_a_mistake_in_slurm_conf(pool: Pool) -> None:
         lambda: f"no other slurmctld on {leader}",
     )
     assert set(pool.jobs()) == jobs
-    assert pool.leader() is leader
+    assert pool.wait_for_leader() is leader
 
 
-def have_scripts(pool: Pool, count: int) -> None:
+def wait_for_scripts(pool: SlurmLab, count: int) -> None:
     def found() -> list[int]:
         return [head.scripts() for head in pool.heads]
 
     wait_until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
 
 
-def test_a_deleted_queue_comes_back(pool: Pool) -> None:
+def test_a_deleted_queue_comes_back(pool: SlurmLab) -> None:
     """`rm -rf StateSaveLocation/*` on the leader, and slurmctld writes on. The command that
     `status` names brings all jobs back, with their scripts.
     """
     pool.boot()
-    leader = pool.leader()
+    leader = pool.wait_for_leader()
     standbys = [head for head in pool.heads if head is not leader]
     jobs = pool.submit(30, "--hold", "--wrap=echo precious")
-    pool.replicated(max(jobs), *pool.heads)
+    pool.wait_for_job_on(max(jobs), *pool.heads)
     delete_content(leader.state)
     pool.submit(1, *HELD)
-    text = not_ok(leader, leader.name, "state restore", "state forget")
+    text = wait_for_degraded(leader, leader.name, "state restore", "state forget")
     for head in (*standbys, leader):
         assert head.end(60) == 0
-    typed(leader, *command_in(text, "state restore"))
+    run_hadelect(leader, *command_in(text, "state restore"))
     for head in pool.heads:
         head.start()
-    pool.leader()
+    pool.wait_for_leader()
     assert set(pool.jobs()) == set(jobs)
     assert all("echo precious" in pool.script(job) for job in jobs)
-    have_scripts(pool, len(jobs))
+    wait_for_scripts(pool, len(jobs))
     forget_alarms(pool.heads)  # A deletion that spans two versions leaves two copies.
-    status_ok(pool.heads)
+    wait_for_status_ok(pool.heads)
 
 
-def test_everyday_work_alarms_nobody(pool: Pool) -> None:
+def test_everyday_work_alarms_nobody(pool: SlurmLab) -> None:
     """A queue of 100 jobs is cancelled and purged, the leader hands over, and slurmctld is shut
     down in a pause. The purge is saved as a precaution, which raises no alarm.
     """
@@ -162,38 +162,38 @@ def test_everyday_work_alarms_nobody(pool: Pool) -> None:
         with (machine.home / "slurm" / "pool.conf").open("a") as conf:
             conf.write("MinJobAge=2\n")
     pool.boot()
-    leader = pool.leader()
+    leader = pool.wait_for_leader()
     jobs = pool.submit(100, *HELD)
-    have_scripts(pool, 100)
+    wait_for_scripts(pool, 100)
     pool.node.run("scancel", *map(str, jobs))
     wait_until(lambda: not leader.scripts(), 120 + PATIENCE, lambda: "slurmctld purges nothing")
-    have_scripts(pool, 0)
+    wait_for_scripts(pool, 0)
     jobs = pool.submit(3, *HELD)
-    typed(leader, "handover", "--wait", "30", "--reason", "kernel upgrade")
-    leader = pool.leader()
+    run_hadelect(leader, "handover", "--wait", "30", "--reason", "kernel upgrade")
+    leader = pool.wait_for_leader()
     jobs += pool.submit(3, *HELD)
-    typed(leader, "pause", "--reason", "a new slurmctld")
+    run_hadelect(leader, "pause", "--reason", "a new slurmctld")
     leader.run("scontrol", "shutdown", "slurmctld")
     wait_until(lambda: not leader.controllees(), 20 + PATIENCE, lambda: "slurmctld does not end")
-    typed(leader, "resume")
-    pool.leader()
+    run_hadelect(leader, "resume")
+    pool.wait_for_leader()
     assert set(pool.jobs()) == set(jobs)
-    have_scripts(pool, len(jobs))
-    status_ok(pool.heads)
+    wait_for_scripts(pool, len(jobs))
+    wait_for_status_ok(pool.heads)
     for name in ("hadelect_replica_asides_alarming", "hadelect_replica_conflicts_total"):
         assert [head.metric(name) for head in pool.heads] == [0, 0, 0]
 
 
-def test_a_standby_with_a_cold_start_gets_no_handover(pool: Pool) -> None:
+def test_a_standby_with_a_cold_start_gets_no_handover(pool: SlurmLab) -> None:
     """Only its HAD is reloaded. A forced move shows why: `slurmctld -c` discards every job."""
     pool.boot()
-    leader = pool.leader()
+    leader = pool.wait_for_leader()
     standby = next(head for head in pool.heads if head is not leader)
     pool.submit(3, *HELD)
     (standby.home / "config.d" / "z.conf").write_text("SLURMCTLD_ARGS = $(SLURMCTLD_ARGS) -c\n")
-    typed(standby, "reload")
-    not_ok(leader, standby.name, "SLURMCTLD_ARGS has -c")
-    assert "discards its state" in typed(leader, "handover", "--to", standby.name, code=1)
-    typed(leader, "handover", "--to", standby.name, "--force", "--reason", "a trial")
-    assert pool.leader() is standby
+    run_hadelect(standby, "reload")
+    wait_for_degraded(leader, standby.name, "SLURMCTLD_ARGS has -c")
+    assert "discards its state" in run_hadelect(leader, "handover", "--to", standby.name, code=1)
+    run_hadelect(leader, "handover", "--to", standby.name, "--force", "--reason", "a trial")
+    assert pool.wait_for_leader() is standby
     assert not pool.jobs()

@@ -6,18 +6,18 @@ from pathlib import Path
 
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, environment
-from tests.e2e.lab import STARTS, Build, Pool
+from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 
-CONFIGURATION = 78  # EX_CONFIG
+EX_CONFIG = 78
 
 
-def exits(host: Host, *arguments: str) -> list[str]:
+def assert_start_is_refused(host: Host, *arguments: str) -> list[str]:
     """Start what is configured; it must end with 78 and explain itself without a traceback."""
     host.start(*arguments)
     assert host.had is not None
-    code = host.had.wait(STARTS)
+    code = host.had.wait(START_TIMEOUT)
     said = host.log.read_text()
-    assert code == CONFIGURATION, f"exit {code}\n{said}"
+    assert code == EX_CONFIG, f"exit {code}\n{said}"
     assert "Traceback" not in said, said
     return said.splitlines()
 
@@ -31,26 +31,26 @@ def line_with(lines: list[str], *words: str) -> str:
 
 def test_all_errors_at_once(build: Build) -> None:
     """Three mistakes, three lines, one start; tests/config has every single one."""
-    lab = build(Pool("none", hosts=1))
+    lab = build(PoolSpec("none", hosts=1))
     host = lab[0]
     mistakes = {"HAD_ARBITRATION": "x1", "HAD_LEASE_DURATION": "x2", "NEGOTIATOR": "/x3"}
     host.configure({**lab.settings(host), **mistakes})
-    lines = exits(host)
+    lines = assert_start_is_refused(host)
     assert len({line_with(lines, word) for word in mistakes.values()}) == 3
 
 
 @proves("twice_one_directory")
 def test_a_second_had_on_one_state_directory(build: Build, mode: str) -> None:
     """The state directory belongs to one HAD: another one is refused, the first goes on."""
-    lab = build(Pool(mode, hosts=2))
+    lab = build(PoolSpec(mode, hosts=2))
     host, peer = lab.hosts
     names = f"{host.name}, {peer.name}, {host.address}:51451"
     settings = {**lab.settings(host), "HAD_LIST": names}
     host.configure(settings)
     peer.configure({**lab.settings(peer), "HAD_LIST": names})
     lab.start()
-    lab.calm()
-    before = lab.ran()
+    lab.switch_to_long_lease()
+    before = lab.newest_run()
     other = host.home / "other.conf"
     changed = {**settings, "HAD_HTTP_ADDRESS": "off", "HAD_CONTROL_SOCKET": host.home / "c.sock"}
     other.write_text("".join(f"{name} = {value}\n" for name, value in changed.items()))
@@ -59,28 +59,28 @@ def test_a_second_had_on_one_state_directory(build: Build, mode: str) -> None:
         env=environment(),
         capture_output=True,
         text=True,
-        timeout=STARTS,
+        timeout=START_TIMEOUT,
         check=False,
     )
-    assert second.returncode == CONFIGURATION, second.stderr
+    assert second.returncode == EX_CONFIG, second.stderr
     line_with((second.stdout + second.stderr).splitlines(), str(host.home / "state"))
-    lab.one()
-    assert lab.ran().pid == before.pid
+    lab.wait_for_one_scheduler()
+    assert lab.newest_run().pid == before.pid
 
 
 @proves("state_corrupt")
 def test_corrupt_durable_state_is_refused(build: Build, mode: str) -> None:
     """A record that was damaged stops the start with its path; it is never reset in silence."""
-    lab = build(Pool(mode, hosts=1))
+    lab = build(PoolSpec(mode, hosts=1))
     host = lab[0]
     host.start()
-    lab.settled()
+    lab.wait_for_leader()
     assert host.end() == 0, host.tail()
     records = _records(host)
     for path in records:
         path.write_bytes(b"\xde\xad\xbe\xef" * (path.stat().st_size // 4))
     host.log.unlink()
-    said = exits(host)
+    said = assert_start_is_refused(host)
     assert any(str(path) in line for path in records for line in said), said
     assert all(path.read_bytes().startswith(b"\xde\xad") for path in records)
 
@@ -99,11 +99,11 @@ def _records(host: Host) -> list[Path]:
 @proves("unresolvable")
 def test_an_unresolvable_member_is_a_member_that_is_down(build: Build, mode: str) -> None:
     """A name that nobody knows is no error: the others lead without it."""
-    lab = build(Pool(mode, hosts=2))
+    lab = build(PoolSpec(mode, hosts=2))
     names = ", ".join(host.name for host in lab.hosts)
     for host in lab.hosts:
         host.configure({**lab.settings(host), "HAD_LIST": f"cm9.invalid:{PORT}, {names}"})
     lab.start()
-    leader = lab.one()
+    leader = lab.wait_for_one_scheduler()
     members = {m["member"]: m for m in (leader.status() or {})["members"]}
     assert not members[f"cm9.invalid:{PORT}"]["reachable"]

@@ -6,10 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import all_ok, command_in, forget_alarms, not_ok, typed
+from tests.e2e.administrator import (
+    command_in,
+    forget_alarms,
+    run_hadelect,
+    wait_for_all_checks_ok,
+    wait_for_degraded,
+)
 from tests.e2e.faults import proves
 from tests.e2e.host import Host
-from tests.e2e.lab import STARTS
+from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated
 from tests.waiting import wait_until
 
@@ -38,49 +44,49 @@ def changed_with_the_same_size_and_time(state: Path) -> None:
     os.utime(script, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-NO_SCHEDULERS_WORK = [emptied, moved_away, replaced_by_a_file]
+OBVIOUS_ACCIDENTS = [emptied, moved_away, replaced_by_a_file]
 
 
 def restore_as_advised(pool: Replicas, host: Host) -> None:
     """The command in this host's alarm brings all scripts back."""
-    alarm = not_ok(host, host.name, "state restore")
+    alarm = wait_for_degraded(host, host.name, "state restore")
     pool.stop_hads()
-    typed(host, *command_in(alarm, "state restore"))
+    run_hadelect(host, *command_in(alarm, "state restore"))
     pool.lab.start()
-    pool.current()
-    pool.have_scripts(SCRIPTS)
+    pool.wait_for_current_copies()
+    pool.wait_for_scripts(SCRIPTS)
 
 
 @proves("state_emptied", mode="majority")
-@pytest.mark.parametrize("accident", NO_SCHEDULERS_WORK)
+@pytest.mark.parametrize("accident", OBVIOUS_ACCIDENTS)
 def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
     """The damage reaches all members, and the command that a standby names undoes it."""
     pool = keyed("majority")
-    leader = pool.running(scripts=SCRIPTS)
+    leader = pool.start_and_wait(scripts=SCRIPTS)
     standby = pool.lab.peers(leader)[0]
     accident(pool.state(leader))
     restore_as_advised(pool, standby)
     forget_alarms(pool.lab.hosts)
-    all_ok(pool.lab.hosts)
-    pool.lab.never_two()
+    wait_for_all_checks_ok(pool.lab.hosts)
+    pool.lab.assert_no_overlap()
 
 
 @proves("standby_damaged", mode="majority")
-@pytest.mark.parametrize("accident", [*NO_SCHEDULERS_WORK, changed_with_the_same_size_and_time])
+@pytest.mark.parametrize("accident", [*OBVIOUS_ACCIDENTS, changed_with_the_same_size_and_time])
 def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
     """It is damaged just before the leader loses power, and starts on whole scripts."""
     pool = keyed("majority")
-    leader = pool.running(scripts=SCRIPTS)
+    leader = pool.start_and_wait(scripts=SCRIPTS)
     standby, other = pool.lab.peers(leader)
-    typed(other, "drain", other.name, "--reason", "the damaged one shall lead")
-    before = pool.lab.ran()
-    with pool.quiet() as (_, known):
+    run_hadelect(other, "drain", other.name, "--reason", "the damaged one shall lead")
+    before = pool.lab.newest_run()
+    with pool.scheduler_frozen() as (_, known):
         accident(pool.state(standby))
         pool.power_cut(leader)
-    assert pool.lab.moved(before, pool.lab.pool.bound).member == standby.name
-    pool.lost_at_most(0, known)
-    pool.have_scripts(SCRIPTS, standby, other)
-    pool.lab.never_two()
+    assert pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout).member == standby.name
+    pool.assert_lost_at_most(0, known)
+    pool.wait_for_scripts(SCRIPTS, standby, other)
+    pool.lab.assert_no_overlap()
 
 
 def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Replicas, Host]:
@@ -88,10 +94,10 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
     hook, armed = home / "hook", home / "armed"
     hook.write_text(f'[ -e {armed} ] || exit 0\ncd "$1"; rm {armed}; {accident}\n')
     pool = keyed("majority", HAD_PRE_START=f"/bin/sh {hook} $(STATE_FILE)")
-    leader = pool.running(scripts=SCRIPTS)
+    leader = pool.start_and_wait(scripts=SCRIPTS)
     armed.touch()
-    typed(leader, "handover", "--reason", "trial")
-    wait_until(lambda: not armed.exists(), STARTS, leader.tail)
+    run_hadelect(leader, "handover", "--reason", "trial")
+    wait_until(lambda: not armed.exists(), START_TIMEOUT, leader.tail)
     return pool, leader
 
 
@@ -99,9 +105,9 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
 def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) -> None:
     """The copy is repaired first."""
     pool, _ = handed_over_with(keyed, tmp_path, "cd ..; mv state elsewhere")
-    pool.grown()
-    pool.have_scripts(SCRIPTS)
-    pool.lost_nothing()
+    pool.wait_for_more_jobs()
+    pool.wait_for_scripts(SCRIPTS)
+    pool.assert_lost_nothing()
 
 
 @proves("state_emptied", mode="majority")
@@ -109,13 +115,13 @@ def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) ->
 def test_just_before_the_start(keyed: Replicated, tmp_path: Path, accident: str) -> None:
     pool, leader = handed_over_with(keyed, tmp_path, accident)
     restore_as_advised(pool, leader)
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @proves("odd_files", mode="majority")
 def test_odd_files_stop_nothing(keyed: Replicated) -> None:
     pool = keyed("majority")
-    leader = pool.running(scripts=10)
+    leader = pool.start_and_wait(scripts=10)
     state, standby = pool.state(leader), pool.lab.peers(leader)[0]
     names = ["before 1970", "after 2262", "unreadable", os.fsdecode(b"a\n\xffb"), "changes type"]
     for name in names:
@@ -126,9 +132,9 @@ def test_odd_files_stop_nothing(keyed: Replicated) -> None:
     (state / "loop").symlink_to("loop")
     os.mkfifo(state / "pipe")
     copy = pool.state(standby)
-    wait_until(lambda: all((copy / name).exists() for name in names), STARTS, standby.tail)
+    wait_until(lambda: all((copy / name).exists() for name in names), START_TIMEOUT, standby.tail)
     (state / "changes type").unlink()
     (state / "changes type").mkdir()
     pool.submit(leader, 20)
     assert (copy / "changes type").is_dir()
-    all_ok(pool.lab.hosts)
+    wait_for_all_checks_ok(pool.lab.hosts)

@@ -3,9 +3,9 @@
 import sys
 import time
 
-from tests.e2e.administrator import one_line, typed
+from tests.e2e.administrator import one_line, run_hadelect
 from tests.e2e.faults import proves
-from tests.e2e.growing_log import ON_ITS_WAY_NS, lag
+from tests.e2e.growing_log import REPORT_DELAY_NS, lag
 from tests.e2e.replicas import Replicated, write_scripts
 from tests.waiting import wait_until
 
@@ -19,8 +19,8 @@ def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str
         write_scripts(pool.state(host), 3)
     pool.start_all(*two)
     pool.lab.start(late)
-    leader = pool.lab.calm(*two, lease=5)
-    lines = typed(leader, "status", code=1).splitlines()
+    leader = pool.lab.switch_to_long_lease(*two, lease=5)
+    lines = run_hadelect(leader, "status", code=1).splitlines()
     (row,) = [line for line in lines if line.startswith(late.name)]
     assert " none no: " in one_line(row), "COPY, with no lag, and TAKES OVER"
     pool.start(late)
@@ -29,8 +29,8 @@ def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str
         copies = pool.copies(leader).values()
         return [copy and copy["lag_seconds"] for copy in copies] == [0, 0, 0]
 
-    wait_until(equal, pool.lab.pool.bound, lambda: f"{pool.copies(leader)}")
-    pool.have_scripts(3)
+    wait_until(equal, pool.lab.spec.settle_timeout, lambda: f"{pool.copies(leader)}")
+    pool.wait_for_scripts(3)
 
 
 @proves("mapped_writes", mode="majority")
@@ -40,16 +40,16 @@ def test_writes_through_a_mapping_are_copied_and_counted(keyed: Replicated) -> N
     """
     pool = keyed("majority", manner="maps_a_file")
     pool.start_all()
-    standby = pool.lab.peers(pool.lab.calm())[0]
+    standby = pool.lab.peers(pool.lab.switch_to_long_lease())[0]
     counter = pool.state(standby) / "counter"
-    wait_until(counter.exists, pool.lab.pool.bound, standby.tail)
+    wait_until(counter.exists, pool.lab.spec.settle_timeout, standby.tail)
     seen: set[int] = set()
 
     def went_on() -> bool:
         asked, shown = time.monotonic_ns(), lag(standby)
         written = int.from_bytes(counter.read_bytes()[:8], sys.byteorder)
-        assert not written or asked - written <= shown * 1e9 + ON_ITS_WAY_NS
+        assert not written or asked - written <= shown * 1e9 + REPORT_DELAY_NS
         seen.add(written)
         return len(seen) > 8
 
-    wait_until(went_on, 10 + pool.lab.pool.bound, lambda: f"the copy stands still: {seen}")
+    wait_until(went_on, 10 + pool.lab.spec.settle_timeout, lambda: f"the copy stands still: {seen}")

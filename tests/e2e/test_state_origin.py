@@ -8,11 +8,17 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.provenance import RECENT_MS
-from tests.e2e.administrator import all_ok, command_in, not_ok, typed, warning
+from tests.e2e.administrator import (
+    command_in,
+    run_hadelect,
+    wait_for_all_checks_ok,
+    wait_for_degraded,
+    wait_for_warning,
+)
 from tests.e2e.disks import Disk
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import STARTS
+from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, needs_rsync, rsync, scripts_in, write_scripts
 from tests.processes import QUOTED_PYTHON
 from tests.waiting import wait_until
@@ -20,7 +26,7 @@ from tests.waiting import wait_until
 
 def adopt(host: Host) -> str:
     """Also on a daemon that is just starting. Returns the answer."""
-    return typed(host, "state", "adopt", "--reason", "these are the right files")
+    return run_hadelect(host, "state", "adopt", "--reason", "these are the right files")
 
 
 @pytest.mark.ci
@@ -29,22 +35,22 @@ def adopt(host: Host) -> str:
 def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
     """The pool is stopped, and a standby has damaged job scripts. It leads next, on whole ones."""
     pool = keyed(mode)
-    leader = pool.running(scripts=10)
+    leader = pool.start_and_wait(scripts=10)
     damaged, other = pool.lab.peers(leader)
     pool.stop_all()
     (pool.state(damaged) / "scripts/3").unlink()
     (pool.state(damaged) / "scripts/4").write_text("nonsense")
     pool.start()
     pool.lab.start(damaged, other)
-    pool.lab.led_by(damaged)
-    pool.lost_nothing()
-    pool.have_scripts(10)
+    pool.lab.make_leader(damaged)
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(10)
     (copy,) = pool.saved(damaged)
     assert scripts_in(copy.files) == 8
     listed = [str(kept["version"]) for kept in pool.listed(damaged)["versions"]]
     assert len(set(listed)) == len(listed), "the repaired version is listed once"
-    warning(other, damaged.name, f"state forget {copy.name}")
-    pool.lab.never_two()
+    wait_for_warning(other, damaged.name, f"state forget {copy.name}")
+    pool.lab.assert_no_overlap()
 
 
 def empty_scripts(state: Path, numbers: range) -> None:
@@ -61,20 +67,20 @@ def empty_scripts(state: Path, numbers: range) -> None:
 def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mode: str) -> None:
     """All machines lose power, and the leader's last scripts are empty. Nobody has to act."""
     pool = keyed(mode)
-    leader = pool.running(scripts=30)
-    before, known = pool.lab.ran(), pool.grown()
-    pool.everywhere(known)
+    leader = pool.start_and_wait(scripts=30)
+    before, known = pool.lab.newest_run(), pool.wait_for_more_jobs()
+    pool.wait_for_job_everywhere(known)
     pool.power_cut()
     empty_scripts(pool.state(leader), range(20, 30))
     pool.start_all()
-    pool.lab.moved(before, pool.lab.pool.bound)
-    pool.current()
-    pool.lost_at_most(0, known)
-    pool.have_scripts(30)
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+    pool.wait_for_current_copies()
+    pool.assert_lost_at_most(0, known)
+    pool.wait_for_scripts(30)
     saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
     assert saved == [(leader, "leftover", 20)]
-    all_ok(pool.lab.hosts)
-    pool.lab.never_two()
+    wait_for_all_checks_ok(pool.lab.hosts)
+    pool.lab.assert_no_overlap()
 
 
 @proves("power_cut_old_version", mode="majority")
@@ -83,36 +89,36 @@ def test_the_files_win_over_an_old_version(keyed: Replicated) -> None:
     with its own files, the emptied ones are filled again, and the old version is saved.
     """
     pool = keyed("majority")
-    leader = pool.running(scripts=30)
+    leader = pool.start_and_wait(scripts=30)
     pool.stop(leader)
     time.sleep(RECENT_MS / 1000 + 3)
     write_scripts(pool.state(leader), 40)
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     pool.power_cut()
     empty_scripts(pool.state(leader), range(20, 30))
     pool.start_all()
-    pool.lab.moved(before, pool.lab.pool.bound)
-    pool.current()
-    pool.lost_nothing()
-    pool.have_scripts(40)
-    not_ok(leader, "power cut", "state restore", "state forget")
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(40)
+    wait_for_degraded(leader, "power cut", "state restore", "state forget")
     assert {scripts_in(copy.files) for copy in pool.alarms()} == {30}
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
     """The last leader boots without its disk, leads again, and goes from 10 scripts to 20."""
     host, disk = pool.lab[0], pool.lab.disk()
-    pool.on_disk(host, disk.path)
-    pool.running(scripts=10, leader=host)
+    pool.put_state_on(host, disk.path)
+    pool.start_and_wait(scripts=10, leader=host)
     pool.stop_all()
     disk.unmount()
     pool.state(host).mkdir()  # As the scheduler's package made it.
     pool.start_all()
-    pool.current()
-    pool.lost_nothing()
-    pool.lab.led_by(host)
-    pool.have_scripts(10)
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.lab.make_leader(host)
+    pool.wait_for_scripts(10)
     pool.submit(host, 20)
     return host, disk
 
@@ -122,19 +128,19 @@ def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode:
     """Both directories get the newest version. The old files of the disk are saved."""
     pool = keyed(mode)
     host, disk = without_its_disk(pool)
-    not_ok(pool.lab[1], host.name, "not the same directory", "--accept-directory")
+    wait_for_degraded(pool.lab[1], host.name, "not the same directory", "--accept-directory")
     pool.stop_all()
     disk.mount()
     assert scripts_in(pool.state(host)) == 10
     pool.start_all()
-    pool.current()
-    pool.lost_nothing()
-    pool.have_scripts(20)
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(20)
     (copy,) = pool.alarms()  # Nothing proves what is on a disk that was away.
     assert (copy.host, scripts_in(copy.files)) == (host, 10)
-    typed(host, *command_in(warning(host, copy.name), "state forget"))
-    all_ok(pool.lab.hosts)
-    pool.lab.never_two()
+    run_hadelect(host, *command_in(wait_for_warning(host, copy.name), "state forget"))
+    wait_for_all_checks_ok(pool.lab.hosts)
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_disk_missing", mode="majority")
@@ -143,22 +149,22 @@ def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) 
     """Its old files reach no other member until the scheduler writes there."""
     pool = keyed("majority")
     host, disk = without_its_disk(pool)
-    with pool.quiet():
+    with pool.scheduler_frozen():
         pool.kill(host)
         disk.mount()
         pool.start(host)
-        wait_until(lambda: "hadelect state restore" in pool.problem(host), STARTS, host.tail)
-        pool.have_scripts(20, *pool.lab.peers(host))
+        wait_until(lambda: "hadelect state restore" in pool.problem(host), START_TIMEOUT, host.tail)
+        pool.wait_for_scripts(20, *pool.lab.peers(host))
         if writes:
             write_scripts(pool.state(host), 11)
         else:
-            before = pool.lab.ran()
+            before = pool.lab.newest_run()
             host.kill(Part.CONTROLLEE)
-            pool.lab.moved(before, STARTS)
-    pool.have_scripts(11 if writes else 20)
+            pool.lab.wait_for_run_after(before, START_TIMEOUT)
+    pool.wait_for_scripts(11 if writes else 20)
     saved = sorted(scripts_in(copy.files) for copy in pool.alarms(*pool.lab.peers(host)))
     assert saved == ([20, 20] if writes else [])
-    pool.lab.never_two()
+    pool.lab.assert_no_overlap()
 
 
 @proves("state_disk_missing", mode="majority")
@@ -166,14 +172,16 @@ def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
     """By the command that the warning names; it holds after a restart, too."""
     pool = keyed("majority")
     host, _ = without_its_disk(pool)
-    typed(host, *command_in(warning(host, "not the same directory"), "state accept"))
-    all_ok(pool.lab.hosts)
+    run_hadelect(
+        host, *command_in(wait_for_warning(host, "not the same directory"), "state accept")
+    )
+    wait_for_all_checks_ok(pool.lab.hosts)
     pool.stop_all()
     pool.start_all()
-    pool.current()
-    pool.lost_nothing()
-    pool.have_scripts(20)
-    all_ok(pool.lab.hosts)
+    pool.wait_for_current_copies()
+    pool.assert_lost_nothing()
+    pool.wait_for_scripts(20)
+    wait_for_all_checks_ok(pool.lab.hosts)
 
 
 @proves("state_adopted")
@@ -183,27 +191,29 @@ def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
     replaces is saved on each, and nobody is alarmed.
     """
     pool = keyed(mode)
-    leader = pool.running(scripts=10)
+    leader = pool.start_and_wait(scripts=10)
     standby = pool.lab.peers(leader)[1]
-    with pool.quiet() as (_, jobs):
+    with pool.scheduler_frozen() as (_, jobs):
         backup = shutil.copytree(pool.state(leader), standby.home / "backup")
     pool.submit(leader, 20)
     for host in (leader, standby):
-        assert "stop the HADs" in typed(host, "state", "adopt", "--reason", "a backup", code=1)
+        assert "stop the HADs" in run_hadelect(
+            host, "state", "adopt", "--reason", "a backup", code=1
+        )
     pool.stop_hads()
     wait_until(
-        lambda: not pool.listed(standby)["leader"], STARTS, lambda: "it still knows a leader"
+        lambda: not pool.listed(standby)["leader"], START_TIMEOUT, lambda: "it still knows a leader"
     )
     rsync(backup, pool.state(standby))
     command_in(adopt(standby), "state restore")
     pool.lab.start()
-    pool.current()
-    assert pool.found() in {jobs, jobs + 1}
-    pool.have_scripts(10)
+    pool.wait_for_current_copies()
+    assert pool.jobs_at_start() in {jobs, jobs + 1}
+    pool.wait_for_scripts(10)
     saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
     assert saved == [(host, "kept", 20) for host in pool.lab.hosts]
-    all_ok(pool.lab.hosts)
-    pool.lab.never_two()
+    wait_for_all_checks_ok(pool.lab.hosts)
+    pool.lab.assert_no_overlap()
 
 
 @proves("first_start")
@@ -217,11 +227,11 @@ def test_files_are_adopted_before_the_first_start(keyed: Replicated, mode: str) 
     pool.start()
     adopt(last)
     pool.lab.start()
-    pool.current()
-    pool.have_scripts(20)
+    pool.wait_for_current_copies()
+    pool.wait_for_scripts(20)
     saved = [(copy.host, copy.concern, scripts_in(copy.files)) for copy in pool.saved()]
     assert saved == [(first, "kept", 5)]
-    all_ok(pool.lab.hosts)
+    wait_for_all_checks_ok(pool.lab.hosts)
 
 
 @proves("first_start", mode="majority")
@@ -236,16 +246,16 @@ def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Repli
     write_scripts(pool.state(last), 20)
     pool.start()
     pool.lab.start(first, second)
-    pool.lab.calm(lease=5)
+    pool.lab.switch_to_long_lease(lease=5)
     pool.lab.start(last)
-    pool.have_scripts(5)
-    text = not_ok(first, last.name, "state restore", "state forget")
+    pool.wait_for_scripts(5)
+    text = wait_for_degraded(first, last.name, "state restore", "state forget")
     assert [(copy.host, scripts_in(copy.files)) for copy in pool.saved()] == [(last, 20)]
     pool.stop_hads()
-    typed(last, *command_in(text, "state restore"))
+    run_hadelect(last, *command_in(text, "state restore"))
     pool.lab.start()
-    pool.lab.settled()
-    pool.have_scripts(20)
+    pool.lab.wait_for_leader()
+    pool.wait_for_scripts(20)
 
 
 @proves("state_split", mode="none")
@@ -259,26 +269,26 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
     program.chmod(0o755)
     first.configure({**lab.settings(first), **pool.settings(first), "NEGOTIATOR": program})
     pool.start_all()
-    pool.current()
-    lab.led_by(second)
-    pool.current()
+    pool.wait_for_current_copies()
+    lab.make_leader(second)
+    pool.wait_for_current_copies()
     pool.submit(second, 5)
     if trouble == "is not executable":
         program.chmod(0o644)
     else:
         program.write_text("#!/nonexistent\n")
     lab.net.cut(first.number)
-    wait_until(lambda: "is tried again here" in first.log.read_text(), STARTS, first.tail)
-    typed(second, "handover", "--to", third.name, "--reason", "a higher term")
-    typed(third, "handover", "--to", second.name, "--reason", "a higher term")
+    wait_until(lambda: "is tried again here" in first.log.read_text(), START_TIMEOUT, first.tail)
+    run_hadelect(second, "handover", "--to", third.name, "--reason", "a higher term")
+    run_hadelect(third, "handover", "--to", second.name, "--reason", "a higher term")
     write_scripts(pool.state(second), 12)
-    pool.have_scripts(12, second, third)
+    pool.wait_for_scripts(12, second, third)
     lab.net.mend(first.number)
-    wait_until(lambda: "has not run" in first.log.read_text(), STARTS, first.tail)
+    wait_until(lambda: "has not run" in first.log.read_text(), START_TIMEOUT, first.tail)
     program.write_text(works)
     program.chmod(0o755)
-    pool.current()
-    pool.have_scripts(12)
+    pool.wait_for_current_copies()
+    pool.wait_for_scripts(12)
 
 
 @proves("state_cold_start")
@@ -288,18 +298,20 @@ def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tm
     veto = tmp_path / "veto"
     pool = keyed(mode, HAD_PRE_START=f"/usr/bin/test ! -e {veto}", HAD_UNFIT_COOLDOWN=1)
     pool.start_all()
-    leader = pool.current()
+    leader = pool.wait_for_current_copies()
     pool.submit(leader, 5)
     veto.touch()
     leader.kill(Part.CONTROLLEE)
     others = pool.lab.peers(leader)
     wait_until(
-        lambda: all("LEADER (was" in host.log.read_text() for host in others), STARTS, leader.tail
+        lambda: all("LEADER (was" in host.log.read_text() for host in others),
+        START_TIMEOUT,
+        leader.tail,
     )
     pool.stop_hads()
     veto.unlink()
     for host in pool.lab.hosts:
         (host.home / "state/election.record").unlink()
     pool.lab.start()
-    write_scripts(pool.state(pool.current()), 8)
-    pool.have_scripts(8)
+    write_scripts(pool.state(pool.wait_for_current_copies()), 8)
+    pool.wait_for_scripts(8)

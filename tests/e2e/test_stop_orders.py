@@ -14,27 +14,29 @@ import pytest
 
 from hadelect.core.replication.events import UNKNOWN_MS
 from tests.e2e import lan
-from tests.e2e.growing_log import FRESH, Log, lag, whole
-from tests.e2e.host import END, Host, Part
-from tests.e2e.lab import Build, Pool
+from tests.e2e.growing_log import FRESH, Log, assert_log_is_complete, lag
+from tests.e2e.host import STOP_TIMEOUT, Host, Part
+from tests.e2e.lab import Build, PoolSpec
 from tests.processes import command_of, is_alive
 from tests.waiting import wait_until
 
 APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`.
 
 
-class Site:
+class StoppablePool:
     """Two head nodes and a witness, and what systemd does on them."""
 
     def __init__(self, build: Build, hosts: int = 3, witnesses: int = 1) -> None:
-        self.lab = lab = build(Pool("majority", hosts=hosts, witnesses=witnesses))
+        self.lab = lab = build(PoolSpec("majority", hosts=hosts, witnesses=witnesses))
         self.heads, self.witnesses = lab.hosts[: hosts - witnesses], lab.hosts[hosts - witnesses :]
         self.log = Log(lab, self.heads)
         self.start(*lab.hosts)
-        lab.calm()
-        self.is_ok()
+        lab.switch_to_long_lease()
+        self.wait_until_healthy()
         wait_until(
-            lambda: all(map(has_stored_its_lag, self.heads)), END, lambda: "no lag is stored"
+            lambda: all(map(has_stored_its_lag, self.heads)),
+            STOP_TIMEOUT,
+            lambda: "no lag is stored",
         )
 
     def start(self, *hosts: Host) -> None:
@@ -46,12 +48,12 @@ class Site:
 
     def roles(self) -> tuple[Host, Host]:
         """The leader, and the first standby."""
-        leader = self.lab.settled()
+        leader = self.lab.wait_for_leader()
         return leader, next(head for head in self.heads if head is not leader)
 
-    def is_ok(self) -> None:
+    def wait_until_healthy(self) -> None:
         """Wait until the copies are fresh and `status` is OK."""
-        leader = self.lab.settled()
+        leader = self.lab.wait_for_leader()
 
         def fresh() -> bool:
             return all(self.log.of(head).exists() and lag(head) < FRESH for head in self.heads)
@@ -59,17 +61,19 @@ class Site:
         def healthy() -> bool:
             return fresh() and leader.cli("status").returncode == 0
 
-        wait_until(healthy, self.lab.pool.bound, lambda: leader.cli("status").stdout)
+        wait_until(healthy, self.lab.spec.settle_timeout, lambda: leader.cli("status").stdout)
 
-    def lost_nothing(self) -> None:
+    def start_all_and_assert_no_loss(self) -> None:
         """With all daemons started again, every line is there once, and nothing alarms."""
         self.start(*self.lab.hosts)
-        self.is_ok()
+        self.wait_until_healthy()
         assert not self.log.lost()
-        whole(self.log, self.lab.settled())
-        self.lab.never_two()
-        wait_until(lambda: not any(map(stand_ins, self.heads)), END, lambda: "a stand-in stays")
-        self.is_ok()
+        assert_log_is_complete(self.log, self.lab.wait_for_leader())
+        self.lab.assert_no_overlap()
+        wait_until(
+            lambda: not any(map(stand_ins, self.heads)), STOP_TIMEOUT, lambda: "a stand-in stays"
+        )
+        self.wait_until_healthy()
         assert all(map(replicates, self.heads))
 
     def hold_the_last_copy(self, leader: Host, standby: Host) -> None:
@@ -77,7 +81,9 @@ class Site:
         assert standby.replication is not None
         standby.replication.send_signal(signal.SIGSTOP)
         leader.signal(signal.SIGTERM, Part.SUPERVISOR)
-        wait_until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+        wait_until(
+            lambda: not leader.controllees(), STOP_TIMEOUT, lambda: "the scheduler does not stop"
+        )
 
 
 def has_stored_its_lag(host: Host) -> bool:
@@ -93,7 +99,7 @@ def replicates(host: Host) -> bool:
 def stand_ins(host: Host) -> list[int]:
     """The pids of the replication daemons that its HAD has started."""
     wanted = {"hadelect.replication", "--member"}
-    return [pid for pid in lan.inhabitants(host.namespace) if wanted <= set(command_of(pid))]
+    return [pid for pid in lan.pids_in(host.namespace) if wanted <= set(command_of(pid))]
 
 
 def stop(host: Host, *units: str) -> None:
@@ -103,24 +109,26 @@ def stop(host: Host, *units: str) -> None:
         service.terminate()
         time.sleep(APART)
     for service in services:
-        assert service.wait(2 * END) == 0, host.tail()
+        assert service.wait(2 * STOP_TIMEOUT) == 0, host.tail()
 
 
 def wait_for_end(host: Host) -> None:
     assert host.had is not None
-    assert host.had.wait(2 * END) == 0, host.tail()
+    assert host.had.wait(2 * STOP_TIMEOUT) == 0, host.tail()
 
 
 def test_replication_is_stopped_long_before_had(build: Build) -> None:
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
-    wait_until(lambda: lag(standby) > FRESH, END, lambda: "the standby does not fall behind")
+    wait_until(
+        lambda: lag(standby) > FRESH, STOP_TIMEOUT, lambda: "the standby does not fall behind"
+    )
     assert not stand_ins(leader)
     stop(leader, "had")
     assert not stand_ins(leader)
-    assert site.lab.settled() is standby
-    site.lost_nothing()
+    assert site.lab.wait_for_leader() is standby
+    site.start_all_and_assert_no_loss()
 
 
 @pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
@@ -129,18 +137,18 @@ def test_both_are_stopped_with_one_command(
     build: Build, units: tuple[str, str], witnesses: int
 ) -> None:
     """The old leader stays away until another member leads, as in a reboot."""
-    site = Site(build, witnesses=witnesses)
+    site = StoppablePool(build, witnesses=witnesses)
     leader, _ = site.roles()
     stop(leader, *units)
     leader.power_off()
     leader.new_boot()
-    assert site.lab.settled() is not leader
-    site.lost_nothing()
+    assert site.lab.wait_for_leader() is not leader
+    site.start_all_and_assert_no_loss()
 
 
 @pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
 def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str, str]) -> None:
-    site = Site(build)
+    site = StoppablePool(build)
 
     def restart(host: Host) -> None:
         stop(host, *units)
@@ -148,67 +156,69 @@ def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str,
 
     with ThreadPoolExecutor() as threads:
         list(threads.map(restart, site.heads))
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()
 
 
 def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> None:
     """It finishes the copy first."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
     assert leader.replication is not None
     assert standby.replication is not None
     leader.replication.terminate()
     wait_until(
-        lambda: "as soon as the last changes are copied" in leader.log.read_text(), END, leader.tail
+        lambda: "as soon as the last changes are copied" in leader.log.read_text(),
+        STOP_TIMEOUT,
+        leader.tail,
     )
     standby.replication.send_signal(signal.SIGCONT)
-    assert leader.replication.wait(END) == 0
+    assert leader.replication.wait(STOP_TIMEOUT) == 0
     wait_for_end(leader)
-    assert site.lab.settled() is standby
-    site.lost_nothing()
+    assert site.lab.wait_for_leader() is standby
+    site.start_all_and_assert_no_loss()
 
 
 @pytest.mark.parametrize("then", ["stays away", "is started again"])
 def test_replication_is_killed_in_the_middle_of_the_last_copy(build: Build, then: str) -> None:
     """A real daemon that is started beside the stand-in waits for it, and then takes over."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
     assert leader.replication is not None
     assert standby.replication is not None
     leader.replication.kill()
-    leader.replication.wait(END)
-    wait_until(lambda: stand_ins(leader), END, lambda: "no stand-in is started")
+    leader.replication.wait(STOP_TIMEOUT)
+    wait_until(lambda: stand_ins(leader), STOP_TIMEOUT, lambda: "no stand-in is started")
     if then == "is started again":
         leader.start_replication()
     standby.replication.send_signal(signal.SIGCONT)
     wait_for_end(leader)
-    assert site.lab.settled() is standby
+    assert site.lab.wait_for_leader() is standby
     assert replicates(leader) == (then == "is started again")
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()
 
 
 def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build: Build) -> None:
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
     time.sleep(4)  # The story: the copy has already lasted longer than a silent daemon is trusted.
     assert standby.replication is not None
     standby.replication.kill()
-    standby.replication.wait(END)
+    standby.replication.wait(STOP_TIMEOUT)
     # The leader waits only 6 s more. So the other stories must not take this daemon's processor.
     standby.start_replication("chrt", "--rr", "1")
     wait_for_end(leader)
     leader.power_off()
-    assert site.lab.settled() is standby
-    site.lost_nothing()
+    assert site.lab.wait_for_leader() is standby
+    site.start_all_and_assert_no_loss()
 
 
 @pytest.mark.parametrize("then", ["it returns", "it returns after a crash", "it is given up"])
 def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) -> None:
     """Its replication daemon was down during the move, and the old leader is switched off."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     stop(standby, "replication")
     stop(leader, "had")
@@ -220,47 +230,51 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
     def status() -> str:
         return standby.cli("status").stdout
 
-    wait_until(lambda: warning in status(), 30 + END, status)  # It waits 30 s for the old leader.
+    wait_until(
+        lambda: warning in status(), 30 + STOP_TIMEOUT, status
+    )  # It waits 30 s for the old leader.
     assert standby.cli("status").returncode == 1
     if then == "it returns after a crash":
         standby.replication.kill()
-        standby.replication.wait(END)
+        standby.replication.wait(STOP_TIMEOUT)
         written = len(site.log.receipts())
-        wait_until(lambda: len(site.log.receipts()) > written, END, status)
+        wait_until(lambda: len(site.log.receipts()) > written, STOP_TIMEOUT, status)
         standby.power_off()
         site.start(standby)
-        assert site.lab.settled() is standby
+        assert site.lab.wait_for_leader() is standby
     if then != "it is given up":
         site.start(leader)
-        wait_until(lambda: "a planned move did not copy the last writes" in status(), END, status)
+        wait_until(
+            lambda: "a planned move did not copy the last writes" in status(), STOP_TIMEOUT, status
+        )
     else:
         done = standby.cli("state", "accept", "--accept-loss", "--reason", "its disk is scrap")
         assert done.returncode == 0, done.stdout + done.stderr
-    wait_until(lambda: warning not in status(), END, status)
+    wait_until(lambda: warning not in status(), STOP_TIMEOUT, status)
 
 
 def test_the_stand_in_dies_with_had(build: Build) -> None:
     """Even if it is frozen. It has served before, so it is past its own start."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
     connections = leader.log.read_text().count("the HAD of this member is connected")
     site.hold_the_last_copy(leader, standby)
     wait_until(
         lambda: leader.log.read_text().count("the HAD of this member is connected") > connections,
-        END,
+        STOP_TIMEOUT,
         leader.tail,
     )
     (pid,) = stand_ins(leader)
     os.kill(pid, signal.SIGSTOP)
     leader.kill(Part.DAEMON)
-    wait_until(lambda: not is_alive(pid), END, leader.processes)
+    wait_until(lambda: not is_alive(pid), STOP_TIMEOUT, leader.processes)
 
 
 @pytest.mark.parametrize("command", ["handover", "drain"])
 def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str) -> None:
     """It is refused. With --force a stand-in makes the last copy, and ends by itself."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
     words = (command, *([leader.name] if command == "drain" else []), "--reason", "trial")
@@ -273,54 +287,56 @@ def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str
         assert standby.cli("status").returncode != 0, "the stand-in is taken for a real daemon"
         return bool(standby.controllees()) and not stand_ins(leader)
 
-    wait_until(has_ended, END, leader.processes)
+    wait_until(has_ended, STOP_TIMEOUT, leader.processes)
     leader.cli("undrain", leader.name)
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()
 
 
 def test_a_restart_of_replication_alone_moves_nothing(build: Build) -> None:
-    site = Site(build)
+    site = StoppablePool(build)
     leader, _ = site.roles()
-    before = site.lab.ran()
+    before = site.lab.newest_run()
     stop(leader, "replication")
-    site.lost_nothing()
-    assert site.lab.ran().pid == before.pid
+    site.start_all_and_assert_no_loss()
+    assert site.lab.newest_run().pid == before.pid
     assert "temporary" not in leader.log.read_text()
 
 
 @pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])
 def test_the_whole_pool_is_stopped_and_started_again(build: Build, order: str) -> None:
     """The scheduler is stopped in order, not killed at the end of its lease."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     hosts, saves = [leader, standby, *site.witnesses], site.log.saves()
     with ThreadPoolExecutor(len(hosts) if order == "all at once" else 1) as threads:
         in_order = hosts[::-1] if order == "leader last" else hosts
         list(threads.map(lambda host: stop(host, "replication", "had"), in_order))
     assert site.log.saves() > saves
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()
 
 
 def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> None:
     """The other members are stopped, and the administrator does not get to the leader in time."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     saves = site.log.saves()
     for host in (standby, *site.witnesses):
         stop(host, "replication", "had")
-    wait_until(lambda: not leader.controllees(), END, lambda: "the scheduler does not stop")
+    wait_until(
+        lambda: not leader.controllees(), STOP_TIMEOUT, lambda: "the scheduler does not stop"
+    )
     assert site.log.saves() == saves + 1
     stop(leader, "replication", "had")
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()
 
 
 def test_the_last_leader_is_started_last(build: Build) -> None:
     """All machines are rebooted at once, and the one with the last writes needs longest."""
-    site = Site(build)
+    site = StoppablePool(build)
     leader, standby = site.roles()
     for host in (standby, leader, *site.witnesses):
         stop(host, "had", "replication")
     site.start(standby, *site.witnesses)
-    wait_until(lambda: (standby.status() or {}).get("leader"), END, standby.tail)
+    wait_until(lambda: (standby.status() or {}).get("leader"), STOP_TIMEOUT, standby.tail)
     time.sleep(8)  # The story: its boot takes so much longer.
-    site.lost_nothing()
+    site.start_all_and_assert_no_loss()

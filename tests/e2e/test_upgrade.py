@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import typed
-from tests.e2e.growing_log import Log, lag, whole
-from tests.e2e.host import END, Host
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.administrator import run_hadelect
+from tests.e2e.growing_log import Log, assert_log_is_complete, lag
+from tests.e2e.host import STOP_TIMEOUT, Host
+from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
 from tests.waiting import wait_until
 
@@ -22,7 +22,7 @@ EACH_RELEASE = [
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
 
 
-class Site:
+class UpgradablePool:
     """The pool, and what an administrator does to it."""
 
     def __init__(self, lab: Lab) -> None:
@@ -34,15 +34,15 @@ class Site:
         host.start_replication()
         host.start()
 
-    def current(self) -> Host:
+    def wait_for_current_copies(self) -> Host:
         """Wait until all follow one leader and every copy is fresh: the leader."""
-        leader = self.lab.settled()
+        leader = self.lab.wait_for_leader()
         backups = self.lab.peers(leader)
 
         def fresh() -> bool:
             return all(self.log.of(b).exists() and lag(b) < FRESH for b in backups)
 
-        wait_until(fresh, self.lab.pool.bound, lambda: f"lag: {[lag(b) for b in backups]}")
+        wait_until(fresh, self.lab.spec.settle_timeout, lambda: f"lag: {[lag(b) for b in backups]}")
         return leader
 
     def install(self, host: Host, release: Path) -> None:
@@ -50,22 +50,22 @@ class Site:
         assert host.end() == 0, host.tail()
         assert host.replication is not None
         host.replication.terminate()
-        assert host.replication.wait(END) == 0, host.tail()
+        assert host.replication.wait(STOP_TIMEOUT) == 0, host.tail()
         host.environment["PYTHONPATH"] = str(release)
         self.start(host)
-        self.current()
+        self.wait_for_current_copies()
 
         def healthy() -> bool:
             return host.cli("status").returncode == 0
 
-        wait_until(healthy, self.lab.pool.bound, lambda: host.cli("status").stdout)
+        wait_until(healthy, self.lab.spec.settle_timeout, lambda: host.cli("status").stdout)
 
-    def is_quiet(self) -> None:
+    def assert_no_alarm(self) -> None:
         """No member has saved a copy, and `status` is OK on each."""
         for host in self.lab.hosts:
             listed = host.cli("state", "list", "--format", "json")
             assert json.loads(listed.stdout)["asides"] == []
-            typed(host, "status")
+            run_hadelect(host, "status")
 
 
 @pytest.mark.full
@@ -73,7 +73,7 @@ class Site:
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 @pytest.mark.all_variants
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
-    build: Callable[[Pool], Lab], tmp_path: Path, way: str, release: str
+    build: Callable[[PoolSpec], Lab], tmp_path: Path, way: str, release: str
 ) -> None:
     """From an earlier release to this one, or back, standbys first: the scheduler moves once, when
     the leader is stopped, and no line of its state is missing or given twice. What either release
@@ -81,23 +81,23 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     """
     releases = [unpacked(release, tmp_path / "released"), ROOT]
     before, after = releases if way == "upgraded" else reversed(releases)
-    site = Site(build(Pool("majority")))
+    site = UpgradablePool(build(PoolSpec("majority")))
     lab, log = site.lab, site.log
     for host in lab.hosts:
         host.environment["PYTHONPATH"] = str(before)
         site.start(host)
-    leader = lab.calm()
-    site.current()
-    run = lab.ran()
+    leader = lab.switch_to_long_lease()
+    site.wait_for_current_copies()
+    run = lab.newest_run()
     for standby in lab.peers(leader):
         site.install(standby, after)
-        assert lab.ran().pid == run.pid, "another release on a standby moved the scheduler"
+        assert lab.newest_run().pid == run.pid, "another release on a standby moved the scheduler"
     site.install(leader, after)
-    assert len({r.pid for r in lab.journal.runs() if r.pid >= run.pid}) == 2, lab.story()
+    assert len({r.pid for r in lab.journal.runs() if r.pid >= run.pid}) == 2, lab.failure_report()
     assert not log.lost()
-    whole(log, site.current())
-    lab.never_two()
-    site.is_quiet()
+    assert_log_is_complete(log, site.wait_for_current_copies())
+    lab.assert_no_overlap()
+    site.assert_no_alarm()
     for host in lab.hosts:
         told = host.cli("history")
         assert "damaged" not in told.stderr
@@ -110,59 +110,59 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)
 def test_a_second_upgrade_follows_a_way_back(
-    build: Callable[[Pool], Lab], tmp_path: Path, release: str
+    build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
 ) -> None:
     """The records on the disks are out of date then, for the earlier release has led since."""
     earlier = unpacked(release, tmp_path / "released")
-    site = Site(build(Pool("majority")))
+    site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:
         site.start(host)
-    site.lab.calm()
+    site.lab.switch_to_long_lease()
     for code in (earlier, ROOT):
-        leader = site.current()
+        leader = site.wait_for_current_copies()
         for host in (*site.lab.peers(leader), leader):
             site.install(host, code)
     assert not site.log.lost()
-    whole(site.log, site.current())
-    site.is_quiet()
-    site.lab.never_two()
+    assert_log_is_complete(site.log, site.wait_for_current_copies())
+    site.assert_no_alarm()
+    site.lab.assert_no_overlap()
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("release", EACH_RELEASE)
 def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
-    build: Callable[[Pool], Lab], tmp_path: Path, release: str
+    build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
 ) -> None:
     """Its replication daemon is stopped first, so its stand-in makes the last copy."""
     earlier = unpacked(release, tmp_path / "released")
-    site = Site(build(Pool("majority")))
+    site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:
         host.environment["PYTHONPATH"] = str(earlier)
         site.start(host)
-    upgraded = site.lab.peers(site.lab.calm())[0]
+    upgraded = site.lab.peers(site.lab.switch_to_long_lease())[0]
     site.install(upgraded, ROOT)
-    site.lab.led_by(upgraded)
-    site.current()
+    site.lab.make_leader(upgraded)
+    site.wait_for_current_copies()
     assert upgraded.replication is not None
     upgraded.replication.terminate()
-    assert upgraded.replication.wait(END) == 0
+    assert upgraded.replication.wait(STOP_TIMEOUT) == 0
     site.install(upgraded, ROOT)
     assert not site.log.lost()
-    whole(site.log, site.current())
-    site.lab.never_two()
+    assert_log_is_complete(site.log, site.wait_for_current_copies())
+    site.lab.assert_no_overlap()
     for host in site.lab.hosts:
-        wait_until(lambda host=host: host.cli("status").returncode == 0, END, host.tail)
+        wait_until(lambda host=host: host.cli("status").returncode == 0, STOP_TIMEOUT, host.tail)
 
 
-def changes_to(lab: Lab, host: Host, release: Path) -> None:
+def restart_with_release(lab: Lab, host: Host, release: Path) -> None:
     """Stop a member, install another release, start it."""
     assert host.end() == 0, host.tail()
     host.environment["PYTHONPATH"] = str(release)
     host.start()
-    lab.settled()
+    lab.wait_for_leader()
 
 
-def refuses_to_change(lab: Lab, asked: Host, old: list[Host]) -> None:
+def assert_member_change_is_refused(lab: Lab, asked: Host, old: list[Host]) -> None:
     """A change of members is refused while some cannot follow it: one that is old is named."""
     gone = next(host for host in lab.hosts if host is not asked)
     done = asked.cli("member", "remove", gone.name, within=90)
@@ -172,33 +172,33 @@ def refuses_to_change(lab: Lab, asked: Host, old: list[Host]) -> None:
 
 @pytest.mark.full
 def test_members_of_both_releases_elect_together(
-    build: Callable[[Pool], Lab], tmp_path: Path
+    build: Callable[[PoolSpec], Lab], tmp_path: Path
 ) -> None:
     """One member after the other is upgraded, and all go back before the members have changed: a
     leader that is lost meanwhile is followed by a member of either release. The list can be changed
     once the last one is upgraded.
     """
     released = unpacked(RELEASED, tmp_path / "released")
-    lab = build(Pool("majority"))
+    lab = build(PoolSpec("majority"))
     for host in lab.hosts:
         host.environment["PYTHONPATH"] = str(released)
     lab.start()
-    lab.settled()
+    lab.wait_for_leader()
     for release in (ROOT, released, ROOT):
         for count, host in enumerate(lab.hosts, start=1):
-            changes_to(lab, host, release)
-            leader, before = lab.settled(), lab.ran()
+            restart_with_release(lab, host, release)
+            leader, before = lab.wait_for_leader(), lab.newest_run()
             leader.power_off()
-            assert lab.moved(before).member != leader.name
+            assert lab.wait_for_run_after(before).member != leader.name
             leader.start()
-            lab.settled()
+            lab.wait_for_leader()
             if release is ROOT and count < len(lab.hosts):
-                refuses_to_change(lab, host, lab.hosts[count:])
-    one = lab.settled()
+                assert_member_change_is_refused(lab, host, lab.hosts[count:])
+    one = lab.wait_for_leader()
     listed = one.cli("member", "list")
     assert listed.returncode == 0, listed.stdout + listed.stderr
     gone = lab.peers(one)[0]
     removed = one.cli("member", "remove", gone.name, within=90)
     assert removed.returncode == 0, removed.stderr
-    lab.one(*[host for host in lab.hosts if host is not gone])
-    lab.never_two()
+    lab.wait_for_one_scheduler(*[host for host in lab.hosts if host is not gone])
+    lab.assert_no_overlap()

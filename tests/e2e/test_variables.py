@@ -6,16 +6,16 @@ import signal
 import pytest
 
 from tests.e2e import releases
-from tests.e2e.administrator import says, status_ok, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_ok, wait_for_status_text
 from tests.e2e.changing_pool import ChangingPool
 from tests.e2e.host import Part
-from tests.e2e.lab import Pool
+from tests.e2e.lab import PoolSpec
 from tests.e2e.variable_cases import CASES
 
 
 @pytest.fixture
 def pool(build):
-    return ChangingPool(build(Pool("none", hosts=2, preset="")))
+    return ChangingPool(build(PoolSpec("none", hosts=2, preset="")))
 
 
 @pytest.mark.all_variants
@@ -35,7 +35,7 @@ def outcomes(answer):
 
 def test_a_replication_daemon_that_is_frozen_refuses_or_is_down(pool):
     pool.start()
-    host, before = pool.standby, pool.lab.ran()
+    host, before = pool.standby, pool.lab.newest_run()
     pool.write(REPLICATION_KEEP=5, HAD_RESTART_LIMIT=5)
     with pool.replicas.frozen(host):
         answer = pool.reload(host, code=1)
@@ -43,20 +43,20 @@ def test_a_replication_daemon_that_is_frozen_refuses_or_is_down(pool):
 
     pool.write(REPLICATION_KEEP=6, REPLICATION_LOG=host.home / "socket")
     (host.home / "socket").symlink_to(host.home / "state/control.sock")  # It cannot be opened.
-    assert "not confirmed: REPLICATION_KEEP" in typed(host, "reload", code=1)
-    says(host, "replication daemon: reload refused")
+    assert "not confirmed: REPLICATION_KEEP" in run_hadelect(host, "reload", code=1)
+    wait_for_status_text(host, "replication daemon: reload refused")
     pool.write(REPLICATION_LOG="", REPLICATION_HTTP_ADDRESS=":9461")
     assert outcomes(pool.reload(host))["REPLICATION_KEEP"] == "applied"
-    says(host, "systemctl restart hadelect-replication")
+    wait_for_status_text(host, "systemctl restart hadelect-replication")
 
     pool.replicas.stop(host)
     pool.write(REPLICATION_KEEP=7, HAD_RESTART_LIMIT=3)
-    printed = typed(host, "reload")
+    printed = run_hadelect(host, "reload")
     assert "not confirmed: REPLICATION_KEEP" in printed
     assert "the replication daemon is down" in printed
     pool.replicas.start(host)
-    status_ok([host])
-    assert pool.lab.ran().pid == before.pid
+    wait_for_status_ok([host])
+    assert pool.lab.newest_run().pid == before.pid
 
 
 def test_a_signal_to_either_daemon_reloads_the_replication_daemon(pool):
@@ -65,7 +65,7 @@ def test_a_signal_to_either_daemon_reloads_the_replication_daemon(pool):
     for name, pid in (("one", leader.pid(Part.SUPERVISOR)), ("two", leader.replication.pid)):
         pool.write(REPLICATION_SNAPSHOT_COMMAND=pool.program(name))
         os.kill(pid, signal.SIGHUP)
-        pool.wait(lambda name=name: pool.copy() and pool.runs(name))
+        pool.wait_for_effect(lambda name=name: pool.copy() and pool.runs(name))
     assert outcomes(pool.reload(leader)) == {"REPLICATION_SNAPSHOT_COMMAND": "applied"}
 
 
@@ -78,10 +78,10 @@ def test_a_daemon_that_cannot_pass_on_or_confirm_a_reload(pool, tmp_path):
     first.environment = second.environment = old
     first.start_replication()
     second.start()
-    pool.replicas.current()
+    pool.replicas.wait_for_current_copies()
     pool.write(REPLICATION_KEEP=5)
     for host in pool.hosts:
-        printed = typed(host, "reload")
+        printed = run_hadelect(host, "reload")
         assert "not confirmed: REPLICATION_KEEP" in printed
         assert "systemctl reload hadelect-replication" in printed
 
@@ -90,7 +90,7 @@ def test_a_member_without_replication_does_not_use_its_variables(pool):
     host = pool.hosts[0]
     pool.write(HAD_USE_REPLICATION="false")
     pool.lab.start()
-    pool.lab.settled()
+    pool.lab.wait_for_leader()
     pool.write(REPLICATION_KEEP=5, REPLICATION_HTTP_ADDRESS=":9461")
     assert set(outcomes(pool.reload(host)).values()) == {"not used"}
     assert not pool.reload(host)["variables"]

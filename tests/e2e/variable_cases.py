@@ -16,10 +16,10 @@ from hadelect.config.schema import UsedBy
 from hadelect.supervisor import fence
 from tests import needs
 from tests.certificates import certify
-from tests.e2e.administrator import says, typed
+from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.changing_pool import text_of
 from tests.e2e.host import HTTP_PORT, PATIENCE, PORT, Part, socket_to
-from tests.e2e.lab import REMAINING, SCHEDULER
+from tests.e2e.lab import LEASE_REMAINING, SCHEDULER
 from tests.processes import command_of
 
 CASES = defaultdict(dict)  # For each group, its cases with the names of their variables.
@@ -63,7 +63,7 @@ def listens(host, address, port):
 def lease(pool):
     """Only the answer: HAD_LEASE_MARGIN and HAD_CONNECTION_TIMEOUT."""
     pool.change(HAD_LEASE_DURATION=12, HAD_LEASE_MARGIN=2.5, HAD_CONNECTION_TIMEOUT=4)
-    pool.wait(lambda: pool.leader.metric(REMAINING) > 8)
+    pool.wait_for_effect(lambda: pool.leader.metric(LEASE_REMAINING) > 8)
 
 
 @case("election", "HAD_PRESET HAD_HEARTBEAT_INTERVAL")
@@ -76,19 +76,19 @@ def heartbeats(pool):
         return sent / (time.monotonic() - began)
 
     pool.change(HAD_PRESET="fastest")
-    pool.wait(lambda: per_second() > 12)
+    pool.wait_for_effect(lambda: per_second() > 12)
     pool.change(HAD_HEARTBEAT_INTERVAL=0.5)
-    pool.wait(lambda: per_second() < 6)
+    pool.wait_for_effect(lambda: per_second() < 6)
 
 
 @case("election", "HAD_USE_PRIMARY HAD_PREEMPT_DELAY")
 def primary(pool):
     first, second = pool.hosts
-    pool.lab.led_by(second)
+    pool.lab.make_leader(second)
     began = time.monotonic_ns()
     pool.change(HAD_USE_PRIMARY="true", HAD_PREEMPT_DELAY=15)
-    pool.wait(lambda: pool.leader is first, 30 + PATIENCE)
-    assert pool.lab.ran().pid - began > 15e9
+    pool.wait_for_effect(lambda: pool.leader is first, 30 + PATIENCE)
+    assert pool.lab.newest_run().pid - began > 15e9
     assert pool.logs(f"the scheduler moves from {second} to the primary {first}")
     pool.undo("HAD_PREEMPT_DELAY")
 
@@ -100,11 +100,11 @@ def members(pool):
     pool.replicas.stop(*pool.hosts)
     pool.change(HAD_USE_REPLICATION="false")
     assert not any(pool.replicas.copies(first).values())
-    pool.wait(lambda: pool.leader is first)
+    pool.wait_for_effect(lambda: pool.leader is first)
     pool.change(HAD_LIST=f"{second}, {first}")
-    pool.wait(lambda: pool.leader is second)
+    pool.wait_for_effect(lambda: pool.leader is second)
     pool.change(HAD_LIST=second.name, HAD_WITNESS_LIST=first.name)
-    pool.wait(lambda: any(row["witness"] for row in second.status()["members"]))
+    pool.wait_for_effect(lambda: any(row["witness"] for row in second.status()["members"]))
 
 
 # --- The scheduler and its hooks ---
@@ -117,8 +117,8 @@ def hooks(pool):
     programs = {name: pool.program(name) for name in HOOKS.split()}
     pool.program("HAD_POST_START", f"sleep 11; {pool.program('slept')}")
     pool.change(**programs, HAD_HOOK_TIMEOUT=60)
-    typed(pool.leader, "handover")
-    pool.wait(lambda: all(map(pool.runs, [*programs, "slept"])))
+    run_hadelect(pool.leader, "handover")
+    pool.wait_for_effect(lambda: all(map(pool.runs, [*programs, "slept"])))
     pool.undo(*programs)
 
 
@@ -149,7 +149,7 @@ def stop(pool):
 @case("scheduler", "NEGOTIATOR_CHECK NEGOTIATOR_CHECK_INTERVAL NEGOTIATOR_CHECK_TIMEOUT")
 @case("scheduler", "NEGOTIATOR_CHECK_FAILURES NEGOTIATOR_START_GRACE")
 def probe(pool):
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     slow = f'test "$(wc -l <{pool.home}/probe.runs)" -gt 6 || sleep 4'
     pool.change(
         NEGOTIATOR_CHECK=pool.program("probe", slow),
@@ -158,7 +158,7 @@ def probe(pool):
         NEGOTIATOR_CHECK_FAILURES=6,
         NEGOTIATOR_START_GRACE=0,
     )
-    pool.lab.moved(before, PATIENCE)
+    pool.lab.wait_for_run_after(before, PATIENCE)
     assert pool.runs("probe") >= 6
     pool.undo("NEGOTIATOR_CHECK", "NEGOTIATOR_START_GRACE")
 
@@ -168,23 +168,23 @@ def restarts(pool):
     pool.change(HAD_RESTART_LIMIT=2, HAD_RESTART_WINDOW=1)
     for _ in range(2):
         time.sleep(1.5)
-        before = pool.lab.ran()
+        before = pool.lab.newest_run()
         pool.leader.kill(Part.CONTROLLEE)
-        assert pool.lab.moved(before).member == before.member
+        assert pool.lab.wait_for_run_after(before).member == before.member
     pool.change(HAD_RESTART_LIMIT=1, HAD_UNFIT_COOLDOWN=2)
-    leader, before = pool.leader, pool.lab.ran()
+    leader, before = pool.leader, pool.lab.newest_run()
     leader.kill(Part.CONTROLLEE)
-    assert pool.lab.moved(before).member != leader.name
-    pool.lab.settled()  # The former leader is fit again.
+    assert pool.lab.wait_for_run_after(before).member != leader.name
+    pool.lab.wait_for_leader()  # The former leader is fit again.
 
 
 @case("scheduler", "HAD_STATE_MOUNTS NEGOTIATOR_READY")
 def readiness(pool):
     pool.change(NEGOTIATOR_READY=pool.program("ready"))
-    pool.wait(lambda: pool.runs("ready"), 30 + PATIENCE)
+    pool.wait_for_effect(lambda: pool.runs("ready"), 30 + PATIENCE)
     leader = pool.leader
     pool.change(HAD_STATE_MOUNTS=pool.home)
-    assert str(pool.home) in typed(leader, "restart", code=1)
+    assert str(pool.home) in run_hadelect(leader, "restart", code=1)
 
 
 # --- Logs and mail ---
@@ -193,7 +193,7 @@ def readiness(pool):
 @case("logs", "HAD_UPDATE_INTERVAL HAD_ADVERTISE")
 def advertising(pool):
     pool.change(HAD_UPDATE_INTERVAL=1, HAD_ADVERTISE=pool.program("advertise"))
-    pool.wait(lambda: pool.runs("advertise") > 6)
+    pool.wait_for_effect(lambda: pool.runs("advertise") > 6)
 
 
 @case("logs", "HAD_LOG MAX_HAD_LOG HAD_DEBUG HAD_LOG_FORMAT")
@@ -209,17 +209,17 @@ def logs(pool):
     )
     pool.copy()
     files = [pool.leader.home / name for name in ("first", "second")]
-    pool.wait(lambda: all(text_of(file).startswith("{") for file in files))
-    pool.wait(lambda: '"debug"' in text_of(files[1]))
+    pool.wait_for_effect(lambda: all(text_of(file).startswith("{") for file in files))
+    pool.wait_for_effect(lambda: '"debug"' in text_of(files[1]))
     pool.change(MAX_HAD_LOG=100, MAX_REPLICATION_LOG=100)
-    pool.wait(lambda: all(file.with_suffix(".old").exists() for file in files))
+    pool.wait_for_effect(lambda: all(file.with_suffix(".old").exists() for file in files))
 
 
 @case("logs", "HAD_MONITOR_MAIL_TO HAD_MONITOR_SENDMAIL")
 def mail(pool):
     sendmail = pool.program("sendmail", f"cat >{pool.home}/mail")
     pool.change(HAD_MONITOR_MAIL_TO="ann", HAD_MONITOR_SENDMAIL=sendmail)
-    typed(pool.leader, "monitor", "--test")
+    run_hadelect(pool.leader, "monitor", "--test")
     assert "To: ann" in text_of(pool.home / "mail")
 
 
@@ -233,8 +233,10 @@ def lost_leader(pool):
     )
     leader, standby = pool.leader, pool.standby
     leader.power_off()
-    pool.wait(lambda: pool.runs("fence"))
-    pool.wait(lambda: standby.cli("monitor") and "is missing" in text_of(pool.home / "paged"))
+    pool.wait_for_effect(lambda: pool.runs("fence"))
+    pool.wait_for_effect(
+        lambda: standby.cli("monitor") and "is missing" in text_of(pool.home / "paged")
+    )
     assert (pool.home / "monitor.json").exists()
 
 
@@ -244,16 +246,18 @@ def lost_leader(pool):
 @case("replication", "REPLICATION_HTTP_ADDRESS REPLICATION_KEY_FILE REPLICATION_ARGS")
 def replication_daemon(pool):
     """Only the answer: REPLICATION_ARGS."""
-    before = pool.lab.ran()
+    before = pool.lab.newest_run()
     pool.change(REPLICATION_HTTP_ADDRESS=f":{REPLICATION_HTTP}", REPLICATION_ARGS="")
     leader, standby = pool.leader, pool.standby
     assert replication_metric(leader, "hadelect_replica_had_up")
     pool.propose(REPLICATION_KEY_FILE="")
     pool.replicas.stop(standby)
     pool.replicas.start(standby)
-    pool.wait(lambda: replication_metric(leader, 'hadelect_replica_refused_total{what="unw'))
+    pool.wait_for_effect(
+        lambda: replication_metric(leader, 'hadelect_replica_refused_total{what="unw')
+    )
     pool.restart(UsedBy.REPLICATION)
-    assert pool.lab.ran().pid == before.pid
+    assert pool.lab.newest_run().pid == before.pid
 
 
 @case("replication", "REPLICATION_SNAPSHOT_COMMAND REPLICATION_SETTLE REPLICATION_KEEP")
@@ -263,7 +267,7 @@ def versions(pool):
     )
     assert min(pool.copy() for _ in range(4)) > 0.9
     assert pool.runs("save")
-    pool.wait(lambda: len(pool.replicas.listed(pool.leader)["versions"]) <= 2)
+    pool.wait_for_effect(lambda: len(pool.replicas.listed(pool.leader)["versions"]) <= 2)
     pool.undo("REPLICATION_SNAPSHOT_COMMAND", "REPLICATION_SETTLE")
 
 
@@ -272,7 +276,7 @@ def interval(pool):
     pool.change(REPLICATION_INTERVAL=1)
     leader, work = pool.leader, "hadelect_replica_work_total"
     before = replication_metric(leader, work)
-    pool.wait(lambda: replication_metric(leader, work) > before + 3)
+    pool.wait_for_effect(lambda: replication_metric(leader, work) > before + 3)
     pool.undo("REPLICATION_INTERVAL")
 
 
@@ -291,8 +295,8 @@ def replication_list(pool):
     listed = f"{first.address}:41450, {second.address}:41451"
     pool.write(REPLICATION_LIST=listed)
     pool.changed.add("REPLICATION_LIST")
-    assert "applied: REPLICATION_LIST" in typed(first, "reload")
-    assert "HAD and replication daemon" in typed(second, "reload")
+    assert "applied: REPLICATION_LIST" in run_hadelect(first, "reload")
+    assert "HAD and replication daemon" in run_hadelect(second, "reload")
     second.end()
     pool.replicas.stop(second)
     pool.replicas.start_all(second)
@@ -311,11 +315,13 @@ def slow_transfers(pool):
     )
     leader = pool.leader
     (pool.replicas.state(leader) / "large").write_bytes(os.urandom(20_000_000))
-    pool.wait(lambda: pool.logs("MAX_TRANSFER_LIFETIME (2 s)") or pool.logs("longer than MAX_TR"))
-    says(leader, "REPLICATION_MAX_LAG")
+    pool.wait_for_effect(
+        lambda: pool.logs("MAX_TRANSFER_LIFETIME (2 s)") or pool.logs("longer than MAX_TR")
+    )
+    wait_for_status_text(leader, "REPLICATION_MAX_LAG")
     pool.change(REPLICATION_MAX_LAG=300, REPLICATION_SNAPSHOT_COMMAND="/bin/sleep 5")
     leader.signal(signal.SIGTERM, Part.SUPERVISOR)
-    pool.wait(lambda: pool.logs("not done in 2 s (REPLICATION_FLUSH_TIMEOUT)"))
+    pool.wait_for_effect(lambda: pool.logs("not done in 2 s (REPLICATION_FLUSH_TIMEOUT)"))
 
 
 # --- Restarts ---
@@ -336,7 +342,7 @@ def had(pool):
         MAX_HAD_FLIGHT_RECORDER="1 MB",
     )
     leader = pool.leader
-    says(leader, "unfenced")
+    wait_for_status_text(leader, "unfenced")
     assert not listens(leader, leader.address, HTTP_PORT)
     assert address in subprocess.check_output([*leader.inside(), "ip", "address"], text=True)
     assert (leader.home / "state/history.old").exists()
@@ -355,7 +361,9 @@ def own_files(pool):
     pool.write(HAD_CONTROL_SOCKET=at_home("c"), HAD_STATE_DIR=at_home("new"))
     pool.changed |= {"HAD_CONTROL_SOCKET", "HAD_STATE_DIR"}
     pool.leader.signal(signal.SIGHUP, Part.SUPERVISOR)
-    pool.wait(lambda: pool.logs("/new, needs a restart of this member's HAD and replication"))
+    pool.wait_for_effect(
+        lambda: pool.logs("/new, needs a restart of this member's HAD and replication")
+    )
     assert pool.logs("/c, needs a restart of this member's HAD;")
 
     def move():
@@ -397,8 +405,8 @@ def other_manager(pool):
     pool.replicas.stop_hads()
     assert not any(map(pool.runs, commands))
     pool.lab.start()
-    pool.wait(lambda: pool.runs("START"))
-    pool.wait(lambda: pool.hosts[0].cli("restart") and all(map(pool.runs, commands)))
+    pool.wait_for_effect(lambda: pool.runs("START"))
+    pool.wait_for_effect(lambda: pool.hosts[0].cli("restart") and all(map(pool.runs, commands)))
 
 
 @case("restart", "NEGOTIATOR_UNIT")
@@ -448,7 +456,7 @@ def lock(pool):
 def names(pool):
     pool.write(OTHER=sys.executable, OTHER_ARGS=arguments(pool, "plain"))
     pool.change(HAD_POOL="renamed", HAD_CONTROLLEE="OTHER")
-    says(pool.leader, "pool renamed", "OTHER running")
+    wait_for_status_text(pool.leader, "pool renamed", "OTHER running")
     pool.copy()
 
 
@@ -457,20 +465,20 @@ def state_file(pool):
     """The reload, the check and the refused start name the same steps, and these steps work."""
     leader, steps = pool.leader, "Moving the state to another directory"
     pool.propose(STATE_FILE=at_home("spool/moved"))
-    assert steps in typed(leader, "reload", code=1)
-    assert steps in typed(leader, "check", "config", code=2)
+    assert steps in run_hadelect(leader, "reload", code=1)
+    assert steps in run_hadelect(leader, "check", "config", code=2)
     pool.replicas.stop_all()
-    assert steps in typed(leader, "replication", code=78)
+    assert steps in run_hadelect(leader, "replication", code=78)
     for host in pool.hosts:
         pool.replicas.state(host).rename(host.home / "spool/moved")
         (host.home / "state/replication").rename(host.home / "state/replication.old")
         (host.home / "state/replication.note").unlink(missing_ok=True)
     assert steps not in leader.cli("check", "config").stdout
     pool.replicas.start(leader)
-    pool.wait(lambda: not leader.cli("state", "adopt", "--reason", "moved").returncode)
+    pool.wait_for_effect(lambda: not leader.cli("state", "adopt", "--reason", "moved").returncode)
     pool.replicas.start(*pool.lab.peers(leader))
     pool.lab.start()
     accept = ("state", "accept", "--accept-loss", "--reason", "moved")
-    pool.wait(lambda: pool.lab.controllees() or not leader.cli(*accept).returncode)
+    pool.wait_for_effect(lambda: pool.lab.controllees() or not leader.cli(*accept).returncode)
     (pool.leader.home / "spool/moved/late").touch()
-    pool.wait((pool.standby.home / "spool/moved/late").exists)
+    pool.wait_for_effect((pool.standby.home / "spool/moved/late").exists)

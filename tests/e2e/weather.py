@@ -31,7 +31,7 @@ BAD = Weather(loss=0.05, jitter=0.05)
 
 
 @contextlib.contextmanager
-def saturated() -> Iterator[None]:
+def all_cores_busy() -> Iterator[None]:
     """Every core has a process that never waits."""
     spin = [sys.executable, "-I", "-S", "-c", "while True: pass"]
     busy = [subprocess.Popen(spin) for _ in range(os.cpu_count() or 1)]
@@ -43,13 +43,13 @@ def saturated() -> Iterator[None]:
             process.wait()
 
 
-class StormyLan(Lan):
+class LossyLan(Lan):
     def __init__(self, size: int, weather: Weather) -> None:
         self.weather = weather
         self._relay: subprocess.Popen[str] | None = None
         super().__init__(size)
 
-    def calm(self) -> dict[str, float]:
+    def stop_relay(self) -> dict[str, float]:
         """End the relay: what it says of the frames."""
         assert self._relay is not None
         self._relay.terminate()

@@ -51,7 +51,7 @@ from hadelect.state_dir import activation, ledger, record_file, unfinished_resto
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
 from tests.e2e.growing_log import Log
-from tests.e2e.lab import Lab, Pool
+from tests.e2e.lab import Lab, PoolSpec
 from tests.formats.samples import BOOT, CHANGING, MARK, MARKED, VOTERS
 from tests.replication.stores import Member
 from tests.waiting import async_wait_until
@@ -248,19 +248,19 @@ def catalog(into: Path, scratch: Path) -> None:
 def pool(into: Path, scratch: Path) -> None:
     """What a member keeps that led, handed over and was stopped, and its backup."""
     failing = (("HAD_POST_START", "/bin/false"),)  # So `monitor` has a failure to remember.
-    lab = Lab(scratch / "lab", Pool("majority", more=failing))
+    lab = Lab(scratch / "lab", PoolSpec("majority", more=failing))
     try:
         Log(lab)
         for host in lab.hosts:
             host.start_replication()
             host.start()
-        leader = lab.calm()
+        leader = lab.switch_to_long_lease()
         backup = scratch / "backup.tar"
         leader.cli("state", "backup", str(backup)).check_returncode()
         (into / "backup.tar.gz").write_bytes(gzip.compress(backup.read_bytes()))
         successor = lab.peers(leader)[0]
         leader.cli("handover", "--to", successor.name, "--reason", "a sample is made")
-        lab.settled()
+        lab.wait_for_leader()
         successor.cli("drain", leader.name, "--reason", "a sample is made")
         leader.end()
         successor.cli("monitor")

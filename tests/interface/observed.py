@@ -15,12 +15,12 @@ import sys
 from pathlib import Path
 
 from tests.e2e.host import CONSOLE_SCRIPT, HTTP_PORT, Host, Part, environment, socket_to
-from tests.e2e.lab import STARTS, Lab, Pool
-from tests.e2e.replicas import replicating
+from tests.e2e.lab import START_TIMEOUT, Lab, PoolSpec
+from tests.e2e.replicas import replication_settings
 from tests.interface.listing import Listing
 from tests.waiting import wait_until
 
-POOL = Pool("majority", witnesses=1)
+POOL = PoolSpec("majority", witnesses=1)
 HISTORY_WITH_A_LOSS = Path(__file__).parents[1] / "formats/0.4.0/history-loss"
 PORTS = {"had": HTTP_PORT, "replication": HTTP_PORT + 1}
 HOOKS = ("PRE_START", "POST_START", "PRE_STOP", "POST_STOP", "ON_LEADER_CHANGE")
@@ -74,7 +74,7 @@ class User:
             host.environment["PYTHONPATH"] = self._code
             settings = {
                 **self.lab.settings(host),
-                **replicating([self.first, self.second], host.home / "spool/queue"),
+                **replication_settings([self.first, self.second], host.home / "spool/queue"),
                 "REPLICATION_KEY_FILE": key,
                 "REPLICATION_HTTP_ADDRESS": f":{PORTS['replication']}",
                 "HAD_ADVERTISE": "",
@@ -131,12 +131,12 @@ class User:
         """Wait until `status` exits with this code."""
         wait_until(
             lambda: self.run(host, "status").returncode == code,
-            2 * STARTS,
+            2 * START_TIMEOUT,
             lambda: self.run(host, "status").stdout,
         )
 
     def waits_for_leader(self, host: Host) -> None:
-        self.lab.led_by(host)
+        self.lab.make_leader(host)
         for member in self.lab.hosts:
             self.waits_for(0, member)
 
@@ -223,10 +223,10 @@ def without_a_leader(user: User) -> None:
 def healthy(user: User) -> None:
     first, when = user.first, "in a healthy pool"
     user.witness.start()
-    user.lab.settled()  # So the pool begins with the state of the first head node.
+    user.lab.wait_for_leader()  # So the pool begins with the state of the first head node.
     user.second.start_replication()
     user.second.start()
-    user.lab.calm()
+    user.lab.switch_to_long_lease()
     user.waits_for_leader(first)
     user.types(when, first, "status", "leader", "explain", "explain SECOND", "check pool", "lost")
     user.types(when, first, "member list", "member apply --dry-run", "monitor --test")
@@ -287,7 +287,7 @@ def standby_is_down(user: User) -> None:
     leader, when = user.second, "without a standby"
     user.listing.add("exit code of `had`, after SIGTERM", str(user.first.end()))
     user.first.replication.terminate()
-    code = user.first.replication.wait(STARTS)
+    code = user.first.replication.wait(START_TIMEOUT)
     user.listing.add("exit code of `replication`, after SIGTERM", str(code))
     user.waits_for(1, leader)
     user.types(when, leader, "status", "explain FIRST", "check pool", "handover", "member list")
