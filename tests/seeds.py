@@ -3,13 +3,12 @@
 from collections.abc import Sequence
 
 import pytest
-from _pytest.mark import ParameterSet
 
 MANY = 20
 RELEASE = (pytest.mark.full, pytest.mark.release)
 
 
-def few_first(seeds: Sequence[int], few: int) -> list[ParameterSet]:
+def few_first(seeds: Sequence[int], few: int) -> list:
     """Return parameters, of which `make test` runs the first `few`.
 
     `make test-all` runs the others. Of a range of MANY seeds or more, it runs only a tenth.

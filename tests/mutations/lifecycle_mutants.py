@@ -138,7 +138,7 @@ RELOADS = (
         'words=("none", "majority", "lock"), change=NEVER,',
         'words=("none", "majority", "lock"), change=LIVE,',
         "one member counts votes by other rules than those who give them",
-        test("test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("had/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "what must be equal is not refused",
@@ -146,7 +146,7 @@ RELOADS = (
         "    if never:\n",
         "    if never is None:\n",
         "half of a file is taken whose other half is another pool's",
-        test("test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("had/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "the leader hands over to a new primary in the middle of the change",

@@ -23,7 +23,6 @@ class Batch(ABC):
     hadelect = "hadelect"  # The command, with the option that selects this pool.
     pause = 0.2  # Seconds between two submissions.
     proof = 10  # So many jobs after a fault show that users are served.
-    takes_orders = False  # Whether users cancel and hold jobs, with the last three methods.
     question: str  # This command succeeds if the scheduler answers a user within a few seconds.
 
     def __init__(self, site: Site, program: str, others: int = 0) -> None:
@@ -54,14 +53,18 @@ class Batch(ABC):
         """Return what the administrator types for this line of `hadelect lost`."""
         return line
 
+
+class BatchWithOrders(Batch):
+    """A batch system whose users also cancel and hold jobs."""
+
+    @abstractmethod
     def long_job(self, name: str, *, runs: bool) -> str:
         """Like `submission`. The job runs for ten minutes, or else waits without being held."""
-        raise NotImplementedError
 
+    @abstractmethod
     def order(self, verb: str, job_id: int) -> bool:
         """Return whether the scheduler has acknowledged the owner's "cancel" or "hold"."""
-        raise NotImplementedError
 
+    @abstractmethod
     def unfinished(self) -> dict[str, Queued]:
         """Return the jobs that are held, wait or run, by their full ids."""
-        raise NotImplementedError

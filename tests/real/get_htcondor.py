@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Collection, Sequence
 
 from tests.real import firewall, manual
-from tests.real.batch import Batch, Queued
+from tests.real.batch import Batch, BatchWithOrders, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.manual import among
@@ -157,11 +157,10 @@ class Negotiator(Batch):
         """Each job has shown that."""
 
 
-class Schedd(Batch):
+class Schedd(BatchWithOrders):
     """Alice uses the schedd that hadelect runs."""
 
     hadelect, pause = SCHEDD, 0.5
-    takes_orders = True
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "condor_schedd")

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from tests.real.batch import Batch
+from tests.real.batch import Batch, BatchWithOrders
 from tests.real.machines import Machine
 from tests.real.orders import PAUSE_SECONDS, Orders
 from tests.real.slurm import Cluster
@@ -92,7 +92,7 @@ class Judge:
         self.jobs: list[Job] = []
         self.errors: list[str] = []  # What the submissions said that failed.
         self.orders = Orders(cluster)
-        self._gives_orders = runs_jobs and cluster.takes_orders
+        self._gives_orders = runs_jobs and isinstance(cluster, BatchWithOrders)
         self._typed_at: dict[str, float] = {}
         self._served_at = time.time()
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.

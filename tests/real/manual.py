@@ -79,3 +79,8 @@ def among(printed: list[str], beginning: str) -> str:
 
 def all_ok(machine: Machine, seconds: float = 120) -> None:
     machine.wait_for("hadelect status", seconds)
+
+
+def printed_commands(text):
+    print(text)
+    return re.findall("^ {7}(.*)", text, re.MULTILINE)

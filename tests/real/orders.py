@@ -7,7 +7,7 @@ import time
 from collections import Counter, deque
 from dataclasses import dataclass
 
-from tests.real.batch import Batch
+from tests.real.batch import BatchWithOrders
 
 PAUSE_SECONDS = 1.5
 # A job gets its order after so many further jobs. The scheduler has saved the job by then.
@@ -25,7 +25,7 @@ class Order:
 
 
 class Orders:
-    def __init__(self, cluster: Batch) -> None:
+    def __init__(self, cluster: BatchWithOrders) -> None:
         self._cluster, self._turns = cluster, itertools.cycle(TURNS)
         self._planned = deque[tuple[str, int]]()
         self._standing: dict[int, Order] = {}  # The last acknowledged order for each job.

@@ -1,5 +1,6 @@
 """A Slurm cluster as its own manual sets it up: two controllers on a shared directory."""
 
+import re
 import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -138,3 +139,11 @@ class Cluster(Batch):
         self.login.sh(f"scontrol release {self.queue()[name]}")
         self._released.add(name)
         self.login.wait_for(f"test -e /shared/ran-{name}")
+
+
+def edit_slurm_conf(machines, printed):
+    """Put the lines that `init` has printed in the place of the old ones."""
+    lines = dict(line.split("=") for line in printed if re.fullmatch(r"\w+=\S+", line))
+    added = " ".join(f"'{name}={value}'" for name, value in lines.items())
+    script = f"sed -Ei '/^({'|'.join(lines)})=/d' slurm.conf; printf '%s\\n' {added} >> slurm.conf"
+    on_all(machines, f"cd /etc/slurm; {script}")

@@ -14,12 +14,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.real import firewall, manual, packages
-from tests.real.batch import Queued
+from tests.real.batch import BatchWithOrders, Queued
 from tests.real.machines import Site, journals_shown, on_all
-from tests.real.slurm import ONE_CONTROLLER, STATE, Cluster
+from tests.real.slurm import INIT, ONE_CONTROLLER, STATE, Cluster
 
 NAMES = ("cm1", "cm2", "login", "node", "db")
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 USERS = ("alice", "bob")
 SRUN_PORTS = "60001-63000"
 
@@ -68,10 +67,8 @@ systemctl enable slurmdbd; systemctl restart slurmdbd
 SRUN = "srun true || { touch /shared/failed-srun.$SLURM_JOB_ID; false; }"
 
 
-class AccountedCluster(Cluster):
+class AccountedCluster(Cluster, BatchWithOrders):
     """Of alice's jobs that run, a third are arrays, and a third depend on another job."""
-
-    takes_orders = True
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, others=len(site.machines) - 3)

@@ -11,8 +11,7 @@ import pytest
 from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.manual import all_ok
-from tests.real.slurm import NAMES, ONE_CONTROLLER, Cluster
-from tests.real.slurm_site import INIT
+from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, Cluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 FILES = "find /etc /var/lib/hadelect -xdev -printf '%p %T@\\n' 2>/dev/null | sort"

@@ -15,10 +15,9 @@ from tests.real.faults import takes_over
 from tests.real.judge import Job, Judge, Outage, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, ONE_CONTROLLER, STATE, Cluster
+from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, STATE, Cluster
 
 PAGE = "external.md"
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 LOST_SECONDS = 11  # Between two saves of a busy slurmctld, and the lag on a busy machine.
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual
-from tests.real.condor import CONFIG, NAMES, Pool
+from tests.real.condor_had_pool import CONFIG, NAMES, Pool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import all_ok
 from tests.waiting import wait_until

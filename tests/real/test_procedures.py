@@ -7,11 +7,11 @@ import pytest
 from tests.certificates import certify
 from tests.real import manual
 from tests.real.machines import Site, on_all
+from tests.real.manual import printed_commands
 from tests.real.reinstall import allow_ssh, reinstall
-from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, Cluster
+from tests.real.slurm import INIT, NAMES, OLD_CONF, ONE_CONTROLLER, Cluster, edit_slurm_conf
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 TLS = "/etc/hadelect/tls"
 NEW_AUTHORITY = (
     "openssl req -x509 -newkey rsa:3072 -nodes -days 10950 -subj /CN=hadelect-new"
@@ -19,19 +19,6 @@ NEW_AUTHORITY = (
 )
 BOTH_AUTHORITIES = f"cat new-ca.pem >>{TLS}/ca.pem"
 ONLY_THE_NEW_ONE = f"cp new-ca.pem {TLS}/ca.pem"
-
-
-def printed_commands(text):
-    print(text)
-    return re.findall("^ {7}(.*)", text, re.MULTILINE)
-
-
-def edit_slurm_conf(machines, printed):
-    """Put the lines that `init` has printed in the place of the old ones."""
-    lines = dict(line.split("=") for line in printed if re.fullmatch(r"\w+=\S+", line))
-    added = " ".join(f"'{name}={value}'" for name, value in lines.items())
-    script = f"sed -Ei '/^({'|'.join(lines)})=/d' slurm.conf; printf '%s\\n' {added} >> slurm.conf"
-    on_all(machines, f"cd /etc/slurm; {script}")
 
 
 def init(cluster, package, options=""):

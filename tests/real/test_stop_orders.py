@@ -15,9 +15,8 @@ from tests.real import manual, packages
 from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, STATE, Cluster
+from tests.real.slurm import INIT, NAMES, STATE, Cluster
 
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 HAD, REPLICATION = "hadelect-had", "hadelect-replication"
 UPGRADE = f"systemctl stop {HAD}\nsystemctl try-restart {REPLICATION}\nsystemctl start {HAD}"
 ORDERS = [f"{REPLICATION} {HAD}", f"{HAD} {REPLICATION}"]

@@ -6,9 +6,17 @@ import pytest
 
 from tests.real import firewall, manual
 from tests.real.machines import Site, on_all
+from tests.real.manual import printed_commands
 from tests.real.reinstall import allow_ssh
-from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SHARED_STATE, STATE, Cluster
-from tests.real.test_procedures import edit_slurm_conf, printed_commands
+from tests.real.slurm import (
+    INIT,
+    NAMES,
+    ONE_CONTROLLER,
+    SHARED_STATE,
+    STATE,
+    Cluster,
+    edit_slurm_conf,
+)
 from tests.real.watch import LOOK_SECONDS, repeated
 
 CONF = "/etc/hadelect/hadelect.conf"

@@ -16,9 +16,8 @@ from tests.real.faults import takes_over
 from tests.real.judge import judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, Cluster
+from tests.real.slurm import INIT, NAMES, Cluster
 
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 MAY_LOSE_SECONDS = 30
 
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from tests.real.batch import Batch, Queued
+from tests.real.batch import BatchWithOrders, Queued
 from tests.real.machines import Site, on_all
 
 INSTALLATION = os.environ.get("HADELECT_TORQUE", "")
@@ -56,9 +56,8 @@ def installation() -> Path:
     return directory
 
 
-class Cluster(Batch):
+class Cluster(BatchWithOrders):
     question = "timeout 5 qstat -B"
-    takes_orders = True
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "pbs_server")

@@ -29,8 +29,8 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from tests.certificates import certify
+from tests.had.reloading import with_texts
 from tests.replication.daemons import RunningDaemon, ScriptedHad, Settings, pool
-from tests.test_reload import written
 from tests.waiting import async_wait_until
 
 MIB = 1 << 20
@@ -182,7 +182,7 @@ async def test_the_rate_is_limited(tmp_path: Path) -> None:
         for one in (leader, standby):
             spec = replace(one.daemon.spec, rate_limit=0)
             one.written = replace(
-                written(one.daemon.config, REPLICATION_RATE_LIMIT="0"), replication=spec
+                with_texts(one.daemon.config, REPLICATION_RATE_LIMIT="0"), replication=spec
             )
             one.daemon.reload("alice")
             await async_wait_until(lambda: one.daemon.spec.rate_limit == 0)  # noqa: B023 - waited for here.
@@ -199,7 +199,7 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
             await async_wait_until(lambda: standby.content() == leader.content() != {})
         await async_wait_until(lambda: len(leader.store.versions()) >= 4)
         leader.written = replace(
-            written(leader.daemon.config, REPLICATION_KEEP="1"),
+            with_texts(leader.daemon.config, REPLICATION_KEEP="1"),
             replication=replace(leader.daemon.spec, keep=1),
         )
         leader.daemon.reload("alice")

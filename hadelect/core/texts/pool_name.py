@@ -10,7 +10,7 @@ HADELECT prints as `hadelect --pool-name test`.
    imported.
 4. In the core, only messages depend on the pool's name. No decision does.
 
-tests/test_advice.py finds a message that breaks the second or the third rule.
+tests/conventions/test_advised_commands.py checks the second and the third rule.
 """
 
 import re

@@ -20,7 +20,7 @@ from tests.had.members import (
     wait_for_leader,
     wait_for_stable_leader,
 )
-from tests.test_reload import asked, written
+from tests.had.reloading import request_reload, with_texts
 from tests.waiting import async_wait_until
 
 
@@ -51,11 +51,11 @@ def warnings(running: RunningMember) -> list[str]:
 @pytest.mark.full
 async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
     """After a new lease in one file, all name the two other files, and say what is in them."""
-    async with pool_of(tmp_path, 3, written) as pool:
+    async with pool_of(tmp_path, 3, with_texts) as pool:
         leader, standbys = await settled(pool)
-        config = written(leader.config, HAD_LEASE_DURATION="12")
+        config = with_texts(leader.config, HAD_LEASE_DURATION="12")
         leader.file = lambda: replace(config, lease=12, digest="f00d")
-        await asked(leader)
+        await request_reload(leader)
         said = (
             f"the hadelect.conf of {standbys[0].name}, {standbys[1].name} differs from the lists"
             " and the lease (12 s) that the pool agreed on: HAD_LEASE_DURATION = 60; correct it"
@@ -68,13 +68,13 @@ async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
 @pytest.mark.full
 async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
     """The pool has three: the file is named, but not what two voters would mean."""
-    async with pool_of(tmp_path, 3, written) as pool:
+    async with pool_of(tmp_path, 3, with_texts) as pool:
         leader, _ = await settled(pool)
         two = leader.config.members[:2]
         warning = PublicLine("with two members", "")
         warning.variable = "HAD_ARBITRATION"
         leader.file = lambda: replace(leader.config, members=two, warnings=(warning,))
-        assert not (await asked(leader)).warnings
+        assert not (await request_reload(leader)).warnings
         assert any(f"lacks {pool[2].name}" in text for text in warnings(leader))
         assert "with two members" not in warnings(leader)
 
@@ -85,27 +85,29 @@ async def test_a_reload_tells_the_lease_of_the_pool(
 ) -> None:
     """From the pool's lease to the one that is used. An unchanged file proposes nothing."""
     monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
-    async with pool_of(tmp_path, 2, written) as pool:
+    async with pool_of(tmp_path, 2, with_texts) as pool:
         leader, (standby,) = await settled(pool)
-        leader.file = lambda: replace(written(leader.config, HAD_LEASE_DURATION="20"), lease=15)
-        (lease,) = (await asked(leader)).variables
+        leader.file = lambda: replace(with_texts(leader.config, HAD_LEASE_DURATION="20"), lease=15)
+        (lease,) = (await request_reload(leader)).variables
         assert (lease.old, lease.new, lease.outcome) == ("60", "15", "applied")
-        (lease,) = (await asked(standby)).variables
+        (lease,) = (await request_reload(standby)).variables
         assert (lease.old, lease.new, lease.outcome) == ("15", "60", "kept")
         assert "`hadelect member apply`" in lease.remedy
-        standby.file = lambda: replace(written(standby.config, HAD_LEASE_DURATION="15"), lease=15)
-        (lease,) = (await asked(standby)).variables
+        standby.file = lambda: replace(
+            with_texts(standby.config, HAD_LEASE_DURATION="15"), lease=15
+        )
+        (lease,) = (await request_reload(standby)).variables
         assert lease.remedy == "the pool has this lease already"
 
 
 @pytest.mark.ci
 async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> None:
     """The list is in force, so nobody is told to apply it."""
-    async with pool_of(tmp_path, 1, written) as pool:
+    async with pool_of(tmp_path, 1, with_texts) as pool:
         leader, _ = await settled(pool)
-        config = written(leader.config, HAD_LIST="as agreed", HAD_LEASE_DURATION="12")
+        config = with_texts(leader.config, HAD_LIST="as agreed", HAD_LEASE_DURATION="12")
         leader.file = lambda: replace(config, lease=12)
-        outcomes = {item.name: item.outcome for item in (await asked(leader)).variables}
+        outcomes = {item.name: item.outcome for item in (await request_reload(leader)).variables}
         assert outcomes["HAD_LIST"] == "applied"
 
 

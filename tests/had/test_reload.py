@@ -21,7 +21,7 @@ from hadelect.config.schema import VARIABLES
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Role
 from hadelect.had.admin import commands
-from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
+from hadelect.pb.control_pb2 import ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.status.status_json import status_dict
 from tests.certificates import certify
@@ -35,21 +35,9 @@ from tests.had.members import (
     unix_channel,
     wait_for_stable_leader,
 )
+from tests.had.reloading import request_reload, with_texts
 from tests.net.bad_certificates import each_bad_certificate
 from tests.waiting import async_wait_until
-
-
-def written(config: Config, **texts: str) -> Config:
-    """With the texts in force that the loader would have noted."""
-    names = (row.name.replace("<X>", config.controllee.name) for row in VARIABLES)
-    before = dict(config.values)
-    return replace(config, values=tuple((n, texts.get(n, before.get(n, ""))) for n in names))
-
-
-async def asked(running: RunningMember) -> ReloadReply:
-    async with unix_channel(running) as channel:
-        reply: ReloadReply = await ControlStub(channel).Reload(ReloadRequest(operator="alice"))
-    return reply
 
 
 def facts(running: RunningMember) -> tuple[Any, ...]:
@@ -63,18 +51,18 @@ def failed(running: RunningMember) -> float:
 
 def slower(config: Config) -> Config:
     texts = {"HAD_HEARTBEAT_INTERVAL": "0.2", "HAD_LEASE_DURATION": "120"}
-    return replace(written(config, **texts), heartbeat=0.2, lease=120, digest="f00d")
+    return replace(with_texts(config, **texts), heartbeat=0.2, lease=120, digest="f00d")
 
 
 @pytest.mark.full
 async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
     """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
-    async with pool_of(tmp_path, 3, written) as pool:
+    async with pool_of(tmp_path, 3, with_texts) as pool:
         leader = await wait_for_stable_leader(pool)
         before = [facts(running) for running in pool]
         for running in pool:
             running.file = lambda c=running.config: slower(c)  # type: ignore[misc]
-            reply = await asked(running)
+            reply = await request_reload(running)
             assert reply.ok
             heartbeat, lease = sorted(reply.variables, key=lambda variable: variable.name)
             assert (heartbeat.name, heartbeat.new) == ("HAD_HEARTBEAT_INTERVAL", "0.2")
@@ -99,7 +87,7 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
 @pytest.mark.ci
 async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
     """Nothing of the file is taken, the reply says every mistake, the metric is raised."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         before = facts(running)
 
@@ -107,7 +95,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
             raise ConfigError(["a.conf:7: no", "a.conf:9: neither"], [])
 
         running.file = broken
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert not reply.ok
         assert [problem.split(" (")[0] for problem in reply.problems] == [
             "a.conf:7: no",
@@ -123,7 +111,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
         await async_wait_until(lambda: "warning: LEADER" in log.read_text())
         assert "the old configuration stays in use: a.conf:7: no" in log.read_text()
         running.file = lambda: running.config
-        assert (await asked(running)).ok
+        assert (await request_reload(running)).ok
         assert failed(running) == 0
         assert not running.member.status().warnings
         assert facts(running) == before
@@ -133,10 +121,10 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "change",
     [
-        lambda c: replace(written(c, HAD_ARBITRATION="none"), arbitration="none"),
-        lambda c: replace(written(c, HAD_POOL="other"), pool="other"),
+        lambda c: replace(with_texts(c, HAD_ARBITRATION="none"), arbitration="none"),
+        lambda c: replace(with_texts(c, HAD_POOL="other"), pool="other"),
         lambda c: replace(
-            written(c, HAD_CONTROLLEE="SCHEDD"), controllee=replace(c.controllee, name="SCHEDD")
+            with_texts(c, HAD_CONTROLLEE="SCHEDD"), controllee=replace(c.controllee, name="SCHEDD")
         ),
     ],
 )
@@ -144,10 +132,10 @@ async def test_what_must_be_equal_is_refused_as_a_whole(
     tmp_path: Path, change: Callable[[Config], Config]
 ) -> None:
     """Arbitration, pool and scheduler: not even the timing beside them is taken."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         running.file = lambda: replace(change(running.config), lease=9.0)
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert not reply.ok
         assert "undo the change" in reply.problems[0]
         assert running.member.driver.rules.lease_ms == 1000 * LONG_LEASE
@@ -158,7 +146,7 @@ async def test_too_many_processes_for_a_reload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is refused, and the history has who asked, as for any other reload."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
 
         def start(_: threading.Thread) -> None:
@@ -176,12 +164,12 @@ async def test_too_many_processes_for_a_reload(
 @pytest.mark.ci
 async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
     """The voters' list in force is durable; status says what the file proposes."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         members = (*running.config.members, *addresses(1))
         text = " ".join(member.name for member in members)
-        running.file = lambda: replace(written(running.config, HAD_LIST=text), members=members)
-        reply = await asked(running)
+        running.file = lambda: replace(with_texts(running.config, HAD_LIST=text), members=members)
+        reply = await request_reload(running)
         assert reply.ok
         assert reply.variables[0].outcome == "kept"
         assert any("hadelect member apply" in words for words in running.member.status().warnings)
@@ -191,23 +179,23 @@ async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
 @pytest.mark.ci
 async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
     """Once the file says what the pool agreed on, nobody is told to change the pool."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
-        running.file = lambda: written(running.config, HAD_LIST="as the pool agreed")
-        assert (await asked(running)).variables[0].outcome == "applied"
-        assert not (await asked(running)).variables
+        running.file = lambda: with_texts(running.config, HAD_LIST="as the pool agreed")
+        assert (await request_reload(running)).variables[0].outcome == "applied"
+        assert not (await request_reload(running)).variables
         assert not running.member.status().warnings
 
 
 @pytest.mark.ci
 async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
     """The supervisor is told for the next start; status warns until then."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, argv=("/bin/false",), stop_timeout=7.0)
         texts = {"NEGOTIATOR": "/bin/false", "NEGOTIATOR_STOP_TIMEOUT": "7"}
-        running.file = lambda: replace(written(running.config, **texts), controllee=changed)
-        reply = await asked(running)
+        running.file = lambda: replace(with_texts(running.config, **texts), controllee=changed)
+        reply = await request_reload(running)
         assert [v.outcome for v in reply.variables] == ["needs a restart", "applied"]
         told, program = running.supervisor.adjusted, running.supervisor.program
         assert told is not None
@@ -229,12 +217,12 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
 @pytest.mark.ci
 async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path) -> None:
     """A user that does not exist: the running scheduler keeps what it could be started with."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, user="nobody-of-that-name")
         text = {"NEGOTIATOR_USER": "nobody-of-that-name"}
-        running.file = lambda: replace(written(running.config, **text), controllee=changed)
-        reply = await asked(running)
+        running.file = lambda: replace(with_texts(running.config, **text), controllee=changed)
+        reply = await request_reload(running)
         assert "no such user on this host" in "".join(reply.problems)
         assert running.supervisor.adjusted is None
 
@@ -244,7 +232,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     """The core's rules, the supervisor's commands and the patience of orders follow; nobody moves.
     STATUS_INTERVAL of an external scheduler waits for a restart.
     """
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         before, patience = facts(running), running.member.in_force.command_timeout()
         hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
@@ -254,9 +242,9 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
                  "NEGOTIATOR_CHECK": "/bin/true", "NEGOTIATOR_CHECK_INTERVAL": "0.2",
                  "NEGOTIATOR_STATUS_INTERVAL": "9"}  # fmt: skip
         running.file = lambda: replace(
-            written(running.config, **texts), actions=actions, check=CheckSpec(0.2, 5)
+            with_texts(running.config, **texts), actions=actions, check=CheckSpec(0.2, 5)
         )
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert {v.name: v.outcome for v in reply.variables} == {
             **dict.fromkeys(texts, "applied"),
             "NEGOTIATOR_STATUS_INTERVAL": "needs a restart",
@@ -284,7 +272,7 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
     file = tmp_path / "hadelect.conf"
 
     def logged(config: Config) -> Config:
-        return replace(written(config), log=replace(config.log, json=form == "json", debug=True))
+        return replace(with_texts(config), log=replace(config.log, json=form == "json", debug=True))
 
     async with pool_of(tmp_path, 1, logged) as (running,):
         await wait_for_stable_leader([running])
@@ -293,8 +281,8 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
             "NEGOTIATOR_ARGS": "--password hunter2",
             "HAD_PRE_STOP": "/bin/true hunter2",
         }
-        running.file = lambda: written(running.config, **secret)
-        reply = await asked(running)
+        running.file = lambda: with_texts(running.config, **secret)
+        reply = await request_reload(running)
         assert {(v.name, v.old, v.new) for v in reply.variables} == {
             (name, "(changed)", "(changed)") for name in secret
         }
@@ -302,7 +290,7 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
         assert "NEGOTIATOR_ARGS: (changed), needs a restart" in told[1]
         file.write_text("HAD_PRE_START = hunter2\nNEGOTIATOR_ENVIRONMENT = hunter2\n")
         running.file = lambda: load(file, (), {})
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert not reply.ok
         told += [str(reply), str(status_dict(running.member.status())), await pages(running)]
         assert "NEGOTIATOR_ENVIRONMENT: entry 1 is not NAME=value" in told[-1]
@@ -324,11 +312,11 @@ async def pages(running: RunningMember) -> str:
 @pytest.mark.ci
 async def test_the_history_names_who_asked(tmp_path: Path) -> None:
     """Of a reload that was taken and of one that was refused; whatever the name is made of."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
-        await asked(running)
-        running.file = lambda: replace(written(running.config, HAD_POOL="other"), pool="other")
-        assert not (await asked(running)).ok
+        await request_reload(running)
+        running.file = lambda: replace(with_texts(running.config, HAD_POOL="other"), pool="other")
+        assert not (await request_reload(running)).ok
         running.member.reload("mal\nlory")
         history = running.config.state_dir / "history"
 
@@ -350,17 +338,17 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
     """After logrotate has moved it away; and elsewhere, in another form, when so configured. With
     HAD_DEBUG it says more, until that is taken back.
     """
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         path = running.config.log.path
         assert path is not None
         path.rename(path.with_suffix(".1"))
-        await asked(running)
+        await request_reload(running)
         await async_wait_until(lambda: path.exists() and "nothing has changed" in path.read_text())
         running.member.log.debug("no detail")
         other = LogSpec(path=tmp_path / "new" / "other", json=True, debug=True)
         running.file = lambda: replace(running.config, log=other)
-        await asked(running)
+        await request_reload(running)
         assert other.path is not None
         running.member.log.debug("a detail")
         await async_wait_until(
@@ -368,7 +356,7 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
         )
         assert '"message"' in other.path.read_text()
         running.file = lambda: replace(running.config, log=replace(other, debug=False))
-        await asked(running)
+        await request_reload(running)
         running.member.log.debug("another detail")
         running.member.log.info("the end")
         await async_wait_until(
@@ -376,7 +364,7 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
         )
         assert "another detail" not in other.path.read_text()
         running.file = lambda: replace(running.config, log=LogSpec(path=path / "log"))
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert not reply.ok
         assert "HAD_LOG" in reply.problems[0]
 
@@ -389,7 +377,7 @@ async def test_a_file_that_hangs_delays_nothing(
     monkeypatch.setattr(reload_module, "PATIENCE_SECONDS", 0.3)
     released = threading.Event()
 
-    async with pool_of(tmp_path, 3, written) as pool:
+    async with pool_of(tmp_path, 3, with_texts) as pool:
         leader = await wait_for_stable_leader(pool)
         before = facts(leader)
 
@@ -398,7 +386,7 @@ async def test_a_file_that_hangs_delays_nothing(
             return slower(leader.config)
 
         leader.file = hangs
-        call = asyncio.create_task(asked(leader))
+        call = asyncio.create_task(request_reload(leader))
         await async_wait_until(lambda: failed(leader) == 1)
         heard = leader.supervisor.extends
         await async_wait_until(lambda: leader.supervisor.extends > heard + 10)
@@ -410,7 +398,7 @@ async def test_a_file_that_hangs_delays_nothing(
 @pytest.mark.ci
 async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
     """Whoever asks while one runs shares the next one."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         reads: list[float] = []
 
@@ -421,7 +409,7 @@ async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
         running.file = read
         for _ in range(100):
             running.member.reload("SIGHUP")
-        assert (await asked(running)).ok
+        assert (await request_reload(running)).ok
         await asyncio.sleep(0.3)
         assert len(reads) <= 3
 
@@ -429,14 +417,14 @@ async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
 @pytest.mark.ci
 async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
     """A reload never moves the leader, not by a mistake of ours either."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
 
         def bug() -> Config:
             raise RecursionError("deep")
 
         running.file = bug
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert "internal error" in reply.problems[0]
         assert running.role is Role.LEADER
 
@@ -444,7 +432,7 @@ async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
 @pytest.mark.ci
 async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
     """Over TCP nobody commands."""
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         async with grpc.aio.insecure_channel(running.name) as channel:
             with pytest.raises(grpc.aio.AioRpcError) as refused:
@@ -465,7 +453,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
     both = old.ca.read_bytes() + new.ca.read_bytes()
 
     def tls(config: Config) -> Config:
-        return replace(written(config), tls=old)
+        return replace(with_texts(config), tls=old)
 
     async with pool_of(tmp_path, 2, tls) as pool:
         leader = await wait_for_stable_leader(pool)
@@ -476,7 +464,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
                               (old.key, new.key.read_bytes())):  # fmt: skip
             path.write_bytes(content)
         for running in pool:
-            reply = await asked(running)
+            reply = await request_reload(running)
             assert reply.ok, reply.problems
         assert leader.member.peers.link(peer).session is session
         client = grpc.ssl_channel_credentials(
@@ -499,7 +487,7 @@ async def test_a_certificate_that_peers_would_refuse_is_refused(
 ) -> None:
     """Ended, not begun, for another host, with another key…: the old one goes on."""
     tls = certify(tmp_path, "IP:127.0.0.1")
-    async with pool_of(tmp_path, 1, lambda c: replace(written(c), tls=tls)) as (running,):
+    async with pool_of(tmp_path, 1, lambda c: replace(with_texts(c), tls=tls)) as (running,):
         await wait_for_stable_leader([running])
         before = facts(running)
         ends = running.gauge("certificate_expiry_timestamp_seconds")
@@ -507,7 +495,7 @@ async def test_a_certificate_that_peers_would_refuse_is_refused(
         good = [path.read_bytes() for path in (tls.ca, tls.key, tls.cert)]
         spoiled = await asyncio.to_thread(spoil, tls, tmp_path)
         running.file = lambda: replace(running.config, tls=spoiled)
-        reply = await asked(running)
+        reply = await request_reload(running)
         assert not reply.ok
         assert words in reply.problems[0]
         assert (failed(running), facts(running)) == (1, before)
@@ -520,11 +508,11 @@ async def test_a_certificate_that_peers_would_refuse_is_refused(
 async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> None:
     """Another kind of port: the first member that had it would hear nobody, and lead."""
     tls = certify(tmp_path, "IP:127.0.0.1")
-    async with pool_of(tmp_path, 1, written) as (running,):
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         text = {"HAD_TLS_CERT": str(tls.cert)}
-        running.file = lambda: replace(written(running.config, **text), tls=tls)
-        reply = await asked(running)
+        running.file = lambda: replace(with_texts(running.config, **text), tls=tls)
+        reply = await request_reload(running)
         assert not reply.ok
         assert "HAD_TLS_CERT" in reply.problems[0]
         assert "stop the daemons of all members" in reply.problems[0]
@@ -534,14 +522,14 @@ async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> No
 
 def test_the_scheduler_module_stays_until_a_restart(tmp_path: Path) -> None:
     me = addresses(1)
-    without = written(config_of(me[0], me, tmp_path))
+    without = with_texts(config_of(me[0], me, tmp_path))
     assert reload_module.reloaded(replace(without, scheduler="slurm"), without).scheduler == "slurm"
 
 
 def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
     """Every name of the schema has its text."""
     me = addresses(1)
-    assert len(written(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
+    assert len(with_texts(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
 
 
 @pytest.mark.full
@@ -551,11 +539,11 @@ async def test_a_standby_counts_all_that_agreed_on_a_lease(
     """It knows the new lease before the others have reported that they know it."""
     monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
     monkeypatch.setattr(commands, "REPORT_SECONDS", LONG_LEASE)
-    async with pool_of(tmp_path, 3, written) as pool:
+    async with pool_of(tmp_path, 3, with_texts) as pool:
         leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: all(one.member.driver.state.record.config for one in pool))
         standby = next(one for one in pool if one is not leader)
-        longer = replace(written(standby.config, HAD_LEASE_DURATION="12"), lease=12)
+        longer = replace(with_texts(standby.config, HAD_LEASE_DURATION="12"), lease=12)
         standby.file = lambda: longer
-        (lease,) = (await asked(standby)).variables
+        (lease,) = (await request_reload(standby)).variables
         assert lease.remedy == "agreed by 3 of 3"
