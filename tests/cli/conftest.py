@@ -15,14 +15,12 @@ from hadelect.cli.main import cli
 from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import StandInPool
 
-PAUSE = 4.0  # So long this process, or a thread of a member, may stand still.
-ANSWER_SECONDS = 3 * PAUSE  # Two limits, and a pause.
+PAUSE = 4.0  # The longest stall of this process that the tests allow for, in seconds.
+ANSWER_SECONDS = 3 * PAUSE  # A command's two time limits, and one stall.
 
 
 @dataclass(frozen=True)
 class CommandResult:
-    """The result of a command."""
-
     code: int
     out: str
     err: str
@@ -40,7 +38,7 @@ class Terminal:
         self._pool = pool
 
     def __call__(self, command: str, *arguments: str, typed: str = "") -> CommandResult:
-        """`typed`: the user's answer when the command asks. Without it there is no terminal."""
+        """Run the command. With `typed`, stdin is a terminal on which the user types that text."""
         start = time.monotonic()
         words = [*command.split(), "--config", str(self._pool.config), *arguments]
         stdin = Keyboard(typed.encode()) if typed else None
@@ -61,7 +59,7 @@ def pool(tmp_path: Path) -> Iterator[StandInPool]:
 
 @pytest.fixture
 def impatient_hadelect(pool: StandInPool) -> Terminal:
-    """A terminal with the time limits of a user: a member has a second to answer."""
+    """A terminal with the product's real time limits."""
     return Terminal(pool)
 
 

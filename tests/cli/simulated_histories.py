@@ -21,7 +21,7 @@ RUN = re.compile(r" *([\d.]+)s  (\w+)  (starts|\w+ of term \d+ is gone)")
 
 @dataclass
 class TraceRun:
-    """What the members wrote, and what is so at the end."""
+    """The members' histories, and the state of the pool at the end of a trace."""
 
     entries: list[dict[str, object]]
     present: Present
@@ -29,7 +29,7 @@ class TraceRun:
     overlap: float
 
     def failures(self, limits: Limits, ahead: dict[str, float] | None = None) -> list[Failure]:
-        """`ahead`: members whose clocks were wrong when they wrote, and are right now."""
+        """Return the failures. `ahead` has the errors that the clocks had during the trace."""
         return find(self.milestones(ahead or {}), self.present, limits)
 
     def milestones(self, ahead: dict[str, float]) -> Iterator[Milestone]:
@@ -41,7 +41,7 @@ class TraceRun:
 
 
 def run_trace(name: str) -> TraceRun:
-    """Run that story, and keep the histories."""
+    """Run this trace in the simulator, and collect the histories."""
     script, entries = Script(), []
     emit = Daemon.emit
 
@@ -71,7 +71,7 @@ def entry_of(daemon: Daemon, effect: Emit) -> dict[str, object]:
 
 
 def gap_and_overlap_in(log: list[str], now: float) -> tuple[float, float]:
-    """The longest time without a scheduler after the first, and the time with two."""
+    """Return the longest gap after the first start, and the total time with two schedulers."""
     running, since, gap, overlap = 0, None, 0.0, 0.0
     for line in [*log, f"{now}s  all  starts"]:
         match = RUN.match(line)

@@ -1,7 +1,4 @@
-"""Members as the command line meets them: real gRPC servers that say what they are told.
-
-What a member would answer is the test's to choose; all between that and the terminal is ours.
-"""
+"""Stand-ins for members: real gRPC servers whose answers the test chooses."""
 
 import socket
 import threading
@@ -104,9 +101,9 @@ class StandInMember(ControlServicer):
         ok=True, text="NEGOTIATOR runs again"
     )
     watchable: bool = True
-    status_delay: float = 0.0  # Seconds that it thinks before it answers for its status.
+    status_delay: float = 0.0  # In seconds.
     explains: dict[str, ExplainReply] = field(default_factory=dict)  # By the name asked for.
-    history_file: Path | None = None  # The file of its history.
+    history_file: Path | None = None
     clock_ahead: float = 0.0
     asked: list[object] = field(default_factory=list)
     changed: threading.Condition = field(default_factory=threading.Condition)
@@ -178,7 +175,7 @@ class StandInMember(ControlServicer):
 
 
 class StandInPool:
-    """Three entries on loopback; a test starts servers for those that shall be up."""
+    """A configuration with three members on loopback. A test starts the members that it needs."""
 
     def __init__(self, directory: Path) -> None:
         self.socket = directory / "control.sock"
@@ -192,23 +189,23 @@ class StandInPool:
         self._listeners: list[socket.socket] = []
 
     def start_local(self, says: StatusReply) -> StandInMember:
-        """The local member, on the Unix socket."""
+        """Start the member on this machine, which answers on the Unix socket."""
         return self._serve(StandInMember(says), f"unix:{self.socket}")
 
     def start_remote(
         self, position: int, says: StatusReply, credentials: grpc.ServerCredentials | None = None
     ) -> StandInMember:
-        """A member on its HAD_LIST port; with TLS if it has credentials."""
+        """Start a member on its port in HAD_LIST. It uses TLS if it has credentials."""
         return self._serve(StandInMember(says), self.names[position], credentials)
 
     def start_frozen(self, position: int) -> None:
-        """A host that accepts connections and never answers: frozen, or behind a bad firewall."""
+        """Accept connections on this member's port, but never answer."""
         host, port = self.names[position].split(":")
         listener = socket.create_server((host, int(port)))
         self._listeners.append(listener)
 
     def start_other_program(self, position: int, says: bytes) -> None:
-        """Another program has the port: it sends this to everybody and hangs up."""
+        """Send `says` to each client of this member's port, and close the connection."""
         host, port = self.names[position].split(":")
         listener = socket.create_server((host, int(port)))
         self._listeners.append(listener)

@@ -1,4 +1,4 @@
-"""`leader`, `handover`, `drain`, `undrain` against real servers."""
+"""`leader`, `handover`, `drain`, `undrain`, `retry` and `restart`, with stand-in members."""
 
 import socket
 import sys
@@ -27,15 +27,13 @@ from tests.processes import completed
 
 
 def test_leader_prints_the_entry_and_nothing_else(pool: StandInPool, hadelect: Terminal) -> None:
-    """The leader's HAD_LIST entry, one line, exit 0."""
     pool.start_local(healthy(pool.names, pool.names[2]))
     answer = hadelect("leader")
     assert (answer.code, answer.out, answer.err) == (0, f"{pool.names[0]}\n", "")
     assert hadelect("leader", "--format", "json").json == {"leader": pool.names[0]}
 
 
-def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
-    """No leader, or two: exit 1 and no output; stderr says which of the two."""
+def test_leader_exits_1_if_there_is_no_leader_or_two(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     member = pool.start_local(view(one, [row(one, 2), row(two, 1), row(three, 0)]))
     answer = hadelect("leader")
@@ -49,14 +47,14 @@ def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
     assert answer.err.startswith("hadelect: 2 LEADERS (split brain): ")
 
 
-def test_leader_of_nobody(pool: StandInPool, hadelect: Terminal) -> None:
-    """No member answers: exit 3."""
+def test_leader_exits_3_if_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
     assert (hadelect("leader").code, hadelect("leader").out) == (3, "")
 
 
 @pytest.mark.ci
-def test_leader_waits(pool: StandInPool, hadelect: Terminal) -> None:
-    """--wait waits for a leader, and no longer than necessary."""
+def test_leader_with_wait_returns_as_soon_as_there_is_a_leader(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(view(pool.names[0], [row(name, 0) for name in pool.names]))
     coming = threading.Timer(0.5, member.change, [healthy(pool.names, pool.names[0])])
     coming.start()
@@ -69,8 +67,9 @@ def test_leader_waits(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_handover_waits_until_the_controllee_runs(pool: StandInPool, hadelect: Terminal) -> None:
-    """Exit 0 when the new leader's scheduler runs, not when a member has agreed to lead."""
+def test_handover_waits_until_the_new_leaders_scheduler_runs(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one, two, _ = pool.names
     member = pool.start_local(healthy(pool.names, one))
     starting = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row("x:1", 0)])
@@ -92,10 +91,9 @@ def test_handover_waits_until_the_controllee_runs(pool: StandInPool, hadelect: T
 
 @pytest.mark.ci
 @pytest.mark.parametrize("command", ["handover", "restart"])
-def test_a_controllee_that_ends_again(
+def test_the_command_fails_if_the_scheduler_ends_soon_after_its_start(
     pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
-    """A mistake in its configuration ends it soon after its start: exit 1, and where to look."""
     monkeypatch.setattr(admin, "STAYS_SECONDS", 60.0)
     one, two, _ = pool.names
     member = pool.start_local(healthy(pool.names, one))
@@ -115,7 +113,7 @@ def test_a_controllee_that_ends_again(
     assert f"`hadelect history --member {leader}` says why" in answer.err
 
 
-def test_a_restart_of_which_the_asked_member_hears_late(
+def test_restart_waits_if_the_local_member_still_shows_the_scheduler_as_starting(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one = pool.names[0]
@@ -132,8 +130,9 @@ def test_a_restart_of_which_the_asked_member_hears_late(
     assert hadelect("restart").code == 0
 
 
-def test_a_handover_that_came_back(pool: StandInPool, hadelect: Terminal) -> None:
-    """The scheduler failed there so soon that the old leader leads again when we look."""
+def test_handover_fails_if_the_old_leader_already_leads_again(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one, two, _ = pool.names
     member = pool.start_local(healthy(pool.names, one))
 
@@ -148,8 +147,7 @@ def test_a_handover_that_came_back(pool: StandInPool, hadelect: Terminal) -> Non
     assert f"NEGOTIATOR could not start on {two}, or it ended" in answer.err
 
 
-def test_handover_refused(pool: StandInPool, hadelect: Terminal) -> None:
-    """A refusal exits 1, with the reason on stderr."""
+def test_a_refused_handover_exits_1_with_the_reason(pool: StandInPool, hadelect: Terminal) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_handover = lambda _: CommandReply(ok=False, text="nobody else is fit")
     answer = hadelect("handover")
@@ -159,8 +157,9 @@ def test_handover_refused(pool: StandInPool, hadelect: Terminal) -> None:
     assert (told.code, told.json["ok"], told.json["text"]) == (1, False, "nobody else is fit")
 
 
-def test_handover_that_is_under_way(pool: StandInPool, hadelect: Terminal) -> None:
-    """A late handover is not called refused. A refusal by the command itself is JSON, too."""
+def test_a_late_handover_is_not_called_refused_and_a_wrong_name_is_reported_in_json(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(view(pool.names[0], [leading(pool.names[0], 2)]))
     late = CommandReply(ok=False, text="not over after 1 s, it goes on", late=True)
     member.on_handover = lambda _: late
@@ -171,8 +170,9 @@ def test_handover_that_is_under_way(pool: StandInPool, hadelect: Terminal) -> No
     assert "nobody:1" in answer.json["text"]
 
 
-def test_handover_that_does_not_arrive(pool: StandInPool, hadelect: Terminal) -> None:
-    """If no scheduler runs within --wait: exit 1, and where to look."""
+def test_handover_fails_if_the_scheduler_does_not_run_in_time(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one, two, three = pool.names
     member = pool.start_local(healthy(pool.names, one))
     late = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row(three, 0)])
@@ -188,15 +188,15 @@ def test_handover_that_does_not_arrive(pool: StandInPool, hadelect: Terminal) ->
 
 
 def test_a_dry_run_waits_for_nothing(pool: StandInPool, hadelect: Terminal) -> None:
-    """--dry-run says whether it would be done, and does not wait for a move."""
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
     answer = hadelect("handover", "--dry-run")
     assert (answer.code, answer.out) == (0, "would move\n")
 
 
-def test_handover_to_a_stranger(pool: StandInPool, hadelect: Terminal) -> None:
-    """A name that is not in HAD_LIST is refused at once, with the valid names."""
+def test_handover_to_an_unknown_or_ambiguous_name_is_refused_at_once(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     answer = hadelect("handover", "--to", "10.77.0.99:1")
     assert answer.code == 1
@@ -210,8 +210,9 @@ def test_handover_to_a_stranger(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("command, undrain", [("drain", False), ("undrain", True)])
-def test_drain(pool: StandInPool, hadelect: Terminal, command: str, undrain: bool) -> None:
-    """The command carries operator and reason; exit 0, and the member's reply is printed."""
+def test_drain_and_undrain_send_operator_and_reason_and_print_the_reply(
+    pool: StandInPool, hadelect: Terminal, command: str, undrain: bool
+) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_drain = lambda asked: CommandReply(ok=True, text=f"as you say, {asked.operator}")
     answer = hadelect(command, pool.names[1], "--reason", "disk swap")
@@ -222,16 +223,16 @@ def test_drain(pool: StandInPool, hadelect: Terminal, command: str, undrain: boo
     assert (request.reason, request.operator) == ("disk swap", "alice")
 
 
-def test_drain_refused(pool: StandInPool, hadelect: Terminal) -> None:
-    """A refusal exits 1."""
+def test_a_refused_drain_exits_1(pool: StandInPool, hadelect: Terminal) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.on_drain = lambda _: CommandReply(ok=False, text="a witness never leads")
     answer = hadelect("drain", pool.names[1])
     assert (answer.code, answer.err) == (1, "hadelect: refused: a witness never leads\n")
 
 
-def test_retry(pool: StandInPool, hadelect: Terminal) -> None:
-    """Of this machine's member or the one that is named; still not fit is 1."""
+def test_retry_names_the_member_and_exits_1_if_it_stays_unfit(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     assert hadelect("retry").code == 0
     answer = hadelect("retry", pool.names[1], "--reason", "exec works")
@@ -244,8 +245,9 @@ def test_retry(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_restart(pool: StandInPool, hadelect: Terminal) -> None:
-    """Of the leader, or of the member that is named; with operator, reason and time limit."""
+def test_restart_sends_its_member_operator_and_options(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     answer = hadelect("restart", "--reason", "new arguments")
     assert (answer.code, answer.out) == (0, "NEGOTIATOR runs again\n")
@@ -260,8 +262,9 @@ def test_restart(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("words", [["handover"], ["drain", "0"], ["undrain", "0"]])
-def test_orders_need_a_member_here(pool: StandInPool, hadelect: Terminal, words: list[str]) -> None:
-    """Without a local member: exit 3, and one line with what is missing and what to do."""
+def test_without_a_local_member_an_order_exits_3_with_advice(
+    pool: StandInPool, hadelect: Terminal, words: list[str]
+) -> None:
     command, *rest = words
     answer = hadelect(command, *(pool.names[int(i)] for i in rest))
     assert answer.code == 3
@@ -271,8 +274,9 @@ def test_orders_need_a_member_here(pool: StandInPool, hadelect: Terminal, words:
     assert "in a new pool, run `hadelect activate`" in line
 
 
-def test_a_socket_that_was_left_behind(pool: StandInPool, hadelect: Terminal) -> None:
-    """The socket of a dead member gives another message than a missing one."""
+def test_the_socket_of_a_dead_member_gets_its_own_message(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(pool.socket))
     answer = hadelect("handover")
@@ -290,8 +294,7 @@ def shared() -> Iterator[Path]:
 
 @pytest.mark.full
 @needs.OTHER_USERS.mark
-def test_a_socket_that_one_may_not_use(shared: Path) -> None:
-    """A user who is not in the socket's group is told what to do."""
+def test_a_user_who_may_not_use_the_socket_is_told_what_to_do(shared: Path) -> None:
     pool = StandInPool(shared)
     pool.start_local(healthy(pool.names, pool.names[0]))
     pool.socket.chmod(0o660)
@@ -310,16 +313,16 @@ def test_a_socket_that_one_may_not_use(shared: Path) -> None:
     )
 
 
-def test_a_path_too_long_for_a_socket(tmp_path: Path) -> None:
-    """A path that no Unix socket can have is a configuration error with the remedy."""
+def test_a_path_too_long_for_a_socket_is_a_configuration_error(tmp_path: Path) -> None:
     problem = check_socket(tmp_path / ("x" * 200))
     assert problem is not None
     assert problem.exit_code == 78
     assert "HAD_CONTROL_SOCKET" in problem.remedy
 
 
-def test_a_member_that_dies_meanwhile(pool: StandInPool, hadelect: Terminal) -> None:
-    """The member dies during a command: one line, and an exit code that is no success."""
+def test_a_command_fails_in_one_line_if_the_member_dies_meanwhile(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     going = threading.Event()
 
@@ -343,8 +346,9 @@ def test_a_member_that_dies_meanwhile(pool: StandInPool, hadelect: Terminal) -> 
     assert len(answer.err.splitlines()) == 1
 
 
-def test_an_order_with_a_broken_file(pool: StandInPool, hadelect: Terminal) -> None:
-    """It says that nothing was done, and how to go on."""
+def test_an_order_with_a_broken_file_says_that_nothing_was_done(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     pool.config.write_text("this is no setting\n")
     answer = hadelect("drain", pool.names[0])
     assert answer.code == 78

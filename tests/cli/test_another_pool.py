@@ -58,7 +58,9 @@ def test_a_file_without_a_name_and_with_an_old_list_works(
     assert (hadelect("retry").code, len(member.asked)) == (0, 1)
 
 
-def test_questions_go_to_the_members_of_the_file(pool: StandInPool, hadelect: Terminal) -> None:
+def test_status_and_leader_ask_the_members_of_the_file_and_not_the_other_pool(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     pool.start_local(healthy(OTHERS, OTHERS[0]))
     assert (hadelect("status").code, hadelect("leader").code) == (3, 3)
     for position, name in enumerate(pool.names):
@@ -75,7 +77,7 @@ class OtherReplication(StateServicer):
 def test_the_state_of_another_pool_is_left_alone(
     pool: StandInPool, hadelect: Terminal, words
 ) -> None:
-    """Only its replication daemon runs."""
+    """Only the other pool's replication daemon runs."""
     server = grpc.server(futures.ThreadPoolExecutor(2))
     add_StateServicer_to_server(OtherReplication(), server)
     server.add_insecure_port(f"unix:{pool.socket.with_name('replication.sock')}")

@@ -1,4 +1,4 @@
-"""A standby's copy looks fresh while the leader's scheduler writes to other files."""
+"""A backup is refused while the leader's scheduler writes to files that are not replicated."""
 
 import pytest
 

@@ -51,8 +51,9 @@ def run(*arguments: str) -> tuple[int, str]:
         ),
     ],
 )
-def test_verdicts(valid_conf: Path, sets: list[str], code: int, first: str) -> None:
-    """First one line, then the details; the exit code is that of the worst."""
+def test_the_first_line_and_the_exit_code_give_the_worst_finding(
+    valid_conf: Path, sets: list[str], code: int, first: str
+) -> None:
     got, output = run("--config", str(valid_conf), *sets)
     assert got == code
     assert output.splitlines()[0].startswith(first)
@@ -67,10 +68,9 @@ def test_verdicts(valid_conf: Path, sets: list[str], code: int, first: str) -> N
         ("DNS:cm9", 30, 2, ("CRITICAL: 1 error", "error: HAD_TLS_CERT: it is for cm9")),
     ],
 )
-def test_a_certificate(
+def test_a_bad_certificate_is_critical_and_one_that_expires_soon_is_a_warning(
     valid_conf: Path, name: str, days: int, code: int, said: tuple[str, str]
 ) -> None:
-    """A bad certificate is critical; one that expires within two weeks is a warning."""
     tls = certify(valid_conf.parent, name, days)
     with valid_conf.open("a") as file:
         file.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
@@ -83,8 +83,9 @@ def test_a_certificate(
 @pytest.mark.parametrize(
     "there", ["127.0.0.1:5001, 127.0.0.1:5002", "192.0.2.1:5001", "cm1.invalid:5001"]
 )
-def test_any_machine_may_check(valid_conf: Path, there: str) -> None:
-    """On a host that is no member, the rest is checked all the same, with a warning."""
+def test_a_machine_without_a_clear_entry_checks_the_file_with_a_warning(
+    valid_conf: Path, there: str
+) -> None:
     sets = ("--set", f"HAD_LIST={there}", "--set", "HAD_ARGS=", "--set", "HAD_ALLOW_INSECURE=true")
     code, output = run("--config", str(valid_conf), *sets)
     assert code == 1
@@ -137,8 +138,8 @@ def test_the_ports_of_replication_are_named_too(valid_conf: Path) -> None:
     assert "must let TCP and UDP pass to port 5001, 5002, TCP to 4145" in output
 
 
-def test_a_peer_that_nobody_knows_is_doubted(valid_conf: Path) -> None:
-    """A mistyped host name would be a member that is down for ever: warn."""
+def test_a_peer_whose_name_does_not_resolve_gets_a_warning(valid_conf: Path) -> None:
+    """A member with a mistyped host name would be unreachable for ever."""
     sets = ("--set", "HAD_LIST=127.0.0.1:5001 localhost:5002 cm33.invalid:5003")
     witness = ("--set", "HAD_WITNESS_LIST=cm34.invalid:5004")
     insecure = ("--set", "HAD_ALLOW_INSECURE=true")
@@ -149,16 +150,17 @@ def test_a_peer_that_nobody_knows_is_doubted(valid_conf: Path) -> None:
     assert "warning: HAD_LIST: cm33.invalid does not resolve here; correct it" in output
 
 
-def test_one_member_under_two_names(valid_conf: Path) -> None:
-    """It would count as two voters; any two names are compared here."""
+def test_one_member_under_two_names_is_an_error(valid_conf: Path) -> None:
+    """It would count as two voters."""
     sets = ("--set", "HAD_LIST=127.0.0.1:5001 localhost:5001")
     code, output = run("--config", str(valid_conf), *sets, "--member", "127.0.0.1:5001")
     assert code == 2
     assert "127.0.0.1:5001 and localhost:5001 are the same member" in output
 
 
-def test_a_service_address_needs_arping(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where the hook that moves it is configured and arping is missing, and only there."""
+def test_the_hook_for_a_service_address_gets_a_warning_if_arping_is_missing(
+    valid_conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     recipe = shutil.copy(
         Path(__file__).parents[2] / "deploy/slurm/service-address", valid_conf.parent
     )
@@ -185,20 +187,17 @@ def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(valid_conf:
     assert "advice: HAD_ALLOW_UNFENCED" not in run(*majority, "--set", "HAD_ALLOW_UNFENCED=no")[1]
 
 
-def test_a_wrong_port_is_no_other_machine(valid_conf: Path) -> None:
-    """An error if an entry is this machine's, but its port is not the one in HAD_ARGS."""
+def test_a_wrong_port_in_had_args_is_an_error_on_a_members_machine(valid_conf: Path) -> None:
     assert run("--config", str(valid_conf), "--set", "HAD_ARGS=-p 6000")[0] == 2
 
 
-def test_unreadable(tmp_path: Path) -> None:
-    """A file that cannot be read is unknown, not critical."""
+def test_an_unreadable_file_is_unknown_and_not_critical(tmp_path: Path) -> None:
     code, output = run("--config", str(tmp_path / "none"))
     assert code == 3
     assert output.startswith("UNKNOWN: 1 error")
 
 
-def test_json(valid_conf: Path) -> None:
-    """JSON has the same: the promise, the bound, the advice."""
+def test_json_has_the_promise_the_bound_the_advice_and_the_variables(valid_conf: Path) -> None:
     code, output = run("--config", str(valid_conf), "--format", "json", "-p", "5002")
     report = json.loads(output)
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
@@ -210,8 +209,7 @@ def test_json(valid_conf: Path) -> None:
     assert "HAD_LOG" not in report["variables"]
 
 
-def test_json_of_errors(valid_conf: Path) -> None:
-    """JSON has the errors, too."""
+def test_json_has_the_errors(valid_conf: Path) -> None:
     code, output = run(
         "--config", str(valid_conf), "--format", "json", "--set", "HAD_ARBITRATION=x"
     )
@@ -220,8 +218,7 @@ def test_json_of_errors(valid_conf: Path) -> None:
     assert "must be none or majority" in report["errors"][0]
 
 
-def test_slurmctld_belongs_into_the_background(valid_conf: Path, tmp_path: Path) -> None:
-    """Advice to drop -D, and no warning without it."""
+def test_slurmctld_is_advised_to_run_in_the_background(valid_conf: Path, tmp_path: Path) -> None:
     program = tmp_path / "slurmctld"
     program.symlink_to("/bin/sleep")
     sets = ("--config", str(valid_conf), "--set", f"NEGOTIATOR={program}")
@@ -241,8 +238,9 @@ def test_slurmctld_belongs_into_the_background(valid_conf: Path, tmp_path: Path)
         (["HAD_LIST=127.0.0.1:5001 198.51.100.2:5002", "HAD_ALLOW_INSECURE=1"], "TCP and UDP"),
     ],
 )
-def test_advice(valid_conf: Path, sets: list[str], said: str) -> None:
-    """Advice is printed and does not change the exit code."""
+def test_advice_is_printed_and_does_not_change_the_exit_code(
+    valid_conf: Path, sets: list[str], said: str
+) -> None:
     code, output = run(
         "--config", str(valid_conf), *(word for text in sets for word in ("--set", text))
     )
@@ -260,10 +258,9 @@ def test_advice(valid_conf: Path, sets: list[str], said: str) -> None:
         ("systemctl start slurmctld.service", ""),
     ],
 )
-def test_advice_on_a_manager_that_does_harm(
+def test_a_start_command_that_does_harm_gets_only_advice(
     valid_conf: Path, tmp_path: Path, start: str, harm: str
 ) -> None:
-    """Such a configuration goes on working, and the exit code stays 0."""
     (tmp_path / start.split(maxsplit=1)[0]).symlink_to("/bin/true")
     others = "".join(f"NEGOTIATOR_{name} = /bin/true\n" for name in ("STOP", "STATUS", "KILL"))
     lines = f"NEGOTIATOR =\nNEGOTIATOR_START = {tmp_path}/{start}\n{others}"
@@ -282,16 +279,18 @@ def test_a_loop_of_links_among_the_files_is_named(valid_conf: Path) -> None:
     assert (code, "Too many levels of symbolic links" in output) == (3, True), output
 
 
-def test_a_place_that_cannot_be_looked_at(valid_conf: Path) -> None:
-    """As on a disk that gives I/O errors."""
+def test_a_path_that_cannot_be_examined_is_unknown(valid_conf: Path) -> None:
+    """The overlong name stands in for a disk with I/O errors."""
     code, output = run("--config", str(valid_conf), "--set", f"HAD_PRE_START=/{'x' * 300}")
     assert (code, "File name too long" in output) == (3, True), output
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(("words", "code"), [(("check", "config"), 2), (("had",), 78)])
-def test_a_kernel_without_pidfds(words: tuple[str, ...], code: int) -> None:
-    """No kernel has a system call with this number."""
+def test_a_kernel_without_pidfds_is_refused_with_the_needed_version(
+    words: tuple[str, ...], code: int
+) -> None:
+    """No kernel has a system call with the number 9999."""
     program = (
         "from hadelect.supervisor import linux; linux._SYSTEM_CALLS['pidfd_open'] = 9999\n"
         "from hadelect.cli.main import main; main()"

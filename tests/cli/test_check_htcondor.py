@@ -15,7 +15,7 @@ from hadelect.schedulers.interface import ClusterFindings
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInPool, healthy
 
-# As the real ones: what is not defined goes to stderr, and the exit code is 1.
+# Like the real tool, CONFIG_VAL names an undefined variable on stderr, and exits with 1.
 STATUS = """\
 #!/bin/sh
 [ "$1" = -pool ] || exit 0  # The collector that it chooses by itself has just started.
@@ -51,7 +51,7 @@ KNOWN = {
 
 
 def found(**machines: dict[str, str] | None) -> ClusterFindings:
-    """In a pool with HAD_LIST = cm1:51450, cm2:51450."""
+    """Return the findings for these machines, in a pool whose head nodes are cm1 and cm2."""
     made = [
         Machine(f"{name}.example.org", f"10.0.0.{name[-1]}", values)
         for name, values in machines.items()
@@ -59,15 +59,14 @@ def found(**machines: dict[str, str] | None) -> ClusterFindings:
     return judge_machines(["cm1", "cm2"], made, KNOWN)
 
 
-def test_all_well() -> None:
-    """Under whatever name, with whatever port, in whatever order; a dead execute node is normal."""
+def test_a_correct_pool_has_no_findings_even_with_a_dead_execute_node() -> None:
     told = found(cm1=CM, cm2=CM, submit3=SUBMIT, exec4=None)
     assert told == ClusterFindings(asked=("HTCondor: 3 of 4 machines answered condor_config_val",))
 
 
 @pytest.mark.parametrize("daemon", ["NEGOTIATOR", "HAD", "REPLICATION"])
 def test_what_hadelect_runs_must_not_be_in_daemon_list(daemon: str) -> None:
-    """The reverse of what HTCondor's own HAD asks for; it is critical."""
+    """HTCondor's own HAD requires the opposite."""
     old = {**CM, "DAEMON_LIST": f"MASTER, COLLECTOR, {daemon.lower()}"}
     (text,) = found(cm1=old, cm2=CM).critical
     assert text.startswith(f"DAEMON_LIST on cm1.example.org contains {daemon}: ")
@@ -89,8 +88,9 @@ def test_what_hadelect_runs_must_not_be_in_daemon_list(daemon: str) -> None:
         ),
     ],
 )
-def test_warnings(machines: dict[str, dict[str, str] | None], said: str) -> None:
-    """One for each finding, with the machines."""
+def test_each_finding_is_one_warning_that_names_its_machines(
+    machines: dict[str, dict[str, str] | None], said: str
+) -> None:
     told = found(**machines)
     assert told.critical == ()
     (text,) = told.warnings
@@ -111,13 +111,11 @@ def test_warnings(machines: dict[str, dict[str, str] | None], said: str) -> None
         ("10.0.0.0/8", False),
     ],
 )
-def test_whom_an_entry_admits(pattern: str, fits: bool) -> None:
-    """By name here; addresses below."""
+def test_an_allow_entry_admits_the_host_names_that_match_it(pattern: str, fits: bool) -> None:
     assert admits(pattern, "cm1.example.org") is fits
 
 
-def test_addresses() -> None:
-    """Of either family, with a mask or a wildcard."""
+def test_addresses_are_parsed_and_matched_with_masks_and_wildcards() -> None:
     assert admits("10.0.0.0/255.0.0.0", "10.1.2.3")
     assert admits("10.1.*", "10.1.2.3")
     assert not admits("10.0.0.0/8", "11.1.2.3")
@@ -141,8 +139,9 @@ def condor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return home
 
 
-def test_the_whole_check(pool: StandInPool, hadelect: Terminal, condor: Path) -> None:
-    """Beside what the members say, with the exit code of the worst."""
+def test_check_pool_includes_htcondors_findings_in_its_output_and_exit_code(
+    pool: StandInPool, hadelect: Terminal, condor: Path
+) -> None:
     for place, name in enumerate(pool.names):
         pool.start_remote(place, healthy(pool.names, name))
     answer = hadelect("check pool", "--within", "60")
@@ -170,8 +169,9 @@ def test_machines_are_asked_through_a_collector_that_has_answered(
     assert "1 of 2 machines answered" in hadelect("check pool", "--within", "60").out
 
 
-def test_a_machine_that_hangs(pool: StandInPool, hadelect: Terminal, condor: Path) -> None:
-    """It is not waited for longer than asked; if it is a central manager, that is a warning."""
+def test_a_central_manager_that_hangs_is_a_warning_after_the_time_limit(
+    pool: StandInPool, hadelect: Terminal, condor: Path
+) -> None:
     for place, name in enumerate(pool.names):
         pool.start_remote(place, healthy(pool.names, name))
     (condor / "condor_config_val").write_text("#!/bin/sh\nexec sleep 1000\n")
@@ -180,10 +180,9 @@ def test_a_machine_that_hangs(pool: StandInPool, hadelect: Terminal, condor: Pat
     assert "warning: 127.0.0.1 does not answer condor_config_val" in answer.out
 
 
-def test_another_scheduler_is_not_htcondors(
+def test_htcondor_is_not_checked_for_another_scheduler_even_if_it_is_installed(
     pool: StandInPool, hadelect: Terminal, condor: Path
 ) -> None:
-    """Its tools may be installed all the same."""
     assert condor.exists()
     answer = hadelect(
         "check pool", "--set", "HAD_CONTROLLEE=SLURMCTLD", "--set", "SLURMCTLD=/bin/sh"

@@ -1,4 +1,4 @@
-"""`hadelect check pool` against real servers: what is wrong with a running pool, in one answer."""
+"""`hadelect check pool`, with stand-ins for the members."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
 
 
 def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str = "0.1.0") -> None:
-    """Three members are up, each with that copy; the first leads, the last runs that release.
+    """Start three members with these copies. The first leads, and the last runs `version`.
 
     REPLICATION_LIST names the same ports: any server that answers will do.
     """
@@ -32,8 +32,7 @@ def copy_of(sequence: int, digest: str = "ab", lag: float = 0, problem: str = ""
     )
 
 
-def test_all_well(pool: StandInPool, hadelect: Terminal) -> None:
-    """All members answer: exit 0, and each copy is listed."""
+def test_a_healthy_pool_is_ok_and_lists_each_copy(pool: StandInPool, hadelect: Terminal) -> None:
     replicating(pool, copy_of(5), copy_of(5), copy_of(4, lag=12))
     answer = hadelect("check pool")
     assert answer.code == 0, answer.out
@@ -46,8 +45,9 @@ def test_all_well(pool: StandInPool, hadelect: Terminal) -> None:
     assert answer.seconds < ANSWER_SECONDS
 
 
-def test_what_differs_is_a_warning(pool: StandInPool, hadelect: Terminal) -> None:
-    """A head node without replication: exit 1. A bad copy is shown as such."""
+def test_a_head_node_without_replication_is_a_warning_and_a_bad_copy_is_shown(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     replicating(pool, copy_of(5), copy_of(5, problem="a disk died"), None)
     answer = hadelect("check pool")
     assert answer.code == 1
@@ -57,8 +57,7 @@ def test_what_differs_is_a_warning(pool: StandInPool, hadelect: Terminal) -> Non
     assert f"state: {two} holds 65.5; a disk died" in answer.out
 
 
-def test_two_contents_of_one_version(pool: StandInPool, hadelect: Terminal) -> None:
-    """Two contents of one version are critical, even if the pool runs."""
+def test_two_contents_of_one_version_are_critical(pool: StandInPool, hadelect: Terminal) -> None:
     replicating(pool, copy_of(5), copy_of(5, digest="cd"), copy_of(5))
     answer = hadelect("check pool", "--format", "json")
     assert (answer.code, answer.json["status"]) == (2, "critical")
@@ -70,7 +69,6 @@ def test_two_contents_of_one_version(pool: StandInPool, hadelect: Terminal) -> N
 
 
 def test_no_leader_is_critical(pool: StandInPool, hadelect: Terminal) -> None:
-    """A pool without a leader is critical."""
     rows = [row(name, 2 - place) for place, name in enumerate(pool.names)]
     pool.start_remote(0, view(pool.names[0], rows))
     answer = hadelect("check pool")
@@ -79,7 +77,6 @@ def test_no_leader_is_critical(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 def test_a_faulty_configuration_is_unknown(hadelect: Terminal) -> None:
-    """A faulty configuration is unknown, and the first line says why."""
     answer = hadelect("check pool", "--set", "HAD_LIST=")
     assert answer.code == 3
     assert answer.out.startswith("UNKNOWN: ")
@@ -89,8 +86,8 @@ def test_a_faulty_configuration_is_unknown(hadelect: Terminal) -> None:
     )
 
 
-def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
-    """That is critical: perhaps no scheduler runs. The reason stands there for each member."""
+def test_a_pool_in_which_nobody_answers_is_critical(pool: StandInPool, hadelect: Terminal) -> None:
+    """Perhaps no scheduler runs."""
     answer = hadelect("check pool")
     assert answer.code == 2
     assert answer.out.startswith("CRITICAL: NOBODY ANSWERED")
@@ -98,10 +95,9 @@ def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_a_replication_daemon_that_is_silent(
+def test_a_replication_daemon_that_is_silent_is_named_in_time(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
-    """A replication daemon that is down or frozen is named within two seconds."""
     for place, name in enumerate(pool.names[:2]):
         pool.start_remote(place, healthy(pool.names, name))
     pool.start_frozen(2)
@@ -116,8 +112,9 @@ def test_a_replication_daemon_that_is_silent(
     assert f"the replication daemon {pool.names[0]}" not in answer.out
 
 
-def test_a_witness_and_a_pool_without_replication(pool: StandInPool, hadelect: Terminal) -> None:
-    """A witness needs no copy, nor does a pool without replication."""
+def test_a_pool_with_a_witness_and_without_replication_is_ok(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     for place, name in enumerate(pool.names):
         rows = [leading(pool.names[0], 2), row(pool.names[1], 1), row(pool.names[2], None)]
         pool.start_remote(place, view(name, rows))
@@ -126,7 +123,7 @@ def test_a_witness_and_a_pool_without_replication(pool: StandInPool, hadelect: T
 
 
 def test_no_scheduler_is_critical_in_a_pause(pool: StandInPool, hadelect: Terminal) -> None:
-    """No job starts, whoever has stopped it."""
+    """No job starts, even if an operator has stopped the scheduler."""
     one, two, three = pool.names
     rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
     pool.start_remote(0, view(one, rows, paused=Hold(holder=one, untouched=True)))
@@ -136,8 +133,9 @@ def test_no_scheduler_is_critical_in_a_pause(pool: StandInPool, hadelect: Termin
     assert "`hadelect restart` starts it" in answer.out
 
 
-def test_a_warning_about_a_copy(pool: StandInPool, hadelect: Terminal) -> None:
-    """`check pool` and `status` exit with 1, and print it once with the member's name."""
+def test_a_warning_about_a_copy_is_printed_once_and_exits_1(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     warned = copy_of(5)
     warned.warnings.append("the directory is another one; mount the disk")
     replicating(pool, copy_of(5), copy_of(5), warned)
@@ -147,8 +145,10 @@ def test_a_warning_about_a_copy(pool: StandInPool, hadelect: Terminal) -> None:
         assert answer.out.count(f"{pool.names[2]}: {warned.warnings[0]}") == 1
 
 
-def test_no_copy_and_an_unknown_lag(pool: StandInPool, hadelect: Terminal) -> None:
-    """Both are reported as a lag of a year. People read `none` and `unknown`."""
+def test_no_copy_and_an_unknown_lag_are_shown_in_words(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
+    """Members report both as a lag of a year."""
     year = 366 * 86_400
     replicating(pool, copy_of(5), copy_of(5, lag=year), ReplicaStatus(lag_seconds=year))
     assert hadelect("check pool").out.splitlines()[-2:] == [

@@ -83,7 +83,7 @@ def test_a_failover_follows_each_fault_of_a_series(arbitration: str) -> None:
 
 
 def test_a_short_demo_shows_one_failover(tmp_path: Path) -> None:
-    """Even on a slow machine; with the timing of another pool's file, and as JSON."""
+    """The file of another pool gives only the timing, and not its members or hooks."""
     pool = tmp_path / "hadelect.conf"
     pool.write_text("HAD_LIST = far:1\nHAD_HEARTBEAT_INTERVAL = 0.3\nHAD_PRE_START = /bin/false\n")
     words = ("--for", "1", "--kill-every", "2", "--config", str(pool), "--format", "json")
@@ -156,7 +156,7 @@ def demo_pool() -> Iterator[DemoPool]:
 
 
 def wait_for_healthy_leader(demo_pool: DemoPool) -> str:
-    """Wait until all is well; return the leader."""
+    """Wait until `status` exits with 0, and return the leader."""
     asked = ("status", "--format", "json", "--config", demo_pool.members[0].config)
 
     def leader() -> str | None:
@@ -166,8 +166,7 @@ def wait_for_healthy_leader(demo_pool: DemoPool) -> str:
     return str(wait_until(leader, SETTLED_SECONDS))
 
 
-def test_the_commands_against_real_members(demo_pool: DemoPool) -> None:
-    """Status, leader, handover and drain work through any member."""
+def test_status_leader_handover_and_drain_work_through_any_real_member(demo_pool: DemoPool) -> None:
     configs = [str(member.config) for member in demo_pool.members]
     before = wait_for_healthy_leader(demo_pool)
     assert {typed("leader", "--config", config).stdout for config in configs} == {f"{before}\n"}
@@ -208,8 +207,9 @@ def roles_of_others(answer: subprocess.CompletedProcess[str], last: str) -> list
     return [row["role"] for row in rows if row["member"] != last]
 
 
-def test_two_of_three_down_for_real(demo_pool: DemoPool) -> None:
-    """With two of three members dead, the third reports it, also on a dead member's host."""
+def test_status_on_a_dead_member_gets_the_answer_of_the_last_living_one(
+    demo_pool: DemoPool,
+) -> None:
     leader = wait_for_healthy_leader(demo_pool)
     standbys = [member for member in demo_pool.members if member.name != leader]
     last = standbys[0]
@@ -242,8 +242,7 @@ def test_the_cgroup_of_a_killed_member_is_removed(demo_pool: DemoPool) -> None:
     assert not (cgroup and Path(cgroup).exists())
 
 
-def test_a_configuration_that_had_refuses(demo_pool: DemoPool) -> None:
-    """`hadelect had` passes 78 on, with the error on one line."""
+def test_had_exits_78_without_a_traceback_for_a_wrong_setting(demo_pool: DemoPool) -> None:
     config = str(demo_pool.members[0].config)
     answer = typed("had", "--config", config, "--set", "HAD_LEASE_DURATION=0.01")
     assert answer.returncode == Exit.CONFIG

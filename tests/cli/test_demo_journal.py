@@ -1,4 +1,4 @@
-"""The judge of the schedulers' journal."""
+"""Finding runs, gaps and overlaps in the journal of the demo's schedulers."""
 
 import pytest
 
@@ -9,7 +9,7 @@ STEP = 10
 
 
 def journal(*runs: tuple[str, int, int, int, int]) -> str:
-    """(member, term, pid, first ms, last ms) as lines every 10 ms, in their order."""
+    """Return a line for every STEP ms of each run (member, term, pid, first ms, last ms)."""
     lines = [
         (at * MS, f"{at * MS} {term} {pid} {member}")
         for member, term, pid, first, last in runs
@@ -19,14 +19,12 @@ def journal(*runs: tuple[str, int, int, int, int]) -> str:
 
 
 @pytest.mark.parametrize("text", ["", "12 1 7 cm1"])
-def test_nothing_yet(text: str) -> None:
-    """Without a complete line, no scheduler ran."""
+def test_without_a_complete_line_no_scheduler_has_run(text: str) -> None:
     verdict = judge(text)
     assert (verdict.runs, verdict.overlaps, verdict.gaps, verdict.overlap_ns) == ((), (), (), 0)
 
 
-def test_a_failover() -> None:
-    """The gap of a failover is from the last line of the old to the first of the new."""
+def test_a_gap_lasts_from_the_old_schedulers_last_line_to_the_new_ones_first() -> None:
     verdict = judge(journal(("cm1", 1, 7, 0, 100), ("cm2", 65, 7, 125, 300)))
     assert [(run.member, run.term) for run in verdict.runs] == [("cm1", 1), ("cm2", 65)]
     assert verdict.overlaps == ()
@@ -35,20 +33,17 @@ def test_a_failover() -> None:
     assert (gap.before.who, gap.after.member) == ("cm1 (term 1, pid 7)", "cm2")
 
 
-def test_a_failover_without_a_pause_is_listed_all_the_same() -> None:
-    """A handover of a few milliseconds is a gap of a few milliseconds."""
+def test_a_failover_of_a_few_milliseconds_is_still_a_gap() -> None:
     (gap,) = judge(journal(("cm1", 1, 7, 0, 100), ("cm2", 65, 7, 103, 203))).gaps
     assert gap.length == 3 * MS
 
 
-def test_a_restart_on_the_spot() -> None:
-    """A restart on the same member is a gap, but no failover."""
+def test_a_restart_on_the_same_member_is_a_gap_but_no_move() -> None:
     (gap,) = judge(journal(("cm1", 1, 7, 0, 100), ("cm1", 1, 9, 400, 500))).gaps
     assert (gap.length, gap.moved) == (300 * MS, False)
 
 
-def test_a_scheduler_that_was_held_up() -> None:
-    """A pause of one scheduler is a gap, too, but does not end its run."""
+def test_a_stall_of_a_scheduler_is_a_gap_within_one_run() -> None:
     verdict = judge(journal(("cm1", 1, 7, 0, 100), ("cm1", 1, 7, 600, 700)))
     assert len(verdict.runs) == 1
     (gap,) = verdict.gaps
@@ -56,7 +51,7 @@ def test_a_scheduler_that_was_held_up() -> None:
 
 
 def test_a_late_tick_is_no_gap() -> None:
-    """A pause up to the limit is only a busy machine."""
+    """A busy machine causes short stalls."""
     assert judge(journal(("cm1", 1, 7, 0, 100), ("cm1", 1, 7, 150, 200))).gaps == ()
 
 
@@ -85,15 +80,14 @@ OVERLAPS = {
 
 
 @pytest.mark.parametrize("case", OVERLAPS)
-def test_overlaps(case: str) -> None:
-    """Two schedulers at once are found, pair by pair; the total counts each instant once."""
+def test_overlaps_are_found_in_pairs_and_their_total_counts_each_instant_once(case: str) -> None:
     runs, lengths, total = OVERLAPS[case]
     verdict = judge(journal(*runs))
     assert [overlap.length // MS for overlap in verdict.overlaps] == lengths
     assert verdict.overlap_ns == total * MS
 
 
-def test_lines_out_of_order() -> None:
+def test_lines_are_sorted_by_their_times() -> None:
     """Lines of two writers may be in the file in another order than their times."""
     text = "20000000 1 7 cm1\n10000000 1 7 cm1\n30000000 1 7 cm1\n"
     (run,) = judge(text).runs
@@ -101,7 +95,6 @@ def test_lines_out_of_order() -> None:
 
 
 @pytest.mark.parametrize("line", ["", "1 2 3", "x 1 2 cm1", "1 2 3 cm1 more", "1  2 cm1"])
-def test_a_line_that_no_scheduler_wrote(line: str) -> None:
-    """An invalid line is an error with its number; it is not skipped."""
+def test_an_invalid_line_is_an_error_with_its_number(line: str) -> None:
     with pytest.raises(JournalError, match="journal line 2"):
         lines_of(f"1 1 1 cm1\n{line}\n")

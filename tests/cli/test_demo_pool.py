@@ -15,7 +15,7 @@ from tests.cli.history_lines import history_line
 
 @pytest.fixture
 def demo_pool(monkeypatch: pytest.MonkeyPatch) -> Iterator[DemoPool]:
-    """In a directory whose name has a blank and a quote."""
+    """A pool in a directory whose name has a blank and a quote."""
     with tempfile.TemporaryDirectory(prefix="it's mine ") as home:
         monkeypatch.setattr("tempfile.tempdir", home)
         yield from staged()
@@ -27,7 +27,6 @@ def staged() -> Iterator[DemoPool]:
 
 
 def test_every_member_has_a_configuration_that_loads(demo_pool: DemoPool) -> None:
-    """Each file names its member; the pool, the scheduler and the settings are the same for all."""
     for number, member in enumerate(demo_pool.members):
         config = load(member.config, environ={})
         assert config.me.name == member.name
@@ -45,8 +44,9 @@ def test_every_member_has_a_configuration_that_loads(demo_pool: DemoPool) -> Non
     assert len({member.directory for member in demo_pool.members}) == 3
 
 
-def test_a_long_way_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where TMPDIR is too long for a Unix socket, another directory is taken."""
+def test_another_directory_is_used_if_tmpdir_is_too_long_for_a_socket(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     long = tmp_path / ("x" * 80)
     long.mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(long))
@@ -54,16 +54,16 @@ def test_a_long_way_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
         assert load(made.members[1].config, environ={}).me.name == made.members[1].name
 
 
-def test_the_directory_is_removed() -> None:
-    """The directory is removed at the end."""
+def test_the_directory_is_removed_at_the_end() -> None:
     with DemoPool(2, "none", ()) as demo_pool:
         directory = demo_pool.directory
         assert directory.is_dir()
     assert not directory.exists()
 
 
-def test_the_cause_is_read_from_the_history(demo_pool: DemoPool) -> None:
-    """The cause of a term comes from the leader's history; invalid lines are skipped."""
+def test_the_cause_of_a_term_is_read_from_the_valid_lines_of_the_history(
+    demo_pool: DemoPool,
+) -> None:
     (member, *_) = demo_pool.members
     assert member.cause(65) == ""
     told = [
@@ -75,8 +75,7 @@ def test_the_cause_is_read_from_the_history(demo_pool: DemoPool) -> None:
     assert (member.cause(65), member.cause(129), member.cause(66)) == ("notice", "resign", "")
 
 
-def test_free_ports() -> None:
-    """Ports are all different, and free for TCP and UDP."""
+def test_free_ports_are_distinct_and_free_for_tcp_and_udp() -> None:
     ports = free_ports(5)
     assert len(set(ports)) == 5
     for port in ports:

@@ -6,7 +6,7 @@ from hadelect.demo.result import MS, Failover, Result, duration
 
 
 def journal(*runs: tuple[str, int, int, int]) -> str:
-    """(member, term, first ms, last ms), a line every 10 ms."""
+    """Return a line for every 10 ms of each run (member, term, first ms, last ms)."""
     return "".join(
         f"{at * MS} {term} 2 {member}\n"
         for member, term, first, last in runs
@@ -17,8 +17,7 @@ def journal(*runs: tuple[str, int, int, int]) -> str:
 MOVED = journal(("a", 1, 0, 100), ("b", 65, 127, 300))
 
 
-def test_take_over() -> None:
-    """The change from the old scheduler to the next one, as soon as there is one."""
+def test_the_gap_after_a_run_is_known_once_the_next_scheduler_runs() -> None:
     (old, *_) = judge(MOVED).runs
     assert gap_after(judge(journal(("a", 1, 0, 100))), old) is None
     gap = gap_after(judge(MOVED), old)
@@ -26,8 +25,7 @@ def test_take_over() -> None:
     assert (gap.after.member, gap.length) == ("b", 27 * MS)
 
 
-def test_a_scheduler_held_up_is_no_take_over() -> None:
-    """A scheduler that pauses and continues has not been replaced."""
+def test_a_stall_of_a_scheduler_is_no_takeover() -> None:
     verdict = judge(journal(("a", 1, 0, 100), ("a", 1, 500, 600)))
     assert gap_after(verdict, verdict.runs[0]) is None
 

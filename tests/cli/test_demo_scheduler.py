@@ -13,8 +13,7 @@ from tests.processes import completed
 from tests.waiting import wait_until
 
 
-def test_writes_who_it_is_until_sigterm(tmp_path: Path) -> None:
-    """It writes 100 lines a second with term, pid and member; SIGTERM ends it at once, with 0."""
+def test_the_toy_scheduler_writes_its_term_pid_and_member_until_sigterm(tmp_path: Path) -> None:
     journal = tmp_path / "journal"
     scheduler = subprocess.Popen(
         [sys.executable, "-I", "-S", toy_scheduler.__file__, str(journal)],
@@ -30,13 +29,12 @@ def test_writes_who_it_is_until_sigterm(tmp_path: Path) -> None:
     (run,) = judge(text).runs
     assert (run.member, run.term, run.pid) == ("cm2:51450", 65, scheduler.pid)
     lines = lines_of(text)
-    assert sum(line.at > asked for line in lines) <= 2, "it ran on"
+    assert sum(line.at > asked for line in lines) <= 2, "it went on writing after SIGTERM"
     mean = (lines[-1].at - lines[0].at) / (len(lines) - 1)
-    assert mean >= 10_000_000, "never faster than 100 Hz"
+    assert mean >= 10_000_000, "it wrote more than 100 lines a second"
 
 
-def test_usage() -> None:
-    """Without an argument it prints its usage."""
+def test_without_an_argument_the_usage_is_printed() -> None:
     answer = completed([sys.executable, toy_scheduler.__file__])
     assert answer.returncode == 1
     assert answer.stderr == "usage: toy_scheduler.py JOURNAL\n"

@@ -18,15 +18,14 @@ SHOWN = r"well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
 
 
 def assert_escaped(answer: CommandResult) -> None:
-    """The whole text is there, without characters that move the cursor or turn a line around."""
+    """Assert that the output has the whole forged text, and no control character."""
     said = answer.out + answer.err
     assert SHOWN in said
     assert said.replace("\n", "").isprintable()
 
 
 @pytest.mark.parametrize("command", ["status", "check pool"])
-def test_a_status(pool: StandInPool, hadelect: Terminal, command: str) -> None:
-    """Headline, warnings, reasons and cells are escaped."""
+def test_a_status_is_escaped(pool: StandInPool, hadelect: Terminal, command: str) -> None:
     one, two, three = pool.names
     replica = ReplicaStatus(version=f"7.1{FORGED}", problem=FORGED)
     rows = [
@@ -42,7 +41,7 @@ def test_a_status(pool: StandInPool, hadelect: Terminal, command: str) -> None:
     hadelect("status", "--format", "json").out.encode("ascii")
 
 
-def test_an_explanation(pool: StandInPool, hadelect: Terminal) -> None:
+def test_an_explanation_is_escaped(pool: StandInPool, hadelect: Terminal) -> None:
     me = pool.names[1]
     lines = [ReasonLine(text=FORGED), ReasonLine(text=FORGED, holds_back=True)]
     told = ExplainReply(member=me, answered_by=me, role="PASSIVE", lines=lines)
@@ -50,8 +49,7 @@ def test_an_explanation(pool: StandInPool, hadelect: Terminal) -> None:
     assert_escaped(hadelect("explain"))
 
 
-def test_a_history(pool: StandInPool, hadelect: Terminal) -> None:
-    """A history file with foreign text is escaped; JSON escapes by itself."""
+def test_a_history_is_escaped_in_text_and_in_json(pool: StandInPool, hadelect: Terminal) -> None:
     line = history_line("10:00:00", because=FORGED, operator=FORGED, cause=FORGED)
     history_file(pool).write_text(line)
     answer = hadelect("history")
@@ -63,15 +61,15 @@ def test_a_history(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.parametrize("ok", [True, False])
-def test_the_answer_to_an_order(pool: StandInPool, hadelect: Terminal, ok: bool) -> None:
+def test_the_answer_to_an_order_is_escaped(pool: StandInPool, hadelect: Terminal, ok: bool) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[1]))
     member.on_drain = lambda _: CommandReply(ok=ok, text=FORGED)
     assert_escaped(hadelect(f"drain {pool.names[1]}"))
 
 
-def test_a_refusal(pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The details of an error come from a peer, too: escaped, and one line."""
-
+def test_a_members_error_is_escaped_and_stays_on_one_line(
+    pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def lie(self: StandInMember, request: object, context: grpc.ServicerContext) -> None:
         context.abort(grpc.StatusCode.INTERNAL, f"a\nhadelect: {FORGED}".replace("\x00", ""))
 
@@ -82,8 +80,7 @@ def test_a_refusal(pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.Mo
     assert len(answer.err.splitlines()) == 1
 
 
-def test_the_replicated_state() -> None:
-    """Paths are shown as they are, brackets and colons included."""
+def test_state_list_escapes_paths_and_reads_no_markup_in_them() -> None:
     path = f"/spool/[/bold]:bug:{FORGED}"
     aside = pb.KeptAside(name="7.1", path=path, because=FORGED)
     reply = pb.StateReply(member="cm1:1", warnings=[FORGED], asides=[aside])

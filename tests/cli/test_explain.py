@@ -26,7 +26,7 @@ def says(member: str, answered_by: str, silence: float = 0.2) -> ExplainReply:
 
 
 def test_the_local_member_explains_itself(pool: StandInPool, hadelect: Terminal) -> None:
-    """One sentence a line; a `!` marks what holds a failover back."""
+    """A `!` marks a reason that prevents a failover."""
     me = pool.names[1]
     pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
     answer = hadelect("explain")
@@ -39,7 +39,6 @@ def test_the_local_member_explains_itself(pool: StandInPool, hadelect: Terminal)
 
 
 def test_json_keeps_every_fact(pool: StandInPool, hadelect: Terminal) -> None:
-    """The keys are stable; an unknown value is null."""
     me = pool.names[1]
     pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
     told = hadelect("explain", "--format", "json").json
@@ -61,7 +60,6 @@ def test_json_keeps_every_fact(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 def test_another_member_is_asked_itself(pool: StandInPool, hadelect: Terminal) -> None:
-    """A member that answers explains itself, not the local one."""
     me, other = pool.names[1], pool.names[2]
     pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
     pool.start_remote(2, healthy(pool.names, other)).explains = {other: says(other, other)}
@@ -69,28 +67,27 @@ def test_another_member_is_asked_itself(pool: StandInPool, hadelect: Terminal) -
     assert (told["member"], told["answered_by"]) == (other, other)
 
 
-def test_of_a_silent_member_the_local_one_tells(pool: StandInPool, hadelect: Terminal) -> None:
-    """If a member does not answer, the local one says what it knows of it."""
+def test_the_local_member_explains_a_member_that_does_not_answer(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     me, other = pool.names[1], pool.names[2]
     pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
     told = hadelect("explain", other, "--format", "json").json
     assert (told["member"], told["answered_by"]) == (other, me)
 
 
-def test_who_may_not_use_the_socket_asks_by_the_network(
+def test_without_the_socket_the_local_member_is_asked_by_tcp(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    """Without rights on the socket, the local member is found by its address and asked by TCP."""
     me = pool.names[0]
     pool.start_remote(0, healthy(pool.names, me)).explains = {me: says(me, me)}
     answer = hadelect("explain", "--set", f"HAD_LIST={me}")
     assert (answer.code, answer.out.splitlines()[0]) == (0, f"{me} does not lead")
 
 
-def test_without_a_local_member_the_freshest_hearsay_counts(
+def test_without_a_local_member_the_newest_report_of_the_others_is_used(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    """Without a local member all others are asked at once, and the newest information counts."""
     one, two, silent = pool.names
     pool.start_remote(0, healthy(pool.names, one)).explains = {silent: says(silent, one, 9.0)}
     pool.start_remote(1, healthy(pool.names, two)).explains = {silent: says(silent, two, 0.5)}
@@ -98,8 +95,9 @@ def test_without_a_local_member_the_freshest_hearsay_counts(
     assert told["answered_by"] == two
 
 
-def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
-    """Exit 3, with what to do; an unknown name is refused before any member is asked."""
+def test_explain_exits_3_if_nobody_answers_and_1_for_an_unknown_name(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     answer = hadelect("explain")
     assert answer.code == 3
     assert f"name one: `hadelect explain {pool.names[0]}`" in answer.err
@@ -111,10 +109,9 @@ def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 @pytest.mark.ci
-def test_a_member_that_hangs_costs_two_seconds(
+def test_a_frozen_member_delays_explain_only_until_the_time_limit(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
-    """A frozen member is reported after the time limit."""
     me, frozen = pool.names[1], pool.names[2]
     pool.start_local(healthy(pool.names, me)).explains = {frozen: says(frozen, me)}
     pool.start_frozen(2)

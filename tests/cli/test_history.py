@@ -1,4 +1,4 @@
-"""`history`: of the file, of a member, of the pool; while it is written, rotated, damaged."""
+"""`history` reads the local file, another member, or the whole pool."""
 
 import json
 import os
@@ -26,8 +26,9 @@ from tests.processes import command_line, completed, our_environment
 NOW = datetime(2026, 11, 25, 17, 30, tzinfo=UTC)
 
 
-def test_one_line_a_change_without_a_daemon(pool: StandInPool, hadelect: Terminal) -> None:
-    """Term, cause, operator and reason, in the words of the log, read from the file."""
+def test_without_a_daemon_each_change_is_printed_from_the_file(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     why = "drained by an operator: disk"
     drained = history_line(
         "10:00:01", was=None, role="PASSIVE", cause=None, operator="alice", because=why
@@ -42,15 +43,13 @@ def test_one_line_a_change_without_a_daemon(pool: StandInPool, hadelect: Termina
 
 
 def test_json_is_what_was_written(pool: StandInPool, hadelect: Terminal) -> None:
-    """JSON is one object a line, with every key."""
     history_file(pool).write_text(history_line("10:00:00"))
     assert json.loads(hadelect("history", "--format", "json").out) == json.loads(
         history_line("10:00:00")
     )
 
 
-def test_since_and_until(pool: StandInPool, hadelect: Terminal) -> None:
-    """--since is included, --until is not."""
+def test_since_is_included_and_until_is_not(pool: StandInPool, hadelect: Terminal) -> None:
     history_file(pool).write_text("".join(history_line(f"10:00:0{second}") for second in range(5)))
     bounds = ("--since", "2026-01-01T10:00:01", "--until", "2026-01-01T10:00:03Z")
     answer = hadelect("history", *bounds)
@@ -76,14 +75,12 @@ def test_since_and_until(pool: StandInPool, hadelect: Terminal) -> None:
         ("soon", None),
     ],
 )
-def test_times(text: str, means: str | None) -> None:
-    """Times as people write them, in UTC."""
+def test_relative_and_absolute_times_are_parsed_as_utc(text: str, means: str | None) -> None:
     found = parse_time(text, NOW)
     assert (stamp(found) if found else None) == means
 
 
-def test_old_lines_cost_no_request(pool: StandInPool) -> None:
-    """And a line that follows a later one is found: the clock was set back."""
+def test_one_request_skips_all_old_lines_even_if_the_clock_was_set_back(pool: StandInPool) -> None:
     days = ["09:00:00"] * 1000 + ["10:00:01", "09:00:01", "10:00:02"]
     history_file(pool).write_text("".join(history_line(time).replace('": ', '":') for time in days))
     found = excerpt(history_file(pool), since="2026-01-01T10:00:00.000Z", limit=2000)
@@ -92,7 +89,6 @@ def test_old_lines_cost_no_request(pool: StandInPool) -> None:
 
 
 def test_a_damaged_line_is_skipped_with_a_warning(pool: StandInPool, hadelect: Terminal) -> None:
-    """Invalid JSON, other objects, unknown roles and a half line at the end are skipped."""
     junk = b'{"time": \n\xff\xfe\n[1]\n' + history_line("10:00:01", role="KING").encode()
     whole = history_line("10:00:00").encode() + junk + history_line("10:00:02").encode()
     history_file(pool).write_bytes(whole + b'{"time": "2026-01')
@@ -104,14 +100,14 @@ def test_a_damaged_line_is_skipped_with_a_warning(pool: StandInPool, hadelect: T
 
 
 def test_the_rotated_file_is_read_first(pool: StandInPool, hadelect: Terminal) -> None:
-    """history.old comes before history."""
     history_file(pool).with_name("history.old").write_text(history_line("10:00:00"))
     history_file(pool).write_text(history_line("10:00:01"))
     assert [line[17:19] for line in hadelect("history").out.splitlines()] == ["00", "01"]
 
 
-def test_of_another_member(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> None:
-    """It is asked on its port, piece by piece; without an answer: exit 3."""
+def test_another_members_history_is_read_over_its_port_and_exits_3_if_it_is_down(
+    pool: StandInPool, hadelect: Terminal, tmp_path: Path
+) -> None:
     there = tmp_path / "there"
     there.write_text("".join(history_line(f"10:00:{second:02}") for second in range(20)))
     pool.start_remote(0, healthy(pool.names, pool.names[0])).history_file = there
@@ -123,8 +119,9 @@ def test_of_another_member(pool: StandInPool, hadelect: Terminal, tmp_path: Path
     assert "nothing runs there" in answer.err
 
 
-def test_of_the_pool_merged_by_time(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> None:
-    """Each line has its member; differing wall clocks and missing answers are reported."""
+def test_the_pools_histories_are_merged_by_time_and_bad_clocks_and_silent_members_are_named(
+    pool: StandInPool, hadelect: Terminal, tmp_path: Path
+) -> None:
     for number, seconds in ((0, (0, 2)), (1, (1, 3))):
         file = tmp_path / f"past{number}"
         file.write_text("".join(history_line(f"10:00:0{s}", pool.names[number]) for s in seconds))
@@ -138,13 +135,14 @@ def test_of_the_pool_merged_by_time(pool: StandInPool, hadelect: Terminal, tmp_p
     assert "sorted by each member's own clock" in answer.err
     ahead = re.search(rf"{two}: its wall clock is (.+) s ahead of this machine's", answer.err)
     assert ahead
-    assert 60 < float(ahead[1]) < 120  # The way of the answer counts: a busy machine adds to it.
+    assert 60 < float(ahead[1]) < 120  # A slow answer makes the measurement inexact.
     assert f"{three}: its history cannot be read" in answer.err
     assert hadelect("history", "--pool", "--member", one).code == 2
 
 
-def test_no_history_here(pool: StandInPool, hadelect: Terminal) -> None:
-    """Without a state directory: the remedy. Without any change yet: an empty answer."""
+def test_a_missing_state_directory_exits_3_and_an_empty_one_prints_nothing(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     answer = hadelect("history", "--set", "HAD_STATE_DIR=/nowhere/at/all")
     assert answer.code == 3
     assert "name one with --member" in answer.err
@@ -173,8 +171,7 @@ def following(pool: StandInPool, *options: str) -> Iterator["Queue[str]"]:
 
 
 @pytest.mark.full
-def test_follow_survives_rotation_and_restarts(pool: StandInPool) -> None:
-    """New lines are shown once and in order, also after a half line, a rotation and a restart."""
+def test_follow_prints_each_line_once_across_a_half_line_and_a_rotation(pool: StandInPool) -> None:
     file = history_file(pool)
     file.write_text(history_line("10:00:00"))
     with following(pool) as lines:
@@ -195,8 +192,9 @@ def test_follow_survives_rotation_and_restarts(pool: StandInPool) -> None:
 
 
 @pytest.mark.full
-def test_follow_of_a_member_that_restarts(pool: StandInPool, tmp_path: Path) -> None:
-    """That a member is down is reported once; then its history continues where it was."""
+def test_follow_continues_where_it_was_after_the_member_restarts(
+    pool: StandInPool, tmp_path: Path
+) -> None:
     there = tmp_path / "there"
     there.write_text(history_line("10:00:00"))
     first = pool.start_remote(0, healthy(pool.names, pool.names[0]))
@@ -214,8 +212,7 @@ def test_follow_of_a_member_that_restarts(pool: StandInPool, tmp_path: Path) -> 
 
 
 @pytest.mark.full
-def test_who_may_not_read_the_file_asks_the_member(pool: StandInPool) -> None:
-    """A user who may not read the file asks the member; if that fails, both reasons are given."""
+def test_a_user_who_may_not_read_the_file_asks_the_member(pool: StandInPool) -> None:
     file = history_file(pool)
     file.write_text(history_line("10:00:00"))
     file.chmod(0)

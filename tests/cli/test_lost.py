@@ -20,7 +20,7 @@ def entry(member, kind, **fields):
     return {"time": "T", "member": member, "event": logged(kind, **fields).as_dict()}
 
 
-def test_each_job_stands_below_the_start_that_lost_it():
+def test_each_job_is_listed_below_the_start_that_lost_it():
     job = {"job": 7, "user": "alice", "directory": "", "script": "/lost-jobs/7.sh"}
     entries = [
         entry("cm1", Kind.JOB_LOST, **job),  # The line before it was rotated away.
@@ -47,7 +47,7 @@ def test_jobs_that_a_restore_has_brought_back_are_not_lost():
     assert (first["first_void_id"], [job["id"] for job in first["jobs"]]) == (7, [8])
 
 
-def test_the_old_leader_may_name_a_job_later_and_twice():
+def test_a_job_that_the_old_leader_names_late_and_twice_is_listed_once():
     job = {"job": 7, "user": "alice", "directory": "", "script": "/7.sh"}
     entries = [
         entry("cm1", Kind.IDS_VOID, first=1, last=4, jobs=0),

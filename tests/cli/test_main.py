@@ -1,4 +1,4 @@
-"""The command itself: quick, and never a traceback."""
+"""The entry point `hadelect`: its help, its imports, and errors without a traceback."""
 
 import re
 import sys
@@ -15,7 +15,6 @@ from tests.processes import QUOTED_PYTHON, completed, typed
 
 
 def test_help_names_every_command() -> None:
-    """`hadelect --help` lists all commands with what they do."""
     answer = typed("--help")
     assert answer.returncode == 0
     for name, (_, _, about) in COMMANDS.items():
@@ -39,15 +38,13 @@ def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:
     assert {path: flaws for path, flaws in found.items() if flaws} == {}
 
 
-def test_version() -> None:
-    """`--version` prints the version."""
+def test_version_is_printed() -> None:
     assert typed("--version").stdout == f"hadelect {__version__}\n"
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("words", [["--help"], ["--version"], ["had", "--help"]])
-def test_what_does_not_talk_does_not_load_grpc(words: list[str]) -> None:
-    """Help, version and `had` import neither gRPC nor rich."""
+def test_help_and_version_load_neither_grpc_nor_rich_nor_asyncio(words: list[str]) -> None:
     script = (
         "import sys, atexit\n"
         "from hadelect.cli.main import main\n"
@@ -62,7 +59,6 @@ def test_what_does_not_talk_does_not_load_grpc(words: list[str]) -> None:
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_command_has_help(name: str) -> None:
-    """Every command has a help text."""
     answer = CliRunner().invoke(cli, [name, "--help"])
     assert answer.exit_code == 0, answer.output
     assert "Usage: " in answer.output
@@ -84,13 +80,13 @@ def test_every_command_has_help(name: str) -> None:
         (["leader", "--wait", "long"], "'long' is not a valid float"),
     ],
 )
-def test_usage_errors(
+def test_a_usage_error_is_one_line_and_exits_64(
     words: list[str],
     complaint: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """A mistyped command line exits 64, which is no answer of `status`."""
+    """Click's own exit code 2 would look like an answer of `status`."""
     monkeypatch.setattr(sys, "argv", ["hadelect", *words])
     with pytest.raises(SystemExit) as ended:
         main()
@@ -100,8 +96,7 @@ def test_usage_errors(
     assert len(said.err.splitlines()) == 1, said.err
 
 
-def test_our_own_bug_is_one_line(tmp_path: Path) -> None:
-    """An unexpected exception gives one line that asks for a report, and exit 70."""
+def test_an_unexpected_exception_is_one_line_and_exits_70(tmp_path: Path) -> None:
     script = (
         "import sys\n"
         "from hadelect.cli import main as m\n"
@@ -116,8 +111,7 @@ def test_our_own_bug_is_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_a_reader_that_leaves() -> None:
-    """`hadelect … | head -1` ends quietly, with a code that is no answer."""
+def test_a_closed_pipe_ends_the_command_quietly_with_141() -> None:
     status = "status --set HAD_LIST=127.0.0.1:1"
     line = f"{QUOTED_PYTHON} -P -m hadelect.cli.main {status} | true; echo ${{PIPESTATUS[0]}}"
     answer = completed(["bash", "-c", line])
@@ -125,8 +119,7 @@ def test_a_reader_that_leaves() -> None:
 
 
 @pytest.mark.full
-def test_nowhere_to_write() -> None:
-    """A full disk behind stdout is reported, and not as a bug; `had` needs no stdout at all."""
+def test_a_full_disk_behind_stdout_exits_74_and_had_needs_no_stdout() -> None:
     shown = f"{QUOTED_PYTHON} -P -m hadelect.cli.main"
     for line, code, said in (
         (f"{shown} --help > /dev/full", 74, "cannot be written: No space left on device"),
@@ -136,8 +129,7 @@ def test_nowhere_to_write() -> None:
         assert (answer.returncode, said in answer.stderr) == (code, True), answer.stderr
 
 
-def test_without_words_it_shows_what_there_is() -> None:
-    """Without arguments the help goes to stderr, with exit 64."""
+def test_without_arguments_the_help_goes_to_stderr_with_exit_code_64() -> None:
     answer = typed()
     assert (answer.returncode, answer.stdout) == (64, "")
     assert answer.stderr.startswith("Usage: hadelect")
@@ -151,10 +143,7 @@ had.main(["-p", "51450"], standalone_mode=False)
 """
 
 
-def test_had_becomes_the_supervisor() -> None:
-    """`had` passes its options on to the supervisor and ignores modules in the working directory.
-
-    (In a process of its own, as it changes its signal handling.)
-    """
+def test_had_becomes_the_supervisor_and_passes_its_options_on() -> None:
+    """The command runs in its own process, because it changes the handling of signals."""
     done = completed([sys.executable, "-c", BECOMES])
     assert (done.stdout, done.stderr) == ("-P -m hadelect.supervisor -- -p 51450\n", "")

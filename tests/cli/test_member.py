@@ -29,7 +29,7 @@ def proposal(
 def status(
     by: str, now: PoolProposal, file: PoolProposal | None = None, leader: int = 0, **more: object
 ) -> StatusReply:
-    """What `by` answers, in a pool that agreed on `now`; its file says the same, or `file`."""
+    """Return the status of `by` with the agreed list `now`. Its file has `file`, or else `now`."""
     count = len(now.members)
     rows = [(leading if i == leader else row)(m, count - i) for i, m in enumerate(now.members)]
     rows += [row(name, None) for name in now.witnesses]
@@ -62,18 +62,17 @@ class AgreedMembers:
     def set_lists(
         self, members: Sequence[str], witnesses: Sequence[str] = (), leader: int = 0
     ) -> None:
-        """Other lists than the first three entries."""
         self.now = proposal(members, witnesses)
         self.local.change(self.status(self.names[0], leader))
 
     def start_all(self, **files: PoolProposal) -> None:
-        """All four answer on their ports; `files`: what `m2`, the second one, has in its file."""
+        """Start all four members. The argument `m2` gives the second member's file, and so on."""
         self.files = {self.names[int(key[1:]) - 1]: file for key, file in files.items()}
         for place, name in enumerate(self.names):
             self.remote[name] = self.pool.start_remote(place, self.status(name))
 
     def write(self, file: PoolProposal) -> None:
-        """The file of the local member on disk."""
+        """Write these settings into the local member's file."""
         with self.pool.config.open("a") as out:
             out.write(f"HAD_LIST = {', '.join(file.members)}\n")
             out.write(f"HAD_WITNESS_LIST = {', '.join(file.witnesses)}\n")
@@ -86,7 +85,7 @@ class AgreedMembers:
 
     @property
     def asked(self) -> ChangeMembersRequest:
-        """The one request that came."""
+        """The only request that the local member has received."""
         (request,) = self.local.asked
         assert isinstance(request, ChangeMembersRequest)
         return request
@@ -100,8 +99,9 @@ def agreed(pool: StandInPool) -> AgreedMembers:
 # --- list ----------------------------------------------------------------------------------------
 
 
-def test_list(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """The list in force. Exit 0 while all files say the same."""
+def test_list_shows_the_agreed_members_and_exits_0_if_all_files_match(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, three, _ = agreed.names
     agreed.set_lists([one, two], [three])
     agreed.start_all()
@@ -126,8 +126,7 @@ def test_list(agreed: AgreedMembers, hadelect: Terminal) -> None:
     }
 
 
-def test_list_names_the_files_that_differ(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """Each with what it lacks or has besides, its order or lease; one that is down was not seen."""
+def test_list_says_how_each_file_differs(agreed: AgreedMembers, hadelect: Terminal) -> None:
     one, two, three, four = agreed.names
     agreed.now = proposal([one, two, three, four])
     agreed.start_all(
@@ -147,8 +146,10 @@ def test_list_names_the_files_that_differ(agreed: AgreedMembers, hadelect: Termi
     ]
 
 
-def test_list_on_a_machine_that_is_no_member(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It hears nobody, so a member's answer is shown."""
+def test_list_on_a_machine_that_is_no_member_shows_a_members_answer(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
+    """Such a machine hears no member."""
     one, *others = agreed.names
     agreed.now = proposal(others)
     agreed.start_all()
@@ -164,10 +165,9 @@ def test_list_on_a_machine_that_is_no_member(agreed: AgreedMembers, hadelect: Te
 # --- add, remove, replace ------------------------------------------------------------------------
 
 
-def test_add(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """The whole new list is sent, with the number of the old one. Then comes what the change means
-    for the next failure, and which files are to be corrected.
-    """
+def test_add_sends_the_whole_new_list_and_names_the_files_to_correct(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, three, _ = agreed.names
     agreed.set_lists([one, two])
     agreed.start_all(m2=proposal([one, two, three]), m3=proposal([one, two, three]))
@@ -199,10 +199,9 @@ def test_add(agreed: AgreedMembers, hadelect: Terminal) -> None:
         ("replace 127.0.0.3 127.0.0.4", "1 2", "4"),
     ],
 )
-def test_places(
+def test_a_change_keeps_the_order_of_the_other_members(
     agreed: AgreedMembers, hadelect: Terminal, words: str, members: str, witnesses: str
 ) -> None:
-    """Hosts without a port get the one that all have. Who stays keeps its place."""
     one, two, three, _ = agreed.names
     agreed.set_lists([one, two], [three])
     agreed.start_all()
@@ -214,8 +213,9 @@ def test_places(
         assert list(sent) == [agreed.names[int(place) - 1] for place in wanted.split()]
 
 
-def test_a_short_name(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """A host is enough where all members have one port; --force goes with it."""
+def test_a_host_without_a_port_gets_the_common_port_of_the_members(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     answer = hadelect("member add localhost --force --dry-run")
     assert answer.code == 0, answer.err
     assert agreed.asked.members[-1] == f"localhost:{agreed.port}"
@@ -224,8 +224,9 @@ def test_a_short_name(agreed: AgreedMembers, hadelect: Terminal) -> None:
     assert answer.out.splitlines()[1:] == [f"failures that the pool survives: {survives}"]
 
 
-def test_a_short_name_where_ports_differ(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """Nobody can know its port: refused, with the remedy."""
+def test_a_host_without_a_port_is_refused_if_the_members_ports_differ(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     agreed.set_lists([agreed.names[0], "127.0.0.2:1"])
     answer = hadelect("member add cm4")
     assert answer.code == 1
@@ -234,10 +235,9 @@ def test_a_short_name_where_ports_differ(agreed: AgreedMembers, hadelect: Termin
 
 
 @pytest.mark.parametrize("told", ["127.0.0.3:41452", ""])
-def test_files_name_the_replication_daemons_too(
+def test_the_advised_replication_list_has_the_new_members_port_only_if_it_is_known(
     agreed: AgreedMembers, hadelect: Terminal, told: str
 ) -> None:
-    """With the address that the new member tells; a port is never guessed."""
     one, two, three, _ = agreed.names
     with agreed.pool.config.open("a") as file:
         daemons = "127.0.0.1:41450, 127.0.0.2:41451"
@@ -251,8 +251,9 @@ def test_files_name_the_replication_daemons_too(
     assert (f"  # PORT is not known: see REPLICATION_LIST on {three}" in lines) == (not told)
 
 
-def test_the_last_witness_leaves(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """Its service is to be stopped, and files that still name it are to name none."""
+def test_removing_the_last_witness_advises_to_stop_it_and_to_empty_the_list(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, three, _ = agreed.names
     agreed.set_lists([one, two], [three])
     agreed.start_all()
@@ -292,8 +293,9 @@ def test_the_last_member_must_correct_its_file_at_once(
     assert "correct hadelect.conf now" in hadelect("member remove", two, typed="n\n").err
 
 
-def test_the_json_of_a_change(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """All that the text says. A member that is down is a failure that has happened already."""
+def test_the_json_of_a_change_has_all_that_the_text_says(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, three, four = agreed.names
     agreed.now = proposal(agreed.names)
     agreed.start_all(m2=proposal([one, two, three]))
@@ -318,8 +320,9 @@ def test_the_json_of_a_change(agreed: AgreedMembers, hadelect: Terminal) -> None
     }
 
 
-def test_a_result_that_is_not_known(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It is no refusal, and a script does not read that nothing has changed."""
+def test_an_unknown_result_is_reported_neither_as_refused_nor_as_unchanged(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     agreed.local.on_change = lambda _: CommandReply(text="not known", late=True)
     assert hadelect("member remove 127.0.0.2").err.endswith("\nhadelect: not known\n")
     assert hadelect("member remove 127.0.0.2 --format json").json["changed"] is None
@@ -327,18 +330,18 @@ def test_a_result_that_is_not_known(agreed: AgreedMembers, hadelect: Terminal) -
 
 @pytest.mark.full
 @pytest.mark.parametrize("words", ["add 127.0.0.4", "replace 127.0.0.2 127.0.0.4"])
-def test_a_dry_run_tries_the_new_machine(
+def test_a_dry_run_is_refused_if_the_new_machine_does_not_answer(
     agreed: AgreedMembers, hadelect: Terminal, words: str
 ) -> None:
-    """The real command would be refused, too."""
     answer = hadelect(f"member {words} --dry-run")
     assert answer.code == 1
     assert f"refused: no answer from {agreed.names[3]} (connection refused" in answer.err
 
 
 @pytest.mark.parametrize("why", ["runs hadelect 0.1.0", "HAD_POOL", "names no member", "--witness"])
-def test_a_machine_that_does_not_fit(agreed: AgreedMembers, hadelect: Terminal, why: str) -> None:
-    """It is refused with the reason, also with --force."""
+def test_a_machine_that_does_not_fit_is_refused_even_with_force(
+    agreed: AgreedMembers, hadelect: Terminal, why: str
+) -> None:
     *old, new = agreed.names
     says = {
         "runs hadelect 0.1.0": view(new, [row(name, 0) for name in agreed.names]),
@@ -359,7 +362,6 @@ def test_a_machine_that_does_not_fit(agreed: AgreedMembers, hadelect: Terminal, 
 def test_a_leader_that_is_removed_hands_over_first(
     agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
-    """To one that stays, and the change is sent once the scheduler runs there."""
     one, two, three, _ = agreed.names
 
     def move(_: HandoverRequest) -> CommandReply:
@@ -380,7 +382,6 @@ def test_a_leader_that_is_removed_hands_over_first(
 
 
 def test_a_leader_that_cannot_hand_over_stays(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """The reason of the refusal is given, and nothing is changed."""
     one, two, *_ = agreed.names
     agreed.local.on_handover = lambda _: CommandReply(ok=False, text="its copy is too old")
     answer = hadelect("member remove", one)
@@ -397,15 +398,16 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: AgreedMembers, hadelect: T
 
 
 def test_a_change_that_is_refused_moves_nobody(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It is asked for as a dry run before the leader hands over."""
+    """The command tries the change as a dry run before the leader hands over."""
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0")
     answer = hadelect("member remove", agreed.names[0])
     assert (answer.code, answer.err.splitlines()[-1]) == (1, "hadelect: refused: cm2 runs 0.1.0")
     assert agreed.asked.dry_run
 
 
-def test_a_dry_run_of_a_leader_that_leaves(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It says that a handover comes first, and moves nobody."""
+def test_a_dry_run_of_removing_the_leader_announces_the_handover_and_changes_nothing(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one = agreed.names[0]
     agreed.local.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
     answer = hadelect("member remove", one, "--dry-run")
@@ -415,7 +417,7 @@ def test_a_dry_run_of_a_leader_that_leaves(agreed: AgreedMembers, hadelect: Term
 
 
 def changes(agreed: AgreedMembers) -> list[ChangeMembersRequest]:
-    """What was asked for in earnest."""
+    """Return the requests for a change that were no dry runs."""
     asked = [each for each in agreed.local.asked if isinstance(each, ChangeMembersRequest)]
     return [each for each in asked if not each.dry_run]
 
@@ -423,8 +425,9 @@ def changes(agreed: AgreedMembers) -> list[ChangeMembersRequest]:
 # --- apply ---------------------------------------------------------------------------------------
 
 
-def test_apply(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """The lists and the lease of this machine's file."""
+def test_apply_sends_the_lists_and_the_lease_of_the_local_file(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, _, four = agreed.names
     agreed.files = {one: proposal([two, one], [four], lease=5)}
     agreed.local.change(agreed.status(one))
@@ -437,8 +440,10 @@ def test_apply(agreed: AgreedMembers, hadelect: Terminal) -> None:
     assert asked.lease_seconds == 5
 
 
-def test_apply_with_nothing_to_do(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """So a script may run it twice: exit 0, and nothing is sent."""
+def test_apply_with_nothing_to_do_sends_nothing_and_exits_0(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
+    """So a script may run it twice."""
     agreed.write(agreed.now)
     answer = hadelect("member apply")
     assert (answer.code, answer.out) == (0, "the pool has these members and this lease already\n")
@@ -448,10 +453,10 @@ def test_apply_with_nothing_to_do(agreed: AgreedMembers, hadelect: Terminal) -> 
 
 
 @pytest.mark.parametrize("count, lease", [(3, LEASE), (2, 5.0)])
-def test_apply_wants_a_reload_first(
+def test_apply_needs_a_reload_after_the_file_has_changed(
     agreed: AgreedMembers, hadelect: Terminal, count: int, lease: float
 ) -> None:
-    """What the member read earlier would remove a member that the file has by now."""
+    """Otherwise it would apply the old content, and might remove a member that the file lists."""
     one = agreed.names[0]
     agreed.files = {one: proposal(agreed.names[:2])}
     agreed.local.change(agreed.status(one))
@@ -465,8 +470,9 @@ def test_apply_wants_a_reload_first(
 # --- force ---------------------------------------------------------------------------------------
 
 
-def test_force(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """Only the names of the lost are sent. The answer ends with the line to write."""
+def test_force_sends_only_the_lost_members_and_prints_the_new_had_list(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     one, two, three, _ = agreed.names
     answer = hadelect("member force", "--lost", two, "--lost", "127.0.0.3", "--reason", "fire")
     assert answer.code == 0
@@ -478,8 +484,7 @@ def test_force(agreed: AgreedMembers, hadelect: Terminal) -> None:
     assert (asked.reason, asked.operator) == ("fire", "alice")
 
 
-def test_force_asks_for_the_names(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """Without --lost, it names those that are not heard, and lets the operator type them."""
+def test_force_without_lost_asks_for_the_names(agreed: AgreedMembers, hadelect: Terminal) -> None:
     one, two, three, _ = agreed.names
     now = agreed.status(one)
     for each in now.members[1:]:
@@ -491,24 +496,25 @@ def test_force_asks_for_the_names(agreed: AgreedMembers, hadelect: Terminal) -> 
     assert list(agreed.asked.lost) == [two, three]
 
 
-def test_force_without_input(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """A script is told which option it needs."""
+def test_force_without_a_terminal_names_the_option_lost(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     answer = hadelect("member force", "--reason", "fire")
     assert answer.code == 1
     assert "--lost MEMBER" in answer.err
     assert agreed.local.asked == []
 
 
-def test_a_dry_run_of_force(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It is sent as one, and no file is to be written."""
+def test_a_dry_run_of_force_advises_no_change_of_the_files(
+    agreed: AgreedMembers, hadelect: Terminal
+) -> None:
     answer = hadelect("member force --dry-run --reason fire", "--lost", agreed.names[1])
     assert answer.code == 0, answer.err
     assert agreed.asked.dry_run
     assert "write this" not in answer.out
 
 
-def test_force_wants_a_reason(agreed: AgreedMembers, hadelect: Terminal) -> None:
-    """It is written down who vouched, and why."""
+def test_force_needs_a_reason(agreed: AgreedMembers, hadelect: Terminal) -> None:
     assert "--reason" in hadelect("member force", "--lost", agreed.names[1]).err
     assert agreed.local.asked == []
 
@@ -537,8 +543,9 @@ def test_force_wants_a_reason(agreed: AgreedMembers, hadelect: Terminal) -> None
         (["force", "--reason", "x", "--lost", "c\x07m"], r"c\x07m is not a member"),
     ],
 )
-def test_wrong_names(agreed: AgreedMembers, hadelect: Terminal, words: list[str], why: str) -> None:
-    """Exit 1 and one line that moves no cursor, or the same as JSON; no member is asked."""
+def test_a_wrong_name_is_refused_in_one_printable_line_and_nothing_is_sent(
+    agreed: AgreedMembers, hadelect: Terminal, words: list[str], why: str
+) -> None:
     command, *arguments = words
     answer = hadelect(f"member {command}", *arguments)
     assert answer.code == 1
@@ -553,8 +560,9 @@ def test_wrong_names(agreed: AgreedMembers, hadelect: Terminal, words: list[str]
 @pytest.mark.parametrize(
     "words", ["add 127.0.0.4", "remove 127.0.0.2", "replace 127.0.0.2 127.0.0.4"]
 )
-def test_a_refusal(agreed: AgreedMembers, hadelect: Terminal, words: str) -> None:
-    """The leader's reason, and exit 1."""
+def test_a_refusal_prints_the_leaders_reason_and_exits_1(
+    agreed: AgreedMembers, hadelect: Terminal, words: str
+) -> None:
     agreed.local.on_change = lambda _: CommandReply(ok=False, text="cm2 runs 0.1.0\x1b[2J")
     agreed.start_all()
     answer = hadelect(f"member {words}")
@@ -568,8 +576,9 @@ ALL = ["list", "add cm4", "remove cm4", "replace cm3 cm4", "apply", "force --rea
 
 
 @pytest.mark.parametrize("words", ALL)
-def test_nobody_here(hadelect: Terminal, words: str) -> None:
-    """Without a member on this machine: exit 3, with the remedy."""
+def test_without_a_local_member_each_command_exits_3_with_advice(
+    hadelect: Terminal, words: str
+) -> None:
     answer = hadelect(f"member {words}")
     assert answer.code == 3
     assert "no member runs here" in answer.err
@@ -577,8 +586,9 @@ def test_nobody_here(hadelect: Terminal, words: str) -> None:
 
 
 @pytest.mark.parametrize("words", ALL)
-def test_before_the_first_leader(pool: StandInPool, hadelect: Terminal, words: str) -> None:
-    """There is no list yet: the files count, and the command says so."""
+def test_before_the_first_leader_each_command_says_that_had_list_still_applies(
+    pool: StandInPool, hadelect: Terminal, words: str
+) -> None:
     pool.start_local(view(pool.names[0], [row(name, 0) for name in pool.names]))
     answer = hadelect(f"member {words}")
     assert answer.code == 1
@@ -588,8 +598,10 @@ def test_before_the_first_leader(pool: StandInPool, hadelect: Terminal, words: s
     )
 
 
-def test_during_an_upgrade(pool: StandInPool, hadelect: Terminal) -> None:
-    """An old leader knows of no agreed list: those that are to be upgraded first are named."""
+def test_during_an_upgrade_the_members_with_an_old_release_are_named(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
+    """An old leader has no agreed list."""
     one, two, three = pool.names
     rows = [leading(one, 2), row(two, 1, version=__version__), row(three, 0)]
     pool.start_local(view(two, rows))
@@ -601,7 +613,7 @@ def test_during_an_upgrade(pool: StandInPool, hadelect: Terminal) -> None:
     )
 
 
-def test_a_new_member_is_known_before_its_name_stands_in_this_file(
+def test_handover_accepts_a_new_member_that_the_local_file_does_not_list_yet(
     agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
     one, new = agreed.names[0], "127.0.0.9:51450"

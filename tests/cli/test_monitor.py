@@ -1,4 +1,4 @@
-"""`hadelect monitor` as cron runs it: real servers, a file between the runs, a program for mail."""
+"""`hadelect monitor`, with stand-ins for the members and for sendmail."""
 
 import json
 import re
@@ -41,7 +41,6 @@ class MonitoredPool:
             self.start(number)
 
     def install_sendmail(self, script: str) -> Path:
-        """What takes the mail."""
         path = self.home / "sendmail"
         path.write_text(f"#!/bin/sh\ncd {self.home}\n{script}\n")
         path.chmod(0o755)
@@ -58,7 +57,7 @@ class MonitoredPool:
         self.pool.kill(self.members[number])
 
     def add_line(self, number: int, ago: float, because: str, **more: object) -> None:
-        """A line in the history of that member, so many seconds ago by its clock."""
+        """Append a line to that member's history, dated `ago` seconds back by its own clock."""
         ahead = self.members[number].clock_ahead
         entry = {
             "time": stamp(datetime.fromtimestamp(self.now - ago + ahead, UTC)),
@@ -74,7 +73,7 @@ class MonitoredPool:
             file.write(json.dumps({**entry, **more}) + "\n")
 
     def new_mail(self) -> str:
-        """What has arrived since the last look."""
+        """Return the mail that has arrived since the last call."""
         path = self.home / "mail"
         said = path.read_text() if path.exists() else ""
         path.unlink(missing_ok=True)
@@ -90,7 +89,7 @@ def monitored(pool: StandInPool, hadelect: Terminal, tmp_path: Path) -> Monitore
 
 
 def test_each_failure_is_announced_once(monitored: MonitoredPool) -> None:
-    """A first run looks back for a day, not for a year; the next ones say only what is new."""
+    """The first run looks back for only one day."""
     monitored.add_line(1, 300 * DAY, "HAD_POST_STOP failed: exit code 1")
     monitored.add_line(1, 3600, "HAD_POST_START failed: exit code 2")
     answer = monitored.hadelect("monitor")
@@ -111,8 +110,9 @@ def test_each_failure_is_announced_once(monitored: MonitoredPool) -> None:
     assert "exit code 2" not in said
 
 
-def test_a_failure_that_lasts(monitored: MonitoredPool) -> None:
-    """It is announced once, counts for the exit code while it lasts, and its end is told."""
+def test_a_failure_that_lasts_exits_1_and_is_announced_at_its_beginning_and_end(
+    monitored: MonitoredPool,
+) -> None:
     monitored.add_line(1, 60, "the state directory does not take writes: No space left on device")
     assert monitored.run() == 1
     assert "warning: since 20" in monitored.new_mail()
@@ -127,8 +127,9 @@ def test_a_failure_that_lasts(monitored: MonitoredPool) -> None:
     assert monitored.new_mail() == ""
 
 
-def test_a_member_that_does_not_answer(monitored: MonitoredPool) -> None:
-    """It is named. What failed there meanwhile is found when it answers again, and once."""
+def test_a_failure_on_a_silent_member_is_announced_when_it_answers_again(
+    monitored: MonitoredPool,
+) -> None:
     assert monitored.run() == 0
     monitored.kill(2)
     name = monitored.pool.names[2]
@@ -143,8 +144,9 @@ def test_a_member_that_does_not_answer(monitored: MonitoredPool) -> None:
     assert monitored.run() == 0
 
 
-def test_a_member_that_is_missing_for_long(monitored: MonitoredPool) -> None:
-    """HAD_MONITOR_MISSING says for how long it may be away."""
+def test_a_member_is_announced_as_missing_only_after_had_monitor_missing(
+    monitored: MonitoredPool,
+) -> None:
     monitored.kill(2)
     assert monitored.run() == 1
     assert monitored.new_mail() == ""
@@ -155,8 +157,9 @@ def test_a_member_that_is_missing_for_long(monitored: MonitoredPool) -> None:
     assert "over: " in monitored.new_mail()
 
 
-def test_nobody_answers(monitored: MonitoredPool) -> None:
-    """Critical, once, until somebody does."""
+def test_a_pool_in_which_nobody_answers_is_critical_and_is_announced_once(
+    monitored: MonitoredPool,
+) -> None:
     assert monitored.run() == 0
     for number in range(3):
         monitored.kill(number)
@@ -185,8 +188,9 @@ def with_copies(monitored: MonitoredPool, third: ReplicaStatus) -> None:
         member.change(view)
 
 
-def test_a_copy_of_the_state_that_is_behind(monitored: MonitoredPool) -> None:
-    """By more than REPLICATION_MAX_LAG, until it has caught up."""
+def test_a_lag_above_replication_max_lag_is_a_failure_until_the_copy_catches_up(
+    monitored: MonitoredPool,
+) -> None:
     names = monitored.pool.names
     with_copies(monitored, ReplicaStatus(version="64.7", lag_seconds=900, ready=True))
     assert monitored.run("--set", "REPLICATION_MAX_LAG=1000") == 0
@@ -197,8 +201,9 @@ def test_a_copy_of_the_state_that_is_behind(monitored: MonitoredPool) -> None:
     assert "over: " in monitored.new_mail()
 
 
-def test_a_standby_without_a_copy(monitored: MonitoredPool, hadelect: Terminal) -> None:
-    """`status`, `check pool` and `monitor` agree."""
+def test_a_standby_without_a_copy_is_reported_by_status_check_pool_and_monitor(
+    monitored: MonitoredPool, hadelect: Terminal
+) -> None:
     text = f"{monitored.pool.names[2]} has no copy of the state"
     with_copies(monitored, ReplicaStatus(needs_consent=True))
     for command in ("status", "check pool"):
@@ -210,7 +215,9 @@ def test_a_standby_without_a_copy(monitored: MonitoredPool, hadelect: Terminal) 
     assert monitored.run() == 0
 
 
-def test_a_disk_that_has_failed_while_nothing_was_written(monitored: MonitoredPool) -> None:
+def test_a_failed_disk_is_announced_once_even_if_no_history_mentions_it(
+    monitored: MonitoredPool,
+) -> None:
     names = monitored.pool.names
     for name, member in zip(names, monitored.members.values(), strict=True):
         view = healthy(names, name)
@@ -238,7 +245,6 @@ def test_an_alarm_is_announced_once_however_its_words_change(monitored: Monitore
 
 
 def test_each_warning_about_a_copy_is_announced(monitored: MonitoredPool) -> None:
-    """A second one of the same member, too; and that they are over."""
     names = monitored.pool.names
     warned = ReplicaStatus(version="64.7")
     for text in ("a mount: unmount it", "a saved copy: look at it"):
@@ -251,8 +257,9 @@ def test_each_warning_about_a_copy_is_announced(monitored: MonitoredPool) -> Non
     assert "over: " in monitored.new_mail()
 
 
-def test_clocks_that_differ(monitored: MonitoredPool) -> None:
-    """By an hour: that is a failure, but a handover does not become two schedulers."""
+def test_clocks_that_differ_are_a_failure_but_make_no_handover_a_split_brain(
+    monitored: MonitoredPool,
+) -> None:
     monitored.members[1].clock_ahead = 3600
     votes = {"role": "LEADER", "was": "ELECTION", "cause": "silence", "term": 65}
     monitored.add_line(1, 900, "NEGOTIATOR runs, pid 5", role="LEADER")
@@ -266,8 +273,9 @@ def test_clocks_that_differ(monitored: MonitoredPool) -> None:
     assert 3500 < float(apart[1]) < 3700  # A busy machine adds to it.
 
 
-def test_a_mail_that_cannot_be_sent(monitored: MonitoredPool) -> None:
-    """The exit code says so, stderr names the cause, and the next run tries again."""
+def test_a_mail_that_cannot_be_sent_exits_3_and_is_sent_by_the_next_run(
+    monitored: MonitoredPool,
+) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("echo no route to relay >&2; exit 75")
     for _ in range(2):
@@ -287,7 +295,7 @@ def test_a_mail_that_cannot_be_sent(monitored: MonitoredPool) -> None:
 
 @pytest.mark.full
 def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
-    """Killed after the mail was taken and before that was written down: at least once."""
+    """The run is killed after it has sent the mail, and before it has recorded that."""
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("cat >>mail; kill -9 $PPID")
     while typed("monitor", "--config", monitored.pool.config).returncode != -9:
@@ -301,7 +309,7 @@ def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
 
 
 def test_damaged_lines_are_counted(monitored: MonitoredPool) -> None:
-    """They may be of a newer release. What else is there is read."""
+    """A newer release may have written them, so the other lines are still read."""
     with (monitored.home / "history1").open("w") as file:
         file.write('{"format": 2}\n')
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
@@ -310,10 +318,9 @@ def test_damaged_lines_are_counted(monitored: MonitoredPool) -> None:
     assert f"note: {monitored.pool.names[1]}: 1 damaged line skipped" in answer.out
 
 
-def test_a_history_without_an_end(
+def test_a_history_that_is_too_long_for_one_run_is_left_to_the_next(
     monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A run that takes too long leaves the rest to the next one."""
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     with monkeypatch.context() as patched:
         patched.setattr(monitor, "READ_SECONDS", 0)
@@ -324,8 +331,7 @@ def test_a_history_without_an_end(
     assert "exit code 2" in monitored.new_mail()
 
 
-def test_since_only_reports(monitored: MonitoredPool) -> None:
-    """Nothing is announced or remembered, however often one asks."""
+def test_with_since_nothing_is_announced_or_remembered(monitored: MonitoredPool) -> None:
     monitored.add_line(1, 3 * DAY, "HAD_POST_START failed: exit code 2")
     for _ in range(2):
         answer = monitored.hadelect("monitor", "--since", "1w", "--format", "json")
@@ -338,8 +344,9 @@ def test_since_only_reports(monitored: MonitoredPool) -> None:
     assert not monitored.state.exists()
 
 
-def test_text_of_users_stays_text(monitored: MonitoredPool) -> None:
-    """No reason adds a header to the mail or a line to its text, and none reaches a shell."""
+def test_a_reason_adds_no_header_or_line_to_the_mail_and_reaches_no_shell(
+    monitored: MonitoredPool,
+) -> None:
     evil = "$(touch owned); `touch owned`\r\nBcc: all@example.org\n\n.\nFrom: x"
     monitored.add_line(1, 60, f"HAD_POST_START failed: {evil}")
     assert monitored.run() == 1
@@ -351,8 +358,9 @@ def test_text_of_users_stays_text(monitored: MonitoredPool) -> None:
     assert not (monitored.home / "owned").exists()
 
 
-def test_a_command_instead_of_mail(monitored: MonitoredPool) -> None:
-    """It reads the text from standard input, and the rest from its environment."""
+def test_had_monitor_command_gets_the_text_on_stdin_and_the_status_in_a_variable(
+    monitored: MonitoredPool,
+) -> None:
     program = monitored.install_sendmail(
         'printf "%s|" "$1" "$HADELECT_MONITOR_STATUS" >>mail; cat >>mail'
     )
@@ -364,8 +372,9 @@ def test_a_command_instead_of_mail(monitored: MonitoredPool) -> None:
     assert "stop_failed: it does not die" in said
 
 
-def test_the_announcement_can_be_tried(monitored: MonitoredPool) -> None:
-    """Without any failure."""
+def test_the_option_test_sends_a_mail_and_refuses_an_invalid_address(
+    monitored: MonitoredPool,
+) -> None:
     assert monitored.run("--test") == 0
     assert "this is a test of `hadelect monitor`" in monitored.new_mail()
     for somebody in ("root", "a@[127.0.0.1]", "a@example.org.", "A <a@example.org>, root,"):
@@ -380,7 +389,7 @@ def test_the_announcement_can_be_tried(monitored: MonitoredPool) -> None:
 
 
 def test_a_damaged_file_is_named_and_set_aside(monitored: MonitoredPool) -> None:
-    """The run goes on as a first one."""
+    """The run then continues like a first run."""
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     for damage in (b'{"since": 1, "events": [[', b"\xff\0", b"[]", b'{"since": "x"}', b""):
         monitored.state.write_bytes(damage)
@@ -393,7 +402,6 @@ def test_a_damaged_file_is_named_and_set_aside(monitored: MonitoredPool) -> None
 
 
 def test_a_file_of_a_newer_release_is_left_alone(monitored: MonitoredPool) -> None:
-    """With the remedy."""
     newer = '{"format": 2, "what": "another way to say it"}'
     monitored.state.write_text(newer)
     answer = monitored.hadelect("monitor")
@@ -402,8 +410,9 @@ def test_a_file_of_a_newer_release_is_left_alone(monitored: MonitoredPool) -> No
     assert monitored.state.read_text() == newer
 
 
-def test_a_file_that_cannot_be_written(monitored: MonitoredPool) -> None:
-    """Somebody is told all the same, and again by the next run."""
+def test_if_the_file_cannot_be_written_each_run_announces_the_failure(
+    monitored: MonitoredPool,
+) -> None:
     assert monitored.run() == 0
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     blocked = monitored.home / "monitor.json.new"
@@ -417,16 +426,16 @@ def test_a_file_that_cannot_be_written(monitored: MonitoredPool) -> None:
     assert monitored.run("--set", f"HAD_MONITOR_STATE={monitored.pool.config}/x") == 3
 
 
-def test_two_runs_at_once(monitored: MonitoredPool) -> None:
-    """The second one leaves the work to the first."""
+def test_a_second_run_at_the_same_time_exits_3(monitored: MonitoredPool) -> None:
     with memory.locked(monitored.state):
         answer = monitored.hadelect("monitor")
     assert answer.code == 3
     assert "another `hadelect monitor` is using" in answer.out
 
 
-def test_the_file_stays_small(monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever the members write, and however long nobody can be told."""
+def test_the_file_stays_small_while_many_failures_cannot_be_announced(
+    monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(memory, "MOST_EVENTS", 20)
     monkeypatch.setattr(memory, "MOST_FAILURES", 10)
     monitored.install_sendmail("exit 1")
@@ -439,8 +448,8 @@ def test_the_file_stays_small(monitored: MonitoredPool, monkeypatch: pytest.Monk
     assert len(remembered.known) == 10
 
 
-def test_what_is_old_is_forgotten() -> None:
-    """After a day; but not what still holds, nor what a silent member may yet explain."""
+def test_events_are_forgotten_after_a_day_unless_they_are_still_needed() -> None:
+    """They are needed for the present state, or until a silent member's history is read."""
     now = 100.0 * DAY
     events = tuple(
         Milestone(now - age * DAY, "cm1", kind, 64)
@@ -457,8 +466,9 @@ def test_what_is_old_is_forgotten() -> None:
     assert memory.pruned(waits, ["cm1"], now).since == now - DAY
 
 
-def test_a_clock_that_was_ahead(monitored: MonitoredPool) -> None:
-    """This machine's clock was a year ahead at the last run: what fails from now on is found."""
+def test_new_failures_are_found_after_the_monitors_clock_was_a_year_ahead(
+    monitored: MonitoredPool,
+) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     assert monitored.run() == 1
     remembered = memory.load(monitored.state)
@@ -478,8 +488,9 @@ def test_a_clock_that_was_ahead(monitored: MonitoredPool) -> None:
 SAMPLE = Path(__file__).parents[1] / "formats/monitor.json-1"
 
 
-def test_a_file_of_this_format_is_read(monitored: MonitoredPool) -> None:
-    """What it holds is not announced again. Kinds that only a later release knows are left out."""
+def test_a_released_file_is_read_and_unknown_kinds_and_keys_are_skipped(
+    monitored: MonitoredPool,
+) -> None:
     remembered = memory.load(SAMPLE)
     assert remembered is not None
     assert {known.failure.what for known in remembered.known} >= {What.NO_SCHEDULER, What.HOOK}
@@ -491,10 +502,9 @@ def test_a_file_of_this_format_is_read(monitored: MonitoredPool) -> None:
 
 
 @pytest.mark.ci
-def test_a_mail_program_that_hangs(
+def test_a_mail_program_that_hangs_is_stopped_at_the_time_limit(
     monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is ended; what it has started cannot hold the run up."""
     monkeypatch.setattr("hadelect.monitor.announcing.SEND_SECONDS", 0.5)
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("exec sleep 600")
@@ -508,7 +518,7 @@ PAGE = (ROOT / "docs/admin/monitor.md").read_text()
 
 @pytest.mark.full
 def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
-    """It sends the mail and says nothing itself; the unit of systemd runs the same command."""
+    """The systemd unit must run the same command."""
     line = next(line for line in PAGE.splitlines() if "root /usr/bin/hadelect" in line)
     *times, user, command = line.strip().split(maxsplit=6)
     assert (times, user) == (["*/5", "*", "*", "*", "*"], "root")
@@ -525,8 +535,7 @@ def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
     assert "HAD_POST_START failed" in said
 
 
-def test_the_manual_lists_every_failure() -> None:
-    """With its key in JSON, and whether it is critical."""
+def test_the_manual_lists_every_failure_and_whether_it_is_critical() -> None:
     rows = [line for line in PAGE.splitlines() if line.startswith("| `")]
     for what in What:
         (row,) = [row for row in rows if f"`{what.value}`" in row.split("|")[1]]

@@ -58,8 +58,8 @@ FAILURES = {
 
 @pytest.mark.ci
 @pytest.mark.parametrize("story", [*HARMLESS, *FAILURES])
-def test_a_story_has_these_failures(story: str) -> None:
-    """Exactly these. Schedulers and gaps are compared with what the simulated machines did."""
+def test_the_monitor_finds_exactly_the_failures_of_a_trace(story: str) -> None:
+    """Overlaps and gaps are also compared with what the simulated machines did."""
     run = run_trace(story)
     found = {failure.what for failure in run.failures(LIMITS)}
     assert found == FAILURES.get(story, set())
@@ -70,16 +70,15 @@ def test_a_story_has_these_failures(story: str) -> None:
 
 @pytest.mark.parametrize("story", ["story_handover", "case03_leader_daemon_crashes"])
 @pytest.mark.parametrize("ahead", [-60.0, 60.0])
-def test_a_clock_that_was_wrong_by_a_minute(story: str, ahead: float) -> None:
-    """A scheduler that was proven dead before the next one began is no second one, whatever the
-    clocks say.
-    """
+def test_a_wrong_clock_makes_no_second_scheduler_if_the_first_was_proven_dead(
+    story: str, ahead: float
+) -> None:
     found = run_trace(story).failures(LIMITS, {"cm2": ahead})
     assert What.TWO_SCHEDULERS not in {failure.what for failure in found}
 
 
 def test_a_released_history_is_read() -> None:
-    """Of release 0.1.0: a start, a reload, a handover, a drain. Nothing failed."""
+    """Release 0.1.0 wrote it during a start, a reload, a handover and a drain."""
     source = MemberSource("10.77.0.1:51450", now=2e9)
     entries = [json.loads(line) for line in RELEASED.read_text().splitlines()]
     events = [event for entry in entries if (event := milestone_of(entry, source))]
@@ -120,8 +119,7 @@ def test_a_released_history_is_read() -> None:
         ("reload: HAD_LEASE_DURATION: 1 -> 10.0, applied (SIGHUP)", None),
     ],
 )
-def test_texts_of_every_release(because: str, kind: Mark | None) -> None:
-    """These texts stand in histories since release 0.1.0: they keep their meaning here."""
+def test_the_sentences_of_old_histories_keep_their_meaning(because: str, kind: Mark | None) -> None:
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
     event = milestone_of(entry, MemberSource("cm1:1", now=2e9))
     assert (event.kind if event else None) is kind
@@ -157,12 +155,10 @@ ANY_EVENTS = st.lists(
 
 @pytest.mark.full
 @given(ANY_EVENTS, st.sets(NAMES), st.sets(NAMES))
-def test_any_order_of_events_can_be_judged(
+def test_any_events_give_failures_that_can_be_stored_and_are_announced_once(
     events: list[Milestone], running: set[str], gone: set[str]
 ) -> None:
-    """Histories may lack lines, and clocks may lie. Each failure has a time, is stored and found
-    again, and what is known is no news at the next run.
-    """
+    """Histories may lack lines, and clocks may be wrong."""
     now = present(5000, *running - gone, missing=dict.fromkeys(gone, 4000.0))
     found = find(events, now, LIMITS)
     for one in found:
@@ -179,7 +175,9 @@ def test_any_order_of_events_can_be_judged(
 
 
 def present(now: float, *running: str, missing: dict[str, float] | None = None) -> Present:
-    """cm1 and cm2 answer, unless they are missing; since when."""
+    """Return a pool in which all answer but `missing`, which has the times of their last
+    answers.
+    """
     gone = missing or {}
     return Present(
         now=now,
@@ -199,8 +197,7 @@ def kinds_and_times(failures: list[Failure]) -> list[tuple[What, float, float | 
     return [(one.what, one.begin, one.end) for one in failures]
 
 
-def test_a_leader_that_is_lost_with_its_machine() -> None:
-    """Nobody takes over: since its last word no scheduler is known to run."""
+def test_a_lost_leader_without_a_successor_is_an_outage_since_it_was_lost() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
         at(200, "cm2", Mark.LOST, other="cm1", cause="silence"),
@@ -210,8 +207,7 @@ def test_a_leader_that_is_lost_with_its_machine() -> None:
     assert "No answer from cm1" in found[0].text
 
 
-def test_a_pool_that_has_no_scheduler_yet() -> None:
-    """It may take a while to start; a pool that lacks members from its first day is a failure."""
+def test_a_new_pool_without_a_scheduler_is_a_failure_only_after_a_while() -> None:
     events = [at(100, "cm1", Mark.STARTED, 0), at(100, "cm1", Mark.READY, 0)]
     missing = {"cm2": 0.0, "cm3": 0.0}
     assert not find(events, present(110, missing=missing), LIMITS)
@@ -220,14 +216,12 @@ def test_a_pool_that_has_no_scheduler_yet() -> None:
     assert kinds_and_times(find([], present(200), LIMITS)) == [(What.NO_SCHEDULER, 200, None)]
 
 
-def test_a_leader_that_only_the_others_reach() -> None:
-    """Its scheduler runs, as far as they know: no failure."""
+def test_a_leader_that_only_the_others_reach_is_no_failure() -> None:
     events = [at(100, "cm1", Mark.RUNS)]
     assert not find(events, present(300, "cm1", missing={"cm1": 299}), LIMITS)
 
 
-def test_a_history_that_is_read_later_changes_the_picture() -> None:
-    """While its history was missing, cm2 seemed to have no predecessor for a minute."""
+def test_a_history_that_is_read_later_can_disprove_an_outage() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
         at(200, "cm1", Mark.LEFT, cause="handover"),
@@ -249,8 +243,9 @@ def test_a_history_that_is_read_later_changes_the_picture() -> None:
         ([at(199.95, "cm1", Mark.LOST, 65, other="cm2", cause="silence")], [(200, 260)]),
     ],
 )
-def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
-    """While the others heard it, nothing is known of its scheduler. Its silence is an outage."""
+def test_a_leader_without_a_readable_history_is_an_outage_only_once_it_is_silent(
+    end, outages
+) -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
         at(200, "cm1", Mark.LEFT, cause="handover"),
@@ -263,8 +258,7 @@ def test_a_leader_whose_history_cannot_be_read(end, outages) -> None:
     assert kinds_and_times(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
 
 
-def test_a_pool_that_is_stopped_and_started() -> None:
-    """By an operator, the leader first: no failure. If a member was there all the while, it is."""
+def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
         at(200, "cm1", Mark.LEFT, cause="shutdown"),
@@ -284,8 +278,7 @@ def test_a_pool_that_is_stopped_and_started() -> None:
     assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
 
 
-def test_two_schedulers_by_clocks_that_were_corrected() -> None:
-    """What two clocks say of each other counts as far as the clocks can be trusted."""
+def test_an_overlap_is_a_failure_only_if_it_exceeds_the_doubt_about_the_clocks() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
         at(150, "cm2", Mark.RUNS, 65),
@@ -304,8 +297,7 @@ def test_a_term_from_before_the_history_is_not_called_0() -> None:
     assert text.endswith("on cm1 (term unknown) and cm2 (term 65)")
 
 
-def test_a_handover_that_ends_elsewhere() -> None:
-    """cm2 was named, cm3 took over; or the leader lost its place before."""
+def test_a_handover_that_does_not_reach_the_named_member_is_a_failure() -> None:
     named = at(100, "cm1", Mark.NAMED, other="cm2")
     elsewhere = [
         named,
@@ -322,8 +314,7 @@ def test_a_handover_that_ends_elsewhere() -> None:
     )
 
 
-def test_a_replication_daemon_that_restarts() -> None:
-    """Some seconds without it are no failure, minutes are."""
+def test_a_replication_fault_is_a_failure_only_if_it_lasts() -> None:
     behind = at(100, "cm2", Mark.STATE_BEHIND, text="the replication daemon does not answer")
     assert not find([behind, at(110, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
     found = find([behind, at(200, "cm2", Mark.STATE_WELL)], present(300, "cm1"), LIMITS)
@@ -345,15 +336,14 @@ def test_the_time_between_short_replication_faults_is_no_failure() -> None:
     assert failure.text.endswith(" (2 times, for 80 s in all)")
 
 
-def test_a_member_that_is_missing_for_long() -> None:
-    """Not after a reboot."""
+def test_a_member_is_a_failure_only_if_it_is_missing_for_long() -> None:
     assert not find([], present(2000, "cm1", missing={"cm3": 1000}), LIMITS)
     found = find([], present(3000, "cm1", missing={"cm3": 1000}), LIMITS)
     assert kinds_and_times(found) == [(What.MEMBER_MISSING, 1000, None)]
 
 
-def test_clocks_apart() -> None:
-    """The slowest and the fastest are named; this machine's own clock does not matter."""
+def test_the_slowest_and_the_fastest_clock_are_named() -> None:
+    """The clock of the monitor's own machine does not matter."""
     now = present(100, "cm1")
     clocks = {"cm1": 60.0, "cm2": 60.0 + CLOCKS_APART, "cm3": 61.0}
     told = Present(now.now, now.answered, now.running, {}, {}, clocks)
@@ -361,8 +351,8 @@ def test_clocks_apart() -> None:
     assert found.text.startswith("the clocks of cm1 and cm2 are 2.0 s apart")
 
 
-def test_a_forgotten_pause() -> None:
-    """After an hour. Until then, a scheduler that somebody has stopped is no failure."""
+def test_a_pause_is_a_failure_after_an_hour() -> None:
+    """A scheduler that is stopped during the pause is no second failure."""
     run = run_trace("held_paused")
     present = replace(run.present, running={}, paused_since=run.present.now - 3000, paused="why")
     assert not [f for f in find(run.milestones({}), present, LIMITS) if f.what is What.PAUSED]
@@ -378,7 +368,7 @@ def failed_starts(member: str, *times: float) -> list[Milestone]:
 
 
 def test_a_start_that_dies_at_once_is_no_recovery() -> None:
-    """One gap, also if the leader that tries in vain is lost."""
+    """The outage stays one failure, even if the leader is lost between two attempts."""
     events = [at(0, "cm1", Mark.RUNS), at(100, "cm1", Mark.ENDED)]
     events += failed_starts("cm1", 101, 109, 125)
     assert kinds_and_times(find(events, present(126), LIMITS)) == [(What.NO_SCHEDULER, 100, None)]
@@ -388,16 +378,14 @@ def test_a_start_that_dies_at_once_is_no_recovery() -> None:
     ]
 
 
-def test_a_crash_loop_at_the_first_start() -> None:
-    """The gap begins with the first failed start."""
+def test_a_crash_loop_at_the_first_start_is_an_outage_since_the_first_exit() -> None:
     events = [*failed_starts("cm1", *range(100, 117, 2)), at(117, "cm1", Mark.RUNS)]
     assert kinds_and_times(find(events, present(200, "cm1"), LIMITS)) == [
         (What.NO_SCHEDULER, 100.005, 117)
     ]
 
 
-def test_time_in_a_pause_does_not_count() -> None:
-    """Not while it lasts, and not later. The time after it counts."""
+def test_only_the_time_outside_a_pause_is_an_outage() -> None:
     events = [at(0, "cm1", Mark.RUNS), at(90, "cm1", Mark.PAUSED), at(100, "cm1", Mark.ENDED)]
     paused = replace(present(160, "cm1"), paused_since=90)
     assert not find([*events, at(150, "cm1", Mark.RUNS)], paused, LIMITS)
@@ -410,7 +398,6 @@ def test_time_in_a_pause_does_not_count() -> None:
 
 @pytest.mark.ci
 def test_the_lines_of_a_real_pause_are_understood() -> None:
-    """As the election writes them."""
     entries = [*run_trace("held_paused").entries, *run_trace("held_disabled").entries]
     kinds = {
         event.kind for entry in entries if (event := milestone_of(entry, MemberSource("cm1", 2e9)))
@@ -418,14 +405,13 @@ def test_the_lines_of_a_real_pause_are_understood() -> None:
     assert {Mark.PAUSED, Mark.UNPAUSED, Mark.GIVEN_UP} <= kinds
 
 
-def test_the_change_after_a_lost_holder_was_ordered() -> None:
-    """Only that one."""
+def test_the_first_change_of_leader_after_resume_lost_is_not_counted_as_flapping() -> None:
     events = [at(when, "cm1", Mark.LEADS, cause="silence") for when in (100, 200, 300, 400)]
     (found,) = find([*events, at(199, "cm2", Mark.GIVEN_UP)], present(500, "cm1"), LIMITS)
     assert "changed 3 times" in found.text
 
 
-def test_a_fault_lasts_unless_somebody_has_ordered_it() -> None:
+def test_a_fault_is_a_failure_unless_it_is_a_drain_or_a_starting_member() -> None:
     names = ("users_not_served", "drained", "member_starting")
     faults = tuple(Fault(name, FaultSeverity.DEGRADED, "words", "cm1") for name in names)
     seen = replace(present(300, "cm1"), faults=faults)

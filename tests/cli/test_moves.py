@@ -22,7 +22,7 @@ def moves(story, without=""):
     return list(moves_in(milestones(entries), answers))
 
 
-def test_a_handover() -> None:
+def test_a_handover_shows_both_members_the_gap_and_the_reason() -> None:
     first, second, _ = moves("story_handover")
     assert (first["from"], first["to"], first["gap_seconds"]) == (None, "cm1", None)
     assert (second["from"], second["to"], second["cause"]) == ("cm1", "cm3", "handover")
@@ -31,7 +31,7 @@ def test_a_handover() -> None:
 
 
 @pytest.mark.parametrize("without", ["", "cm1"])
-def test_a_power_cut(without: str) -> None:
+def test_after_a_power_cut_the_gap_has_only_an_upper_bound(without: str) -> None:
     """The gap counts from the last time that the others heard the leader."""
     move = moves("table02_passive_to_election_on_silence", without)[-1]
     assert move_line(move).endswith(
@@ -53,12 +53,12 @@ def test_a_false_alarm_ends_no_leadership(answered) -> None:
     assert (move["from"], move["to"], move["gap_seconds"]) == ("cm1", "cm2", 3.2)
 
 
-def test_nobody_saw_the_end() -> None:
+def test_the_gap_is_unknown_if_nobody_saw_the_old_scheduler_end() -> None:
     assert "gap unknown" in move_line(moves("story_all_restarted")[-1])
 
 
 @pytest.mark.parametrize("story", ["story_handover", "case19_partition_none", "held_paused"])
-def test_no_sentence_of_this_release_is_read(story: str) -> None:
+def test_a_line_with_an_event_is_read_without_its_sentence(story: str) -> None:
     entries = run_trace(story).entries
     reworded = [{**entry, "because": "NEGOTIATOR ended: other words"} for entry in entries]
     before, after = ([(m.at, m.kind, m.other) for m in milestones(e)] for e in (entries, reworded))
@@ -75,7 +75,7 @@ def test_no_sentence_of_this_release_is_read(story: str) -> None:
         {"kind": "leader_silent", "leader": "\ud800", "silence_ms": "x"},
     ],
 )
-def test_an_event_of_another_machine_is_not_trusted(event) -> None:
+def test_an_unknown_or_malformed_event_is_skipped_or_sanitised(event) -> None:
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "ELECTION", "term": 1, "because": ""}
     found = milestone_of({**entry, "event": event}, MemberSource("cm1", 2e9))
     assert (found is not None) == (event["kind"] == "leader_silent")
@@ -116,7 +116,7 @@ def test_failed_starts_on_another_member_belong_to_the_gap() -> None:
     assert [move["gap_seconds"] for move in found] == [None, None, 1.5]
 
 
-def test_an_older_leader_has_not_written_when_its_scheduler_ended() -> None:
+def test_the_gap_is_unknown_if_an_older_release_has_not_recorded_the_schedulers_end() -> None:
     run = run_trace("story_handover")
     older = [
         {**entry, "event": {key: one for key, one in entry["event"].items() if key != "ended_ms"}}

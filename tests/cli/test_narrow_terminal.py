@@ -149,7 +149,7 @@ def test_state_list_separates_its_tables() -> None:
 
 
 def test_state_list_agrees_with_status_about_a_healthy_standby() -> None:
-    """`status` calls it fit, and shows no lag below a second. The leader is behind nobody."""
+    """`status` calls such a standby fit, and shows no lag below one second."""
     text = printed(lambda: replication._print_state(standby(), "table"), on_terminal=False)
     assert text.splitlines()[0] == f"{TWO} holds version 12865.1042337, current; leader: {ONE}"
     assert f"{ONE} 12865.1042337 leader yes" in " ".join(text.split())

@@ -72,8 +72,9 @@ def test_every_command_has_the_option() -> None:
         ("retry --config hadelect/hadelect.conf", {NAME: "a"}, ""),
     ],
 )
-def test_which_pool_is_meant(line: str, environ: dict[str, str], meant: str) -> None:
-    """The order goes to that pool's socket, and the advice names that pool."""
+def test_the_command_and_its_advice_use_the_chosen_pool(
+    line: str, environ: dict[str, str], meant: str
+) -> None:
     said = typed(line, **environ).stderr
     assert f"/{meant}.sock does not exist" in said
     assert f"`systemctl start hadelect-had{meant and '@'}{meant}`" in said
@@ -99,7 +100,7 @@ def test_two_names_are_refused() -> None:
     assert "names two pools" in typed("--pool-name a retry --pool-name b").stderr
 
 
-def test_a_pool_that_is_not_there_names_the_others() -> None:
+def test_the_error_for_an_unknown_pool_names_the_existing_pools() -> None:
     answer = typed("--pool-name c retry")
     assert answer.exit_code == 78
     assert "pools/c/hadelect.conf: does not exist" in answer.stderr

@@ -42,16 +42,14 @@ def by_name(reply: StatusReply) -> dict[str, MemberStatus]:
     return {each.member: each for each in reply.members}
 
 
-def test_each_speaks_for_itself() -> None:
-    """A member's own row about itself counts, not what others say of it."""
+def test_a_members_own_row_wins_over_what_others_report() -> None:
     a = view(A, [leading(A, 2), row(B, 1, role="ELECTION"), row(C, 0)])
     b = view(B, [leading(A, 2), row(B, 1, drained=True), row(C, 0)])
     told = by_name(merge_answers(answers(a, b, silent=(C,))))
     assert (told[B].role, told[B].drained) == ("PASSIVE", True)
 
 
-def test_hearsay_of_who_does_not_answer_us() -> None:
-    """A member that only others reach has the newest row that they know, with a warning."""
+def test_a_member_that_only_others_reach_gets_their_newest_row_and_a_warning() -> None:
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.9, fit=False)])
     b = view(B, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.2)])
     reply = merge_answers(answers(a, b, silent=(C,)))
@@ -62,8 +60,7 @@ def test_hearsay_of_who_does_not_answer_us() -> None:
     )
 
 
-def test_nobody_reaches_it() -> None:
-    """A member that no other reaches is UNREACHABLE, with what was last known of it."""
+def test_a_member_that_nobody_reaches_is_unreachable_with_its_last_known_values() -> None:
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=99.0, **DOWN)])
     reply = merge_answers(answers(a, silent=(B, C)))
     c = by_name(reply)[C]
@@ -73,15 +70,13 @@ def test_nobody_reaches_it() -> None:
     )
 
 
-def test_the_order_is_that_of_the_list() -> None:
-    """Rows are in the order of HAD_LIST, then witnesses, not in that of the answers."""
+def test_rows_have_the_order_of_the_configuration_and_not_of_the_answers() -> None:
     c = view(C, [row(C, None), row(B, 0), row(A, 1)])
     reply = merge_answers(answers(c, silent=(A, B), witness=True))
     assert [each.member for each in reply.members] == [A, B, C]
 
 
-def test_nobody_knows_anything() -> None:
-    """Without any answer, priorities and witnesses come from the configuration."""
+def test_without_any_answer_the_rows_come_from_the_configuration() -> None:
     reply = merge_answers(answers(silent=(A, B, C), witness=True))
     assert [(m.member, m.priority, m.witness) for m in reply.members] == [
         *((A, 1, False), (B, 0, False), (C, 0, True)),
@@ -90,8 +85,7 @@ def test_nobody_knows_anything() -> None:
     assert (reply.leader, reply.answered_by) == ("", "")
 
 
-def test_two_leaders_stay_two() -> None:
-    """Each of two leaders is shown as such; `leader` is the one of the higher term."""
+def test_two_leaders_are_both_shown_and_the_higher_term_gives_the_leader() -> None:
     a = view(A, [leading(A, 2, term=1), row(B, 1, **DOWN), row(C, 0)])
     b = view(B, [row(A, 2, **DOWN), leading(B, 1, term=65), row(C, 0, **DOWN)])
     reply = merge_answers(answers(a, b, silent=(C,)))
@@ -99,15 +93,13 @@ def test_two_leaders_stay_two() -> None:
     assert (reply.leader, reply.term, reply.answered_by) == (B, 65, B)
 
 
-def test_a_dead_leader_is_no_leader() -> None:
-    """A member that no other reaches is not shown as leader, even if some still name it."""
+def test_an_unreachable_member_is_not_shown_as_leader() -> None:
     b = view(B, [row(A, 2, role="LEADER", reachable=False), row(B, 1), row(C, 0)])
     reply = merge_answers(answers(b, silent=(A, C)))
     assert leaders(reply) == []
 
 
-def test_warnings_come_once() -> None:
-    """A warning of all members is shown once; one of some members has their names."""
+def test_a_warning_is_shown_once_and_names_its_members_unless_all_report_it() -> None:
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs"])
     b = view(B, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs", "no TLS"])
     assert list(merge_answers(answers(a, b)).warnings) == [
@@ -119,20 +111,17 @@ def test_warnings_come_once() -> None:
     assert told == ["lease differs (reported by a:1, b:2)", "no TLS (reported by b:2, c:3)"]
 
 
-def test_a_member_that_does_not_know_itself() -> None:
-    """A reply without a row about its sender is not an error."""
+def test_a_member_whose_reply_lacks_its_own_row_is_shown_as_unreachable() -> None:
     a = view(A, [row(B, 1)])
     assert by_name(merge_answers(answers(a, silent=(B, C))))[A].role == "UNREACHABLE"
 
 
-def test_who_stands_in_nobodys_file_but_in_the_list_in_force() -> None:
-    """A member that is only in another's list in force is shown last."""
+def test_a_member_that_the_local_file_does_not_list_is_shown_last() -> None:
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0), row("d:4", 0)])
     assert [m.member for m in merge_answers(answers(a, silent=(B, C))).members] == [A, B, C, "d:4"]
 
 
-def test_a_machine_that_is_no_member_yet() -> None:
-    """The agreed list counts, not HAD_LIST: a machine outside it has one warning and no row."""
+def test_a_machine_outside_the_agreed_list_gets_one_warning_and_no_row() -> None:
     agreed = Agreement(term=7, number=3, now=PoolProposal(members=[A, B]))
     a = view(A, [leading(A, 1), row(B, 0)], agreed=agreed)
     b = view(B, [leading(A, 1), row(B, 0)], agreed=agreed)
@@ -142,8 +131,7 @@ def test_a_machine_that_is_no_member_yet() -> None:
     assert list(reply.warnings) == [stranger(C)]
 
 
-def test_a_refused_member_does_not_deny_the_leader() -> None:
-    """Its "no leader" is shown only if there is none."""
+def test_a_members_warning_of_no_leader_is_dropped_if_there_is_a_leader() -> None:
     a = view(A, [leading(A, 2), row(B, 1), row(C, 0, **DOWN)])
     c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], warnings=[NOBODY_FIT])
     assert not merge_answers(answers(a, c)).warnings

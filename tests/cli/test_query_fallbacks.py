@@ -24,7 +24,7 @@ BROKEN = "HAD_LEASE_DURATION = soon\nHAD_LIST = cm1:0\nif defined X\n"
 
 @pytest.fixture
 def serve() -> Iterator[Serve]:
-    """A member's HTTP port."""
+    """Yield a function that serves a /status.json on a port."""
     servers = []
 
     def go(port: int, page: bytes) -> None:
@@ -35,7 +35,7 @@ def serve() -> Iterator[Serve]:
                 self.wfile.write(page)
 
             def log_message(self, *_: object) -> None:
-                """Not on the terminal."""
+                """Print nothing."""
 
         server = HTTPServer(("127.0.0.1", port), Page)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -52,14 +52,15 @@ def page(says: StatusReply) -> bytes:
 
 
 def without_certificate(pool: StandInPool, port: int) -> None:
-    """As for a user who may read the configuration, but neither key nor socket."""
+    """Imitate a user who may read the configuration, but may use neither the key nor the socket."""
     with pool.config.open("a") as config:
         config.write(f"HAD_HTTP_ADDRESS = :{port}\n")
         config.writelines(f"HAD_TLS_{part} = /nowhere\n" for part in ("CERT", "KEY", "CA"))
 
 
-def test_without_a_certificate(pool: StandInPool, hadelect: Terminal, serve: Serve) -> None:
-    """The member on this machine answers everybody by HTTP, for the whole pool."""
+def test_without_a_certificate_the_local_member_is_asked_by_http(
+    pool: StandInPool, hadelect: Terminal, serve: Serve
+) -> None:
     (port,) = free_ports(1)
     without_certificate(pool, port)
     says = healthy(pool.names, pool.names[1], leader=2)
@@ -71,10 +72,9 @@ def test_without_a_certificate(pool: StandInPool, hadelect: Terminal, serve: Ser
 
 
 @pytest.mark.parametrize("junk", [b"<html>", b'{"members": 7}', b"[]", b""])
-def test_something_else_answers(
+def test_if_http_gives_no_status_the_missing_certificate_is_reported(
     pool: StandInPool, hadelect: Terminal, serve: Serve, junk: bytes
 ) -> None:
-    """Then the certificate is what is missing."""
     (port,) = free_ports(1)
     without_certificate(pool, port)
     serve(port, junk)
@@ -83,10 +83,9 @@ def test_something_else_answers(
     assert "cannot read /nowhere" in answer.err
 
 
-def test_a_member_of_another_pool_answers(
+def test_the_http_status_of_another_pool_is_not_used(
     pool: StandInPool, hadelect: Terminal, serve: Serve
 ) -> None:
-    """It is not taken for ours."""
     (port,) = free_ports(1)
     without_certificate(pool, port)
     serve(port, page(healthy(["cm1:1", "cm2:1", "cm3:1"], "cm1:1")))
@@ -94,8 +93,9 @@ def test_a_member_of_another_pool_answers(
 
 
 @pytest.mark.parametrize("command", ["leader", "status"])
-def test_a_broken_configuration(pool: StandInPool, hadelect: Terminal, command: str) -> None:
-    """The member that runs well answers, and one line says what is broken."""
+def test_with_a_broken_configuration_the_local_member_is_asked_with_a_warning(
+    pool: StandInPool, hadelect: Terminal, command: str
+) -> None:
     pool.start_local(healthy(pool.names, pool.names[0]))
     pool.config.write_text(pool.config.read_text() + BROKEN)
     answer = hadelect(command)
@@ -109,16 +109,17 @@ def test_a_broken_configuration(pool: StandInPool, hadelect: Terminal, command: 
     )
 
 
-def test_a_broken_configuration_and_no_member(pool: StandInPool, hadelect: Terminal) -> None:
-    """All mistakes are shown, as before every start."""
+def test_a_broken_configuration_is_an_error_if_no_member_runs(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     pool.config.write_text(pool.config.read_text() + BROKEN + "HAD_HTTP_ADDRESS = off\n")
     answer = hadelect("status")
     assert answer.code == 78
     assert "if without endif" in answer.err
 
 
-def test_a_configuration_that_is_not_there(tmp_path: Path, hadelect: Terminal) -> None:
-    """Whoever mistypes its name is not answered by another pool."""
+def test_a_missing_configuration_is_an_error(tmp_path: Path, hadelect: Terminal) -> None:
+    """After a mistyped path, the user must not get the answer of another pool."""
     answer = hadelect("leader", "--config", str(tmp_path / "none"))
     assert answer.code == 78
     assert "cannot be read" in answer.err
@@ -135,8 +136,10 @@ finally:
 
 
 @pytest.mark.full
-def test_a_leader_that_is_known_is_told_quickly(pool: StandInPool, serve: Serve) -> None:
-    """Scripts ask often: neither gRPC nor asyncio is loaded for it."""
+def test_leader_loads_neither_grpc_nor_asyncio_if_http_names_the_leader(
+    pool: StandInPool, serve: Serve
+) -> None:
+    """Scripts call this command often."""
     (port,) = free_ports(1)
     with pool.config.open("a") as config:
         config.write(f"HAD_HTTP_ADDRESS = 127.0.0.1:{port}\n")
@@ -153,7 +156,7 @@ def answers_everything(pool: StandInPool, says: StatusReply) -> None:
 
 
 @pytest.mark.parametrize("command", ["explain", "history"])
-def test_reasons_with_a_broken_configuration(
+def test_explain_and_history_work_with_a_broken_configuration(
     pool: StandInPool, hadelect: Terminal, command: str
 ) -> None:
     """`status` advises these commands, so they work whenever it does."""
@@ -165,8 +168,10 @@ def test_reasons_with_a_broken_configuration(
 
 
 @pytest.mark.parametrize("command", ["explain", "history", "member list", "state list", "leader"])
-def test_a_pause_is_said_on_stderr(pool: StandInPool, hadelect: Terminal, command: str) -> None:
-    """But never by `leader`: scripts call it."""
+def test_each_query_except_leader_mentions_a_pause_on_stderr(
+    pool: StandInPool, hadelect: Terminal, command: str
+) -> None:
+    """Scripts call `leader`, so it stays quiet."""
     one = pool.names[0]
     says, line = healthy(pool.names, one), f"paused: {one} keeps the scheduler: upgrade (alice)"
     says.paused.CopyFrom(Hold(holder=one, untouched=True, because="upgrade (alice)"))
@@ -176,8 +181,9 @@ def test_a_pause_is_said_on_stderr(pool: StandInPool, hadelect: Terminal, comman
     assert hadelect(command).err.count(f"hadelect: {line}\n") == (command != "leader")
 
 
-def test_undrain_of_an_unfit_member(pool: StandInPool, hadelect: Terminal) -> None:
-    """It is done, and stderr says why the member still cannot lead."""
+def test_undrain_of_an_unfit_member_succeeds_and_says_why_it_is_unfit(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     says, two = healthy(pool.names, pool.names[0]), pool.names[1]
     says.members[1].fit, says.members[1].unfit_because = False, "ended 3 times"
     pool.start_local(says)

@@ -16,11 +16,11 @@ from tests.had.telemetry.recorded_core import RecordedCore
 
 @pytest.fixture
 def flight(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The flight record of a single member that becomes leader, by the same release."""
+    """The flight record of a single member that becomes the leader."""
     monkeypatch.setattr("hadelect.had.telemetry.recorder.__version__", "1.0")
     monkeypatch.setattr("hadelect.cli.replay.__version__", "1.0")
     monkeypatch.setattr("hadelect.had.telemetry.recorder.LAST_SECONDS", 60)
-    life = RecordedCore(tmp_path / "flight")  # It has heard of its disk and its supervisor.
+    life = RecordedCore(tmp_path / "flight")  # Its disk and its supervisor are ready.
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)
     life.recorder.close()
@@ -33,8 +33,7 @@ def typed(*words: str) -> tuple[int, str, str]:
     return done.exit_code, done.stdout, done.stderr
 
 
-def test_the_decisions_in_words(flight: Path) -> None:
-    """All files of a directory are replayed; the same decisions exit 0."""
+def test_replay_prints_the_decisions_and_exits_0_if_they_are_the_same(flight: Path) -> None:
     code, out, err = typed(str(flight))
     assert code == 0
     words = [line.split("  ", 1)[1] for line in out.splitlines()]
@@ -58,22 +57,19 @@ def test_a_record_says_which_pool_wrote_it(flight: Path) -> None:
     assert "`hadelect --pool-name b status`" in out
 
 
-def test_without_a_file_it_replays_the_members_own(flight: Path) -> None:
-    """Without a file, the records below HAD_STATE_DIR are replayed."""
+def test_without_a_file_the_records_in_had_state_dir_are_replayed(flight: Path) -> None:
     own = ("--set", "HAD_LIST=127.0.0.1:1", "--set", f"HAD_STATE_DIR={flight.parent}")
     assert typed(*own) == typed(str(flight))
 
 
-def test_verbose_shows_what_was_heard_and_all_that_was_done(flight: Path) -> None:
-    """Each event has a >, its effects follow."""
+def test_verbose_shows_the_events_and_their_effects(flight: Path) -> None:
     _, out, _ = typed(str(flight), "--verbose")
     assert "> its supervisor is ready" in out
     assert "starts the scheduler, term 64" in out
     assert "> the daemon starts" in out
 
 
-def test_from_and_until_show_a_part(flight: Path) -> None:
-    """--from and --until show a part; JSON is one object a line."""
+def test_from_and_until_limit_the_output_and_json_has_one_object_a_line(flight: Path) -> None:
     assert typed(str(flight), "--from", "2099-01-01")[1] == ""
     assert typed(str(flight), "--until", "2000-01-01")[1] == ""
     code, out, _ = typed(str(flight), "--format", "json")
@@ -82,7 +78,6 @@ def test_from_and_until_show_a_part(flight: Path) -> None:
 
 
 def test_another_decision_exits_1_and_says_where(flight: Path) -> None:
-    """Exit 1, with the event, the recorded decision and the new one."""
     (path,) = flight.iterdir()
     lines = gzip.decompress(path.read_bytes()).decode().splitlines()
     told = json.loads(lines[3])
@@ -98,8 +93,9 @@ def test_another_decision_exits_1_and_says_where(flight: Path) -> None:
     assert (code, "difference" in json.loads(out.splitlines()[-1])) == (1, True)
 
 
-def test_what_cannot_be_read_exits_66(flight: Path, tmp_path: Path) -> None:
-    """Invalid lines, a missing beginning, an empty directory: each error names the place."""
+def test_an_unreadable_record_exits_66_but_a_cut_one_is_replayed(
+    flight: Path, tmp_path: Path
+) -> None:
     (path,) = flight.iterdir()
     lines = gzip.decompress(path.read_bytes()).decode().splitlines(keepends=True)
     bad = tmp_path / "bad.jsonl"

@@ -1,4 +1,4 @@
-"""`status` against real servers: which members it asks, what it prints, how it exits."""
+"""`status` with stand-in members: which of them it asks, what it prints, and how it exits."""
 
 import socket
 from typing import Never
@@ -13,8 +13,9 @@ from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
 
 
-def test_all_well(pool: StandInPool, hadelect: Terminal) -> None:
-    """One leader with a running scheduler exits 0; the first line has the essentials."""
+def test_a_healthy_pool_exits_0_and_begins_with_the_leader_and_its_scheduler(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     reply = healthy(pool.names, pool.names[1])
     reply.failures_left = 1
     pool.start_local(reply)
@@ -48,8 +49,7 @@ def test_a_single_head_node_is_not_warned_of_a_split_brain(pool, hadelect):
     assert "the pool is in mode none\n" in hadelect("status").out
 
 
-def test_json_is_the_contract(pool: StandInPool, hadelect: Terminal) -> None:
-    """Every key that the interface promises is there, with its meaning."""
+def test_json_has_the_promised_keys_and_values(pool: StandInPool, hadelect: Terminal) -> None:
     pool.start_local(healthy(pool.names, pool.names[1]))
     told = hadelect("status", "--format", "json").json
     assert told["pool"] == "pool.example.org"
@@ -65,7 +65,7 @@ def test_json_is_the_contract(pool: StandInPool, hadelect: Terminal) -> None:
         "pid": 4711,
         "since": "2026-01-01T00:00:00Z",
         "restarts": 0,
-        "check": None,  # Of the member that answers only; more keys may come.
+        "check": None,  # Only the member that answers reports its probe.
     }
     assert {"member": pool.names[0], "priority": 2, "primary": True}.items() <= first.items()
     assert {"role": "LEADER", "reachable": True, "fit": True}.items() <= first.items()
@@ -92,8 +92,9 @@ DEGRADED: dict[str, tuple[dict[str, object], str]] = {
 
 
 @pytest.mark.parametrize("case", DEGRADED)
-def test_degraded(pool: StandInPool, hadelect: Terminal, case: str) -> None:
-    """A member that could not take over makes the pool degraded: exit 1, with the reason."""
+def test_a_standby_with_a_fault_degrades_the_pool_with_the_reason(
+    pool: StandInPool, hadelect: Terminal, case: str
+) -> None:
     fault, words = DEGRADED[case]
     one, two, three = pool.names
     pool.start_local(view(one, [leading(one, 2), row(two, 1), row(three, 0, **fault)]))
@@ -102,8 +103,8 @@ def test_degraded(pool: StandInPool, hadelect: Terminal, case: str) -> None:
     assert f"degraded: {three} {words}" in answer.out
 
 
-def test_a_drained_witness_is_no_loss(pool: StandInPool, hadelect: Terminal) -> None:
-    """A drained witness does not degrade the pool: it votes and never leads."""
+def test_a_drained_witness_does_not_degrade_the_pool(pool: StandInPool, hadelect: Terminal) -> None:
+    """A witness never leads, and it still votes."""
     one, two, three = pool.names
     pool.start_local(
         view(one, [leading(one, 2), row(two, 1), row(three, None, witness=True, drained=True)])
@@ -112,10 +113,9 @@ def test_a_drained_witness_is_no_loss(pool: StandInPool, hadelect: Terminal) -> 
 
 
 @pytest.mark.parametrize("state", ["starting", "stopping", "stopped", "stop_failed"])
-def test_a_leader_whose_controllee_does_not_run(
+def test_a_leader_without_a_running_scheduler_degrades_the_pool(
     pool: StandInPool, hadelect: Terminal, state: str
 ) -> None:
-    """A leader without a running scheduler is degraded."""
     one, two, three = pool.names
     pool.start_local(view(one, [leading(one, 2, state=state), row(two, 1), row(three, 0)]))
     answer = hadelect("status")
@@ -123,8 +123,7 @@ def test_a_leader_whose_controllee_does_not_run(
     assert f"NEGOTIATOR {state}" in answer.out.splitlines()[1]
 
 
-def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
-    """No leader is exit 2, in JSON a null."""
+def test_a_pool_without_a_leader_exits_2(pool: StandInPool, hadelect: Terminal) -> None:
     pool.start_local(view(pool.names[0], [row(name, 2 - i) for i, name in enumerate(pool.names)]))
     answer = hadelect("status")
     assert answer.code == 2
@@ -132,8 +131,9 @@ def test_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
     assert hadelect("status", "--format", "json").json["leader"] is None
 
 
-def test_too_few_are_there(pool: StandInPool, hadelect: Terminal) -> None:
-    """Without a majority, status says how many must be there, and both ways out."""
+def test_without_a_majority_status_names_the_needed_number_and_both_remedies(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one, two, three = pool.names
     gone: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.start_local(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
@@ -164,8 +164,9 @@ def test_a_member_that_is_away_is_one_problem(pool: StandInPool, hadelect: Termi
     assert hadelect("status", "--format", "json").json["warnings"] == [text]
 
 
-def test_nobody_may_lead(pool: StandInPool, hadelect: Terminal) -> None:
-    """The first line says that the members are there, but unfit."""
+def test_the_first_line_says_if_all_members_are_reachable_but_unfit(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     rows = [row(name, 2 - i, fit=False) for i, name in enumerate(pool.names)]
     pool.start_local(view(pool.names[0], rows))
     first = (
@@ -174,16 +175,18 @@ def test_nobody_may_lead(pool: StandInPool, hadelect: Terminal) -> None:
     assert hadelect("status").out.startswith(first)
 
 
-def test_a_scheduler_that_ended_in_a_pause(pool: StandInPool, hadelect: Terminal) -> None:
-    """It is not started again; status says what starts it."""
+def test_a_scheduler_that_ended_in_a_pause_gets_the_advice_to_restart(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     one, two, three = pool.names
     rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
     pool.start_local(view(one, rows, paused=Hold(holder=one, untouched=True)))
     assert "NEGOTIATOR stopped (`hadelect restart` starts it)" in hadelect("status").out
 
 
-def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
-    """With all members down: exit 3, and each is unreachable with its reason."""
+def test_if_nobody_answers_status_exits_3_with_each_members_reason(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     answer = hadelect("status")
     assert answer.code == 3
     assert answer.out.startswith("pool hadelect: NOBODY ANSWERED")
@@ -197,14 +200,15 @@ def test_nobody_answers(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 def test_the_local_member_is_asked_first(pool: StandInPool, hadelect: Terminal) -> None:
-    """While the local member answers, no other is asked."""
     pool.start_local(healthy(pool.names, pool.names[0]))
     pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
     assert hadelect("status", "--format", "json").json["leader"] == pool.names[0]
 
 
-def test_a_local_member_that_hears_no_leader(pool: StandInPool, hadelect: Terminal) -> None:
-    """It has just started, or is no member yet: the others say who leads."""
+def test_the_others_are_asked_if_the_local_member_knows_no_leader(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
+    """It may have just started, or may not be a member yet."""
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.start_local(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
@@ -214,8 +218,9 @@ def test_a_local_member_that_hears_no_leader(pool: StandInPool, hadelect: Termin
 
 
 @pytest.mark.ci
-def test_two_of_three_down(pool: StandInPool, impatient_hadelect: Terminal) -> None:
-    """One member refuses connections, one never answers: the third's answer comes within 2 s."""
+def test_one_member_answers_in_time_while_one_is_dead_and_one_is_frozen(
+    pool: StandInPool, impatient_hadelect: Terminal
+) -> None:
     pool.start_frozen(0)
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
@@ -230,10 +235,9 @@ def test_two_of_three_down(pool: StandInPool, impatient_hadelect: Terminal) -> N
 
 
 @pytest.mark.ci
-def test_a_frozen_local_member_is_passed_over(
+def test_the_others_are_asked_in_time_if_the_local_member_is_frozen(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
-    """If the local member hangs, the others are asked, and the command ends within 2 s."""
     pool.start_frozen(0)
     pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
     pool.start_remote(2, healthy(pool.names, pool.names[2], leader=1))
@@ -249,9 +253,7 @@ def test_a_frozen_local_member_is_passed_over(
 def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     pool: StandInPool, hadelect: Terminal, readable: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its late answer counts if the others refuse at once, or if this user may not read the key
-    for asking them.
-    """
+    """The other members refuse at once, or this user may not read the key for asking them."""
 
     def unreadable(_: object) -> Never:
         raise Failure("cannot read it", Exit.CONFIG)
@@ -263,8 +265,7 @@ def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     assert hadelect("status", "--format", "json").json["answered_by"] == pool.names[0]
 
 
-def test_two_leaders_are_seen(pool: StandInPool, hadelect: Terminal) -> None:
-    """Two leaders that do not know of each other: exit 2, and both are named."""
+def test_two_leaders_are_both_named_and_exit_2(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.start_remote(0, view(one, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
@@ -280,8 +281,9 @@ def test_two_leaders_are_seen(pool: StandInPool, hadelect: Terminal) -> None:
     assert hadelect("status", "--format", "json").json["leader"] == two
 
 
-def test_something_else_on_a_members_port(pool: StandInPool, hadelect: Terminal) -> None:
-    """Another program on a member's port counts as a member that does not answer."""
+def test_another_program_on_a_members_port_is_shown_as_unreachable(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     pool.start_other_program(0, b"HTTP/1.1 400 Bad Request\r\n\r\n")
     pool.start_other_program(1, b"")
     answer = hadelect("status")
@@ -291,8 +293,8 @@ def test_something_else_on_a_members_port(pool: StandInPool, hadelect: Terminal)
     assert "Traceback" not in answer.out + answer.err
 
 
-def test_narrow_terminals_and_pipes(pool: StandInPool, hadelect: Terminal) -> None:
-    """In a pipe no line is folded, so that grep finds whole rows."""
+def test_no_line_is_wrapped_in_a_pipe(pool: StandInPool, hadelect: Terminal) -> None:
+    """So grep finds whole rows."""
     says = healthy(pool.names, pool.names[0])
     says.warnings.append("many words " * 50)
     pool.start_local(says)
@@ -301,8 +303,9 @@ def test_narrow_terminals_and_pipes(pool: StandInPool, hadelect: Terminal) -> No
     assert sum("many words" in line for line in lines) == 1
 
 
-def test_configuration_errors(pool: StandInPool, hadelect: Terminal) -> None:
-    """A faulty configuration: exit 78, with each error on its own line of stderr."""
+def test_configuration_errors_exit_78_with_one_line_each(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     pool.config.write_text("HAD_LIST = cm1, cm2\n")
     answer = hadelect("status")
     assert answer.code == 78
@@ -315,7 +318,6 @@ def test_configuration_errors(pool: StandInPool, hadelect: Terminal) -> None:
 
 
 def test_differing_versions_get_a_column(pool: StandInPool, hadelect: Terminal) -> None:
-    """Versions that differ are shown member by member."""
     one, two, three = pool.names
     pool.start_local(view(one, [leading(one, 2), row(two, 1, version="0.0.9"), row(three, 0)]))
     out = hadelect("status").out
@@ -330,8 +332,9 @@ def _frozen_socket(pool: StandInPool) -> socket.socket:
     return listener
 
 
-def test_a_member_on_another_machine_is_not_self(pool: StandInPool, hadelect: Terminal) -> None:
-    """No member of the pool answers on this machine."""
+def test_no_row_is_marked_self_without_a_local_member(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
     for place, name in enumerate(pool.names):
         pool.start_remote(place, healthy(pool.names, name))
     answer = hadelect("status")

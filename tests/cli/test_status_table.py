@@ -29,8 +29,7 @@ def worst(names: list[str]) -> StatusReply:
     return view(two, rows)
 
 
-def test_eighty_columns() -> None:
-    """In 80 columns, long names lose the ending that all share, and a note has it."""
+def test_in_eighty_columns_the_common_ending_of_the_names_moves_into_a_note() -> None:
     lines = drawn(worst(CLUSTER), 80)
     assert all(len(line) <= 80 for line in lines)
     assert "all names end in .cluster.example.org:51450" in lines
@@ -38,7 +37,7 @@ def test_eighty_columns() -> None:
     assert " ".join(third.split()) == "cm3 PASSIVE (no vote) - no: drained 0.1 s 0.0.9"
 
 
-def test_eighty_columns_with_addresses_and_copies() -> None:
+def test_in_eighty_columns_a_cell_that_does_not_fit_moves_to_its_own_line() -> None:
     reply = worst(["10.77.0.1:51450", "10.77.0.2:51450", "10.77.0.3:51450"])
     reply.members[2].replica.CopyFrom(ReplicaStatus(version="128.15", lag_seconds=1))
     reply.members[2].version = reply.members[0].version
@@ -47,27 +46,24 @@ def test_eighty_columns_with_addresses_and_copies() -> None:
     assert any("TAKES OVER: no: drained" in line for line in drawn(reply, 80))
 
 
-def test_room_enough() -> None:
-    """Where they fit, names are whole."""
+def test_names_are_whole_if_they_fit() -> None:
     lines = drawn(worst(CLUSTER), 120)
     assert [line.split()[0] for line in lines if "51450  " in line] == CLUSTER
 
 
 def test_addresses_are_never_shortened() -> None:
-    """Entries that differ in their endings are shown whole."""
     lines = drawn(worst(["10.0.0.1:51450", "10.0.0.2:51450", "10.0.0.3:51450"]), 80)
     assert any(line.startswith("10.0.0.3:51450") for line in lines)
 
 
-def test_a_witness() -> None:
-    """A witness has no priority and no scheduler."""
+def test_a_witness_has_no_priority_and_no_scheduler() -> None:
     reply = view("a:1", [leading("a:1", 0), row("b:2", None)])
     (line,) = (line for line in drawn(reply, 100) if line.startswith("b:2"))
     assert line.split() == ["b:2", "witness", "PASSIVE", "7", "-", "-", "0.1", "s"]
 
 
-def test_whose_version_is_known() -> None:
-    """The version is noted only for members that are reached: others may have been upgraded."""
+def test_the_note_on_the_version_covers_only_reachable_members() -> None:
+    """An unreachable member may have been upgraded meanwhile."""
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
     reply = view("a:1", [leading("a:1", 2), row("b:2", 1), away])
     assert "the 2 reachable members run hadelect 0.1.0" in drawn(reply, 100)
@@ -76,7 +72,6 @@ def test_whose_version_is_known() -> None:
 
 
 def test_restarts_are_shown() -> None:
-    """The row of a restarted scheduler has the number of restarts."""
     reply = view("a:1", [leading("a:1", 0)])
     reply.members[0].controllee.restarts = 2
     assert any("running 4711 (2 restarts)" in line for line in drawn(reply, 100))
@@ -85,14 +80,12 @@ def test_restarts_are_shown() -> None:
 
 
 def test_failed_probes_are_shown() -> None:
-    """The row of a scheduler whose probe fails has the number of failures in a row."""
     reply = view("a:1", [leading("a:1", 0)])
     reply.members[0].controllee.check.failures = 2
     assert any("running 4711 (2 failed probes)" in line for line in drawn(reply, 100))
 
 
-def test_copies_of_the_state_are_shown() -> None:
-    """Each row has the version of its copy and its age; a dash if that is not known."""
+def test_each_row_shows_the_version_of_its_copy_or_a_dash_if_it_is_unknown() -> None:
     reply = worst(CLUSTER)
     reply.members[1].replica.CopyFrom(ReplicaStatus(version="65.42", lag_seconds=0.2))
     reply.members[2].replica.CopyFrom(ReplicaStatus(lag_seconds=360, problem="x"))
@@ -105,8 +98,7 @@ def test_copies_of_the_state_are_shown() -> None:
     assert all(len(line) <= 80 for line in drawn(reply, 80))
 
 
-def test_the_copy_of_a_member_that_is_away() -> None:
-    """Its last known version, and no age: nobody knows whether it is 0.1 s or a day behind."""
+def test_the_copy_of_an_unreachable_member_has_its_last_version_and_no_lag() -> None:
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
     away.replica.CopyFrom(ReplicaStatus(version="65.42", lag_seconds=37))
     lines = drawn(view("a:1", [leading("a:1", 2), row("b:2", 1), away]), 100)
@@ -119,8 +111,7 @@ def test_the_copy_of_a_member_that_is_away() -> None:
     "seconds, words",
     [(0.04, "0.0 s"), (9.9, "9.9 s"), (10, "10 s"), (119, "119 s"), (180, "3 min"), (9000, "2 h")],
 )
-def test_age(seconds: float, words: str) -> None:
-    """A length of time is short and has a fitting unit."""
+def test_an_age_is_short_and_has_a_fitting_unit(seconds: float, words: str) -> None:
     assert age(seconds) == words
 
 

@@ -17,13 +17,12 @@ from tests.processes import configure
 
 @pytest.fixture
 def certificates(tmp_path: Path) -> TlsSpec:
-    """For 127.0.0.1."""
     (tmp_path / "tls").mkdir()
     return certify(tmp_path / "tls", "IP:127.0.0.1")
 
 
 def secure(pool: StandInPool, tls: TlsSpec) -> None:
-    """The pool's configuration names the certificates."""
+    """Add the certificates to the pool's configuration."""
     with pool.config.open("a") as config:
         config.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
 
@@ -34,26 +33,27 @@ def serve(pool: StandInPool, tls: TlsSpec) -> None:
     pool.start_remote(0, healthy(pool.names, pool.names[0]), credentials)
 
 
-def test_a_pool_with_tls(pool: StandInPool, hadelect: Terminal, certificates: TlsSpec) -> None:
-    """With the certificates of the configuration, members answer."""
+def test_a_member_with_tls_answers_a_command_with_certificates(
+    pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
+) -> None:
     serve(pool, certificates)
     secure(pool, certificates)
     answer = hadelect("leader")
     assert (answer.code, answer.out) == (0, f"{pool.names[0]}\n")
 
 
-def test_without_certificates(pool: StandInPool, hadelect: Terminal, certificates: TlsSpec) -> None:
-    """Without TLS, a member with TLS does not answer: this is reported soon, with the reason."""
+def test_a_command_without_certificates_says_that_only_one_side_uses_tls(
+    pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
+) -> None:
     serve(pool, certificates)
     answer = hadelect("status")
     assert (answer.code, answer.seconds < ANSWER_SECONDS) == (3, True)
     assert "only one side uses TLS" in answer.out
 
 
-def test_with_certificates_at_a_pool_without(
+def test_a_member_without_tls_is_reported_as_a_failed_handshake(
     pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
 ) -> None:
-    """With TLS, a member without TLS does not answer: the message names the failed handshake."""
     pool.start_remote(0, healthy(pool.names, pool.names[0]))
     secure(pool, certificates)
     answer = hadelect("status")
@@ -61,10 +61,9 @@ def test_with_certificates_at_a_pool_without(
     assert "TLS handshake failed" in answer.out
 
 
-def test_a_key_that_cannot_be_read(
+def test_a_missing_key_is_a_configuration_error_that_names_the_file(
     pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
 ) -> None:
-    """A missing file is a configuration error that names it."""
     secure(pool, certificates)
     certificates.key.unlink()
     answer = hadelect("status")
@@ -86,12 +85,10 @@ LIST = "127.0.0.1:5001, 127.0.0.1:5002"
         (LIST[:14], "ed25519", 0o600, 1, "warning: HAD_TLS_CERT: members could not"),
     ],
 )
-def test_check_config(  # noqa: PLR0913, PLR0917 - A table.
+def test_check_config_reports_an_unusable_certificate_and_a_key_that_all_may_read(  # noqa: PLR0913, PLR0917 - A table.
     tmp_path: Path, members: str, key: str, mode: int, code: int, words: str
 ) -> None:
-    """A certificate that members would refuse is an error; for a single member, or if all users can
-    read the key, it is a warning.
-    """
+    """An unusable certificate is only a warning in a pool of one member."""
     tls = certify(tmp_path, "IP:127.0.0.1", 30, key=key)
     tls.key.chmod(mode)
     settings = {

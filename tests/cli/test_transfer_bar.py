@@ -47,14 +47,14 @@ def shown(*, quiet: bool) -> str:
 
 @pytest.mark.full
 def test_a_terminal_shows_how_far_a_transfer_is() -> None:
-    """The bar has the version, its source, and how much has arrived."""
     text = shown(quiet=False)
     assert "65.7 from cm2:41450" in text
     assert "512.0/1024.0 MiB" in text or "0.5/1.0 GiB" in text
 
 
 @pytest.mark.full
-def test_whoever_wants_json_gets_no_bar() -> None:
+def test_a_quiet_bar_shows_nothing_on_a_terminal() -> None:
+    """The bar is quiet if the output is JSON."""
     assert "cm2" not in shown(quiet=True)
 
 

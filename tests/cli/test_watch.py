@@ -44,7 +44,7 @@ class WatchProcess:
 
     def close(self) -> None:
         self._process.send_signal(2)
-        assert self._process.wait(WAIT) == 0, "Ctrl-C is how one leaves"
+        assert self._process.wait(WAIT) == 0, "Ctrl-C must end the watch with exit code 0"
         self._reader.join()
 
     def _read(self) -> None:
@@ -55,8 +55,7 @@ class WatchProcess:
 
 
 @pytest.mark.full
-def test_a_line_per_change(pool: StandInPool) -> None:
-    """Each change gives a JSON line; a greater age is no change."""
+def test_a_new_leader_gives_a_json_line_but_a_greater_age_does_not(pool: StandInPool) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     watching = WatchProcess(pool)
     watching.wait_for_leader(pool.names[0])
@@ -72,8 +71,7 @@ def test_a_line_per_change(pool: StandInPool) -> None:
 
 
 @pytest.mark.full
-def test_the_member_goes_away(pool: StandInPool) -> None:
-    """When the local member dies, the others are asked; when none is left, this is shown."""
+def test_the_others_are_asked_when_the_local_member_dies(pool: StandInPool) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     other = pool.start_remote(1, healthy(pool.names, pool.names[1], leader=2))
     watching = WatchProcess(pool)
@@ -86,8 +84,7 @@ def test_the_member_goes_away(pool: StandInPool) -> None:
 
 
 @pytest.mark.full
-def test_a_member_without_room_for_watchers(pool: StandInPool) -> None:
-    """A member that accepts no more watchers is polled."""
+def test_a_member_without_room_for_watchers_is_polled(pool: StandInPool) -> None:
     member = pool.start_local(healthy(pool.names, pool.names[0]))
     member.watchable = False
     watching = WatchProcess(pool)
@@ -109,23 +106,20 @@ def here(pool: StandInPool) -> PoolView:
     return load_pool(pool.config)
 
 
-def test_the_picture_says_its_age(pool: StandInPool, here: PoolView) -> None:
-    """The picture has its source and its age."""
+def test_the_screen_shows_its_age_and_its_source(pool: StandInPool, here: PoolView) -> None:
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
     assert f"1.2 s old, reported by {pool.names[1]}; Ctrl-C quits" in drawn(answers, None, 101.2)
     assert "STALE" not in drawn(answers, None, 101.2)
 
 
 @pytest.mark.parametrize("silent_since, now", [(None, 103.5), (100.5, 101.0)])
-def test_the_picture_never_shows_old_as_fresh(
+def test_the_screen_is_marked_stale_if_it_is_old_or_nobody_answers(
     pool: StandInPool, here: PoolView, silent_since: float | None, now: float
 ) -> None:
-    """Older than three seconds, or without an answer since: the picture begins with STALE."""
     answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
     assert drawn(answers, silent_since, now).startswith("STALE: no member answers; this")
 
 
-def test_the_picture_before_anybody_spoke() -> None:
-    """Before the first answer, there is no table."""
+def test_before_the_first_answer_the_screen_has_no_table() -> None:
     assert drawn(None, None, 1.0).strip() == "asking …"
     assert drawn(None, 0.5, 1.0).strip() == "nobody has answered yet"

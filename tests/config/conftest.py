@@ -1,4 +1,4 @@
-"""A configuration of three members on loopback that is in order, and ways to change one thing."""
+"""A valid configuration of three members on loopback, which each test may change."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -26,7 +26,7 @@ def valid_conf(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def loaded(valid_conf: Path) -> Load:
-    """Loads the good configuration with NAME=VALUE texts on top."""
+    """Return a function that loads `valid_conf` with further NAME=VALUE settings."""
 
     def load_with(*sets: str) -> Config:
         return load(valid_conf, sets, {})

@@ -1,7 +1,7 @@
 """Settings for a scheduler that another manager runs."""
 
 COMMANDS = [
-    "NEGOTIATOR=",  # The fixture's path, taken back.
+    "NEGOTIATOR=",  # Removes the program that `valid_conf` names.
     "NEGOTIATOR_START=/bin/true a b",
     "NEGOTIATOR_STOP=/bin/true",
     "NEGOTIATOR_STATUS=/bin/false",

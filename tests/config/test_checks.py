@@ -1,4 +1,4 @@
-"""Each relation that cannot hold is an error with the remedy, each doubtful one a warning."""
+"""Settings that cannot work are errors with a remedy. Doubtful settings are warnings."""
 
 import os
 from pathlib import Path
@@ -114,8 +114,9 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         (["a b=c"], "a name may have only letters, digits"),
     ],
 )
-def test_errors(loaded: Load, sets: list[str], said: str) -> None:
-    """What cannot work is refused with what is allowed and the remedy."""
+def test_an_invalid_setting_is_refused_in_one_line_with_a_remedy(
+    loaded: Load, sets: list[str], said: str
+) -> None:
     with pytest.raises(ConfigError) as error:
         loaded(*sets)
     assert said in "\n".join(error.value.problems)
@@ -169,8 +170,7 @@ def test_errors(loaded: Load, sets: list[str], said: str) -> None:
         ([*SLURM, "SLURMCTLD_STOP_TIMOUT=60"], "did you mean SLURMCTLD_STOP_TIMEOUT?"),
     ],
 )
-def test_warnings(loaded: Load, sets: list[str], said: str) -> None:
-    """What works but is doubtful is said once."""
+def test_a_doubtful_setting_gets_one_warning(loaded: Load, sets: list[str], said: str) -> None:
     assert "\n".join(loaded(*sets).warnings).count(said) == 1
 
 
@@ -193,15 +193,16 @@ def test_warnings(loaded: Load, sets: list[str], said: str) -> None:
         ["HAD_LIST=127.0.0.1:5001 localhost:5002 [::1]:5003"],
     ],
 )
-def test_silence(loaded: Load, sets: list[str]) -> None:
-    """What is in order, or none of our business, is not talked about."""
+def test_valid_settings_and_those_of_other_programs_get_no_warning(
+    loaded: Load, sets: list[str]
+) -> None:
     assert loaded(*sets).warnings == ()
 
 
 def test_a_member_that_has_run_on_the_shared_port_starts_again(
     loaded: Load, tmp_path: Path
 ) -> None:
-    """0.1.0 allowed it."""
+    """Release 0.1.0 allowed this port."""
     sets = (f"HAD_STATE_DIR={tmp_path}", "HAD_LIST=127.0.0.1:9618", "HAD_ARGS=-p 9618")
     with pytest.raises(ConfigError):
         loaded(*sets)
@@ -214,8 +215,10 @@ def test_a_member_that_has_run_on_the_shared_port_starts_again(
 @pytest.mark.parametrize(
     "name", ["NEGOTIATOR", "NEGOTIATOR_CHECK", "HAD_POST_STOP", "NEGOTIATOR_USER"]
 )
-def test_a_member_that_has_run_waits_for_a_mount(loaded: Load, tmp_path: Path, name: str) -> None:
-    """And for its directory service."""
+def test_a_missing_program_or_user_is_a_temporary_error_once_the_member_has_run(
+    loaded: Load, tmp_path: Path, name: str
+) -> None:
+    """After a boot, a mount or the directory service may come late."""
 
     def is_passing(*more: str) -> bool:
         with pytest.raises(ConfigError) as error:
@@ -228,8 +231,7 @@ def test_a_member_that_has_run_waits_for_a_mount(loaded: Load, tmp_path: Path, n
     assert not is_passing("HAD_RESTART_LIMIT=x")
 
 
-def test_the_shared_port_is_one_error(loaded: Load) -> None:
-    """Not one for each entry, and no warning besides."""
+def test_the_shared_port_is_one_error_for_all_entries_and_no_warning(loaded: Load) -> None:
     with pytest.raises(ConfigError) as error:
         loaded("HAD_LIST=a:9618 b:9618 c:9618", "HAD_USE_SHARED_PORT=TRUE", "HAD_ARGS=-sock had")
     assert len(error.value.problems) == 1
@@ -245,7 +247,9 @@ def test_the_shared_port_is_one_error(loaded: Load) -> None:
         ("MASTER_HA_LIST = NEGOTIATOR", "NEGOTIATOR"),
     ],
 )
-def test_two_starters_of_one_scheduler(valid_conf: Path, text: str, named: str) -> None:
+def test_a_scheduler_that_condor_master_also_starts_gets_a_warning(
+    valid_conf: Path, text: str, named: str
+) -> None:
     """condor_master reads the included file, too, and starts what its DAEMON_LIST names."""
     (valid_conf.parent / "ha").write_text(text)
     valid_conf.write_text(f"{valid_conf.read_text()}include : ha\n")
@@ -257,8 +261,8 @@ def test_two_starters_of_one_scheduler(valid_conf: Path, text: str, named: str) 
     assert [warning.partition(";")[0] for warning in warnings] == (expected if named else [])
 
 
-def test_condor_master_may_be_the_one_that_starts_it(valid_conf: Path) -> None:
-    """By NEGOTIATOR_START and its companions; then DAEMON_LIST has to name the scheduler."""
+def test_daemon_list_may_name_a_scheduler_that_is_started_by_commands(valid_conf: Path) -> None:
+    """NEGOTIATOR_START may ask condor_master to start it."""
     (valid_conf.parent / "ha").write_text("DAEMON_LIST = MASTER, NEGOTIATOR")
     valid_conf.write_text(f"{valid_conf.read_text()}include : ha\nNEGOTIATOR =\n")
     sets = [f"NEGOTIATOR_{name}=/bin/true" for name in ("START", "STOP", "STATUS", "KILL")]
@@ -266,10 +270,9 @@ def test_condor_master_may_be_the_one_that_starts_it(valid_conf: Path) -> None:
 
 
 @pytest.mark.parametrize("program", ["condor_negotiator", "slurmdbd", "pbs_server"])
-def test_daemonising_programs(
+def test_a_program_that_daemonises_gets_advice_to_stay_in_the_foreground(
     loaded: Load, tmp_path_factory: pytest.TempPathFactory, program: str
 ) -> None:
-    """Programs that go to the background by themselves are advised not to."""
     path = tmp_path_factory.mktemp("bin") / program
     path.write_text("#!/bin/sh\n")
     path.chmod(0o755)
@@ -291,8 +294,9 @@ VALUES = st.text(max_size=20) | st.sampled_from(
 @pytest.mark.full
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=200)
 @given(st.lists(st.tuples(st.sampled_from(NAMES), VALUES), max_size=5))
-def test_no_value_crashes(loaded: Load, pairs: list[tuple[str, str]]) -> None:
-    """Whatever stands in the file: a configuration or a ConfigError, never another exception."""
+def test_any_value_gives_a_valid_configuration_or_a_config_error(
+    loaded: Load, pairs: list[tuple[str, str]]
+) -> None:
     resolvable = [pair for pair in pairs if pair[0] not in {"HAD_LIST", "HAD_WITNESS_LIST"}]
     try:
         config = loaded(*(f"{name}={value}" for name, value in resolvable))
@@ -306,7 +310,9 @@ def test_no_value_crashes(loaded: Load, pairs: list[tuple[str, str]]) -> None:
     ("lease", "heartbeat", "margin"),
     [(3, 0.5, 0.5), (1.2, 0.2, 0.25), (0.6, 0.1, 0.25), (0.48, 0.08, 0.08), (0.12, 0.02, 0.02)],
 )
-def test_a_short_lease_needs_nothing_else(loaded: Load, lease, heartbeat, margin) -> None:
+def test_a_short_lease_shortens_the_default_heartbeat_and_margin(
+    loaded: Load, lease, heartbeat, margin
+) -> None:
     config = loaded(f"HAD_LEASE_DURATION={lease}")
     assert (config.heartbeat, config.margin) == pytest.approx((heartbeat, margin))
 

@@ -1,4 +1,4 @@
-"""The configuration in deploy/ is in order: nothing in them that hadelect would warn of."""
+"""The examples in deploy/ load without warnings, and their scripts work."""
 
 import os
 import shutil
@@ -18,8 +18,9 @@ ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 
 
-def test_slurm(tmp_path: Path) -> None:
-    """The example with scripts, on a head node where everything is installed."""
+def test_the_slurm_example_with_scripts_loads_and_its_probe_outlasts_message_timeout(
+    tmp_path: Path,
+) -> None:
     installed = [
         "HAD_MEMBER=cm1:51450",
         f"HAD_STATE_DIR={tmp_path}/had",
@@ -37,8 +38,7 @@ def test_slurm(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("file", ["hadelect.conf", "hadelect-replicated.conf"])
-def test_pbs(tmp_path: Path, file: str) -> None:
-    """Both examples for pbs_server, on a head node where everything is installed."""
+def test_the_torque_examples_load_and_match_their_server_name(tmp_path: Path, file: str) -> None:
     (tmp_path / "server_priv").mkdir()
     (tmp_path / "pbs_server").touch(0o755)
     installed = [
@@ -49,14 +49,14 @@ def test_pbs(tmp_path: Path, file: str) -> None:
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
     config = load(DEPLOY / "pbs" / file, installed, {})
-    not_shared = [said for said in config.warnings if "HAD_LOCK_FILE" not in said]  # As it is here.
+    not_shared = [said for said in config.warnings if "HAD_LOCK_FILE" not in said]  # It is local.
     assert not not_shared
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
     assert (config.scheduler, config.actions) == ("torque", ())
 
 
-def test_sigterm_becomes_qterm(tmp_path: Path) -> None:
+def test_the_wrapper_of_pbs_server_turns_sigterm_into_qterm(tmp_path: Path) -> None:
     """Configurations of earlier releases name this wrapper. Only qterm ends the stand-in."""
     os.mkfifo(tmp_path / "orders")
     (tmp_path / "qterm").write_text(f'#!/bin/sh\necho "$*" > {tmp_path}/orders\n')
@@ -80,7 +80,9 @@ def test_sigterm_becomes_qterm(tmp_path: Path) -> None:
         (["job_state.new"], None),  # The very first save: it may be half written.
     ],
 )
-def test_an_interrupted_save_of_slurmctld(tmp_path: Path, before: list[str], after: str) -> None:
+def test_finish_save_completes_an_interrupted_save_of_slurmctld(
+    tmp_path: Path, before: list[str], after: str
+) -> None:
     for name in before:
         (tmp_path / name).write_text(name)
     hook = [DEPLOY / "slurm/finish-save", tmp_path, "sh", "-c", "exit 5"]
@@ -97,8 +99,10 @@ def test_an_interrupted_save_of_slurmctld(tmp_path: Path, before: list[str], aft
         ("a_wrapper", "kill -STOP $$", 0),
     ],
 )
-def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, code: int) -> None:
-    """Here `sleep` waits for a line, and ends the probe with SIGKILL after the last."""
+def test_the_negotiators_probe_fails_only_for_a_frozen_negotiator(
+    tmp_path: Path, name: str, script: str, code: int
+) -> None:
+    """A stand-in for `sleep` reads one line of input, and kills the probe after the last line."""
     (tmp_path / "sleep").write_text("#!/bin/sh\nread line || kill -9 $PPID\n")
     (tmp_path / "sleep").chmod(0o755)
     with subprocess.Popen([name, "-c", script], executable="/bin/sh") as negotiator:
@@ -111,8 +115,7 @@ def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, code: int
     assert probe.returncode == code
 
 
-def test_htcondor(tmp_path: Path) -> None:
-    """deploy/htcondor/hadelect.conf, on a central manager where everything is installed."""
+def test_the_htcondor_example_loads_and_matches_the_files_for_htcondor(tmp_path: Path) -> None:
     (tmp_path / "condor_negotiator").symlink_to("/bin/sleep")
     installed = [
         "HAD_MEMBER=cm1.example.org:51450",

@@ -1,4 +1,4 @@
-"""A scheduler that another manager runs: what its variables must be together."""
+"""The variables for a scheduler that another manager runs."""
 
 from pathlib import Path
 
@@ -35,23 +35,22 @@ def cgroup_v2_is_mounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
         ([*COMMANDS, "NEGOTIATOR_STATUS_INTERVAL=0"], "must be seconds from 0.1"),
     ],
 )
-def test_errors(loaded: Load, sets: list[str], said: str) -> None:
-    """What cannot be safe, or cannot work, is refused with the remedy."""
+def test_incomplete_or_unsafe_commands_are_refused(
+    loaded: Load, sets: list[str], said: str
+) -> None:
     with pytest.raises(ConfigError) as error:
         loaded(*sets)
     assert said in "\n".join(error.value.problems)
 
 
-def test_mode_none_warns(loaded: Load) -> None:
-    """Without a sure way to kill, mode none says what it cannot be sure of, and starts."""
+def test_mode_none_warns_if_the_scheduler_cannot_be_killed_reliably(loaded: Load) -> None:
     (warning,) = loaded(*COMMANDS).warnings
     assert (
         "cannot reliably kill the scheduler without NEGOTIATOR_UNIT or NEGOTIATOR_KILL" in warning
     )
 
 
-def test_a_sure_way(loaded: Load) -> None:
-    """With KILL there is nothing to say; its time limit is three quarters of the margin."""
+def test_a_kill_command_is_enough_and_gets_three_quarters_of_the_margin(loaded: Load) -> None:
     config = loaded(*COMMANDS, KILL, MAJORITY)
     assert config.warnings == ()
     assert config.controllee.argv == ()
@@ -61,13 +60,11 @@ def test_a_sure_way(loaded: Load) -> None:
     assert (spec.kill, spec.cgroup, spec.kill_timeout) == (("/bin/true",), "", 0.375)
 
 
-def test_a_program_of_ours_has_none(loaded: Load) -> None:
-    """A path alone: hadelect runs it."""
+def test_a_scheduler_with_only_a_path_has_no_external_manager(loaded: Load) -> None:
     assert loaded().controllee.external is None
 
 
-def test_a_witness_needs_nothing(loaded: Load) -> None:
-    """A witness runs nothing, whoever runs it elsewhere."""
+def test_a_witness_does_not_need_all_commands(loaded: Load) -> None:
     config = loaded(
         *COMMANDS[:2],
         "HAD_LIST=127.0.0.1:5002",
@@ -86,15 +83,15 @@ def test_a_witness_needs_nothing(loaded: Load) -> None:
         ("x.service", {"Slice": "-.slice"}, "/x.service"),
     ],
 )
-def test_the_cgroup_of_a_unit(unit: str, told: dict[str, str], path: str) -> None:
-    """It lies where systemd says, else in the slice that systemd names, else in system.slice."""
+def test_the_cgroup_of_a_unit_comes_from_systemd_and_defaults_to_system_slice(
+    unit: str, told: dict[str, str], path: str
+) -> None:
     assert commands.path_below(unit, told).startswith(path)
 
 
-def test_a_unit_that_restarts(
+def test_a_unit_that_restarts_is_an_error_in_mode_majority_and_a_warning_in_mode_none(
     loaded: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A unit that systemd would start again by itself is refused in majority, warned of in none."""
     systemctl = tmp_path / "systemctl"
     systemctl.write_text("#!/bin/sh\necho Restart=always\necho Slice=system.slice\n")
     systemctl.chmod(0o755)
@@ -108,8 +105,9 @@ def test_a_unit_that_restarts(
         loaded(*sets, MAJORITY)
 
 
-def test_a_unit_is_enough(loaded: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A systemd unit is told by systemctl; a command that is set counts."""
+def test_a_unit_gets_systemctl_for_each_command_that_is_not_set(
+    loaded: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "systemctl").symlink_to("/bin/true")
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     sets = ["NEGOTIATOR=", "NEGOTIATOR_UNIT=x.service", "NEGOTIATOR_STOP=/bin/true"]
@@ -120,10 +118,9 @@ def test_a_unit_is_enough(loaded: Load, tmp_path: Path, monkeypatch: pytest.Monk
     assert spec.status == ("systemctl", "is-active", "--quiet", "x.service")
 
 
-def test_systemd_that_does_not_answer(
+def test_the_default_cgroup_is_used_if_systemd_does_not_answer(
     loaded: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is not waited for, and nothing is refused for its silence."""
     systemctl = tmp_path / "systemctl"
     systemctl.write_text("#!/bin/sh\nexec sleep 60\n")
     systemctl.chmod(0o755)
@@ -143,8 +140,9 @@ def test_systemd_that_does_not_answer(
         ([], "by NEGOTIATOR_STOP, as far as NEGOTIATOR_STATUS is right"),
     ],
 )
-def test_the_sure_way_in_words(loaded: Load, sets: list[str], said: str) -> None:
-    """`check config` explains what makes sure that it is dead."""
+def test_the_description_says_how_the_scheduler_is_killed(
+    loaded: Load, sets: list[str], said: str
+) -> None:
     spec = loaded(*COMMANDS, *sets).controllee.external
     assert spec is not None
     assert said in commands.sure_way("NEGOTIATOR", spec)

@@ -1,4 +1,4 @@
-"""HTCondor's own parser reads the same files: what it finds is what hadelect finds.
+"""hadelect and HTCondor's own parser find the same values in the same files.
 
 The package `htcondor` has that parser. It exits at the first file that it refuses, so files with
 mistakes are in test_parser.py.
@@ -216,8 +216,7 @@ def read(path: Path) -> parser.Language:
     return parser.read(path, (), {}, builtins(host.name, host.addresses))
 
 
-def test_texts(theirs: dict[Path, list[str]]) -> None:
-    """Each construct means what it means to HTCondor."""
+def test_each_construct_means_what_it_means_to_htcondor(theirs: dict[Path, list[str]]) -> None:
     for path, expected in list(theirs.items())[: len(TEXTS)]:
         language = read(path)
         assert [str(finding) for finding in language.errors] == []
@@ -225,8 +224,9 @@ def test_texts(theirs: dict[Path, list[str]]) -> None:
 
 
 @pytest.mark.parametrize("package", SPOOLS)
-def test_packages(theirs: dict[Path, list[str]], package: str) -> None:
-    """`--config /etc/condor/condor_config` finds the pool's own files, and the right SPOOL."""
+def test_the_files_of_htcondors_packages_are_read_as_htcondor_reads_them(
+    theirs: dict[Path, list[str]], package: str
+) -> None:
     (main,) = (path for path in theirs if package in path.parts)
     language = read(main)
     assert language.errors == language.warnings == []

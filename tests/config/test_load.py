@@ -19,8 +19,7 @@ def written_to(directory: Path) -> list[str]:
     return [f"HAD_STATE_DIR={directory}", f"LOG={directory}"]
 
 
-def test_sample_of_htcondors_manual(tmp_path: Path) -> None:
-    """The HA section of HTCondor's documentation loads unchanged but for the negotiator's path."""
+def test_the_sample_of_htcondors_manual_loads(tmp_path: Path) -> None:
     path = tmp_path / "hadelect.conf"
     path.write_text(SAMPLE.read_text() + "NEGOTIATOR = /bin/sleep\n")
     config = load(path, written_to(tmp_path), {}, member="cm1.wisc.edu:51450")
@@ -41,8 +40,7 @@ def test_sample_of_htcondors_manual(tmp_path: Path) -> None:
     ]
 
 
-def test_sample_names_the_negotiator(tmp_path: Path) -> None:
-    """Without HTCondor on this host the sample has one error: where the negotiator is."""
+def test_without_htcondor_the_samples_only_error_is_the_missing_negotiator(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as error:
         load(SAMPLE, [*written_to(tmp_path), "SBIN=/none"], {}, member=CM1.name)
     (problem,) = error.value.problems
@@ -63,10 +61,10 @@ def test_lines_behind_an_include_win_against_htcondors_files(valid_conf: Path) -
     assert (config.restart_limit, config.pool) == (7, "px")
 
 
-def test_an_existing_pool(tmp_path: Path) -> None:
-    """Three lines beside HTCondor's own files, as 0.2.0 advised. The sample of HTCondor's manual
-    says nothing of trust between hosts.
-    """
+def test_a_file_that_includes_htcondors_files_loads_but_needs_tls_or_consent(
+    tmp_path: Path,
+) -> None:
+    """Release 0.2.0 advised such a file of three lines."""
     (tmp_path / "config.d").mkdir()
     (tmp_path / "condor_config").write_text(
         f"LOCAL_DIR = /var\nSPOOL = /var/spool/condor\nLOCAL_CONFIG_DIR = {tmp_path}/config.d\n"
@@ -87,8 +85,10 @@ def test_an_existing_pool(tmp_path: Path) -> None:
         load(path, ["NEGOTIATOR=/bin/sleep", "HAD_ALLOW_INSECURE="], {}, member=CM1.name)
 
 
-def test_spool_of_the_installed_package(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Debian's and the RPM package have other directories: a wrong one replicates nothing."""
+def test_the_default_spool_is_that_of_the_installed_package(
+    valid_conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Debian and the RPM use different directories. With the wrong one, nothing is replicated."""
     spool = valid_conf.parent / "spool"
     monkeypatch.setattr(schema, "SPOOLS", (str(spool), "/rpm"))
     assert dict(load(valid_conf, [], {}).values)["STATE_FILE"] == "/rpm/Accountantnew.log"
@@ -96,8 +96,7 @@ def test_spool_of_the_installed_package(valid_conf: Path, monkeypatch: pytest.Mo
     assert dict(load(valid_conf, [], {}).values)["STATE_FILE"] == f"{spool}/Accountantnew.log"
 
 
-def test_defaults(valid_conf: Path) -> None:
-    """What nobody writes has the documented default."""
+def test_unset_variables_have_their_documented_defaults(valid_conf: Path) -> None:
     config = load(valid_conf, [], {})
     assert (config.heartbeat, config.lease, config.margin) == (0.5, 3.0, 0.5)
     assert (config.arbitration, config.use_primary, config.pool) == ("none", False, "hadelect")
@@ -117,8 +116,7 @@ def test_defaults(valid_conf: Path) -> None:
     assert config.warnings == ()
 
 
-def test_order_of_reading(tmp_path: Path) -> None:
-    """File, config.d beside it by name, environment, --set: the last word counts."""
+def test_set_wins_over_the_environment_over_config_d_over_the_file(tmp_path: Path) -> None:
     (tmp_path / "config.d").mkdir()
     base = f"HAD_STATE_DIR = {tmp_path}\nHAD_LIST = 127.0.0.1:1\nNEGOTIATOR = /bin/sleep\n"
     (tmp_path / "a.conf").write_text(base + "HAD_POOL = file\n")
@@ -134,19 +132,16 @@ def test_order_of_reading(tmp_path: Path) -> None:
     assert load(names["path"], ["HAD_POOL=set", "had_pool = again"], environ).pool == "again"
 
 
-def test_environment_names_the_file(valid_conf: Path) -> None:
-    """$HADELECT_CONFIG is read when there is no --config."""
+def test_hadelect_config_in_the_environment_names_the_file(valid_conf: Path) -> None:
     assert load(None, [], {"HADELECT_CONFIG": str(valid_conf)}).pool == "hadelect"
 
 
-def test_everything_may_come_without_a_file(tmp_path: Path) -> None:
-    """--set alone is a configuration."""
+def test_set_options_alone_are_a_configuration(tmp_path: Path) -> None:
     sets = ["HAD_LIST=127.0.0.1:1", "NEGOTIATOR=/bin/sleep", f"HAD_STATE_DIR={tmp_path}"]
     assert load(None, sets, {}).me.name == "127.0.0.1:1"
 
 
-def test_unreadable_file(tmp_path: Path) -> None:
-    """A file that cannot be read is one error, told apart from a bad one."""
+def test_an_unreadable_file_is_one_error_that_is_marked_as_unreadable(tmp_path: Path) -> None:
     for path in (tmp_path / "none.conf", tmp_path):
         with pytest.raises(ConfigError) as error:
             load(path, [], {})
@@ -155,8 +150,7 @@ def test_unreadable_file(tmp_path: Path) -> None:
         assert str(path) in error.value.problems[0]
 
 
-def test_unreadable_directory(valid_conf: Path) -> None:
-    """What stands in config.d is never passed over in silence."""
+def test_an_unreadable_config_d_is_an_error(valid_conf: Path) -> None:
     beside = valid_conf.parent / "config.d"
     beside.symlink_to(beside)
     with pytest.raises(ConfigError, match="config.d: cannot be read"):
@@ -164,7 +158,7 @@ def test_unreadable_directory(valid_conf: Path) -> None:
 
 
 def test_names_that_do_not_resolve_hide_no_mistake(valid_conf: Path) -> None:
-    """A name server may come back; a program that is not there does not."""
+    """A name that does not resolve is a temporary error, but the missing program is not."""
     valid_conf.write_text(valid_conf.read_text().replace("127.0.0.1", "cm.invalid"))
     with pytest.raises(ConfigError) as passing:
         load(valid_conf, ["HAD_ALLOW_INSECURE=true"], {})
@@ -176,7 +170,7 @@ def test_names_that_do_not_resolve_hide_no_mistake(valid_conf: Path) -> None:
 
 
 def test_one_mistake_is_one_error(loaded: Load) -> None:
-    """Nothing is said of a default that stands in for it."""
+    """The default that replaces an invalid value must not cause a second error."""
     with pytest.raises(ConfigError) as error:
         loaded("HAD_LEASE_DURATION=abc", "HAD_HEARTBEAT_INTERVAL=2")
     assert len(error.value.problems) == 1
@@ -188,14 +182,12 @@ def test_one_mistake_is_one_error(loaded: Load) -> None:
     assert len(error.value.problems) == 1
 
 
-def test_bytes_that_are_no_utf8(valid_conf: Path) -> None:
-    """A Latin-1 comment harms nothing; a Latin-1 value is shown, not thrown."""
+def test_bytes_that_are_not_utf8_are_escaped(valid_conf: Path) -> None:
     valid_conf.write_bytes(valid_conf.read_bytes() + b"# caf\xe9\nHAD_POOL = caf\xe9\n")
     assert load(valid_conf, [], {}).pool == "caf\\xe9"
 
 
-def test_a_value_that_is_no_utf8_is_doubted(valid_conf: Path) -> None:
-    """Only where hadelect reads it."""
+def test_a_value_that_is_not_utf8_gets_a_warning_only_if_hadelect_uses_it(valid_conf: Path) -> None:
     valid_conf.write_bytes(
         valid_conf.read_bytes() + b"CONDOR_ADMIN = caf\xe9\nHAD_POOL = caf\xe9\n"
     )
@@ -204,15 +196,13 @@ def test_a_value_that_is_no_utf8_is_doubted(valid_conf: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_files_as_windows_saves_them(valid_conf: Path, encoding: str) -> None:
-    """A mark at the beginning says how to read it; lines may end in CR LF."""
+def test_files_that_windows_has_saved_are_read(valid_conf: Path, encoding: str) -> None:
     text = valid_conf.read_text().replace("\n", "\r\n")
     valid_conf.write_bytes(f"{text}HAD_POOL = café\r\n".encode(encoding))
     assert load(valid_conf, [], {}).pool == "café"
 
 
-def test_what_is_no_configuration_is_refused_at_once(valid_conf: Path) -> None:
-    """A file without end, a log, or includes that grow for ever: one clear message."""
+def test_an_endless_file_a_log_and_endless_includes_are_refused(valid_conf: Path) -> None:
     with pytest.raises(
         ConfigError, match="longer than 16 MB, which is too long for a configuration file"
     ):
@@ -229,8 +219,8 @@ def test_what_is_no_configuration_is_refused_at_once(valid_conf: Path) -> None:
     assert len(circle.value.problems) == 1
 
 
-def test_htcondors_files_beside_it(valid_conf: Path) -> None:
-    """HTCondor reads every name; hadelect reads *.conf, and says which it leaves out."""
+def test_files_in_config_d_that_only_htcondor_would_read_get_a_warning(valid_conf: Path) -> None:
+    """Only the files whose names end in .conf are read."""
     (valid_conf.parent / "config.d").mkdir()
     for name in ("30_ha.config", "00-security", "A.CONF", "old.conf.bak", "x.rpmsave", ".y", "z~"):
         (valid_conf.parent / "config.d" / name).write_text("HAD_USE_PRIMARY = true\n")
@@ -242,8 +232,7 @@ def test_htcondors_files_beside_it(valid_conf: Path) -> None:
     ]
 
 
-def test_all_errors_at_once(valid_conf: Path) -> None:
-    """Every mistake of a file is said in one go, each with its line."""
+def test_all_errors_are_reported_at_once_with_their_lines(valid_conf: Path) -> None:
     valid_conf.write_text(
         valid_conf.read_text().replace("/bin/sleep", "/bin/none")
         + "HAD_LEASE_DURATION = soon\nHAD_USE_PRIMARY = perhaps\nuse ROLES : X\n"
@@ -257,8 +246,7 @@ def test_all_errors_at_once(valid_conf: Path) -> None:
     assert all("; " in problem for problem in error.value.problems)
 
 
-def test_member_is_named_outright(valid_conf: Path) -> None:
-    """--member decides before HAD_MEMBER, HAD_MEMBER before port and addresses."""
+def test_the_option_member_wins_over_had_member_which_wins_over_had_args(valid_conf: Path) -> None:
     assert load(valid_conf, [], {}, port=5002).me.port == 5002
     assert load(valid_conf, [], {}, member="127.0.0.1:5003").me.port == 5003
     sets = ["HAD_MEMBER=<127.0.0.1:5002>"]
@@ -268,8 +256,9 @@ def test_member_is_named_outright(valid_conf: Path) -> None:
         load(valid_conf, sets, {}, port=5001)
 
 
-def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Without any configuration the error names the file that is looked for."""
+def test_a_missing_default_file_is_named_unless_config_d_has_settings(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setattr(places, "DEFAULT_PATH", tmp_path / "hadelect.conf")
     with pytest.raises(ConfigError, match="hadelect.conf: does not exist; `hadelect init"):
         load(None, [], {})
@@ -278,8 +267,7 @@ def test_no_file_at_all(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None
     assert load(None, ["NEGOTIATOR=/bin/sleep", f"HAD_STATE_DIR={tmp_path}"], {}).me.port == 7
 
 
-def test_witness(valid_conf: Path) -> None:
-    """A witness needs no scheduler."""
+def test_a_witness_needs_no_scheduler(valid_conf: Path) -> None:
     sets = ["HAD_WITNESS_LIST=127.0.0.1:5004", "HAD_ARBITRATION=majority", "NEGOTIATOR=/none"]
     config = load(valid_conf, sets, {}, port=5004)
     assert config.witness
@@ -287,8 +275,9 @@ def test_witness(valid_conf: Path) -> None:
     assert len(config.voters) == 4
 
 
-def test_tls(loaded: Load, tmp_path: Path) -> None:
-    """Three files are mutual TLS, and hosts may then be elsewhere."""
+def test_with_the_three_tls_files_members_may_be_on_other_hosts(
+    loaded: Load, tmp_path: Path
+) -> None:
     for name in ("cert", "key", "ca"):
         (tmp_path / name).touch()
     sets = [f"HAD_TLS_{name.upper()}={tmp_path / name}" for name in ("cert", "key", "ca")]
@@ -296,21 +285,21 @@ def test_tls(loaded: Load, tmp_path: Path) -> None:
     assert config.tls == TlsSpec(tmp_path / "cert", tmp_path / "key", tmp_path / "ca")
 
 
-def test_preset(loaded: Load) -> None:
-    """The preset gives defaults; a value that is written stays."""
+def test_a_preset_changes_only_the_defaults(loaded: Load) -> None:
     fast = loaded("HAD_PRESET=fast")
     assert (fast.heartbeat, fast.lease, fast.margin) == (0.2, 1.0, 0.25)
     assert loaded("HAD_PRESET=Fast", "HAD_LEASE_DURATION=2").lease == 2
 
 
-def test_pool_name(loaded: Load) -> None:
-    """COLLECTOR_NAME does not name it: in many pools it holds the name of the machine."""
+def test_collector_name_does_not_name_the_pool(loaded: Load) -> None:
+    """In many pools, COLLECTOR_NAME contains the name of the machine."""
     assert loaded("COLLECTOR_NAME=Condor at $(FULL_HOSTNAME)").pool == "hadelect"
     assert loaded("HAD_POOL=Physics").pool == "Physics"
 
 
-def test_another_controllee(loaded: Load, tmp_path: Path) -> None:
-    """Everything of the scheduler is looked up by its name."""
+def test_the_schedulers_variables_begin_with_the_name_in_had_controllee(
+    loaded: Load, tmp_path: Path
+) -> None:
     config = loaded(
         "HAD_CONTROLLEE=slurmctld",
         "SLURMCTLD=/bin/sleep",
@@ -326,8 +315,9 @@ def test_another_controllee(loaded: Load, tmp_path: Path) -> None:
     assert (spec.stop_timeout, spec.start_grace) == (60, 5)
 
 
-def test_digest(loaded: Load) -> None:
-    """The digest is of what should be equal on all members: meanings, not spellings, not paths."""
+def test_the_digest_covers_shared_settings_but_not_spellings_or_local_settings(
+    loaded: Load,
+) -> None:
     digest = loaded().digest
     assert loaded("HAD_ARGS=-p 5002", "NEGOTIATOR=/bin/true").digest == digest
     assert loaded("HAD_USE_PRIMARY=no", "HAD_LEASE_DURATION=3.0").digest == digest
@@ -336,8 +326,7 @@ def test_digest(loaded: Load) -> None:
         assert loaded(change).digest != digest
 
 
-def test_whoever_only_asks_needs_little(tmp_path: Path) -> None:
-    """`status` works where the host is no member and the scheduler is not installed."""
+def test_a_client_needs_neither_to_be_a_member_nor_to_have_the_scheduler(tmp_path: Path) -> None:
     path = tmp_path / "hadelect.conf"
     path.write_text("HAD_LIST = 192.0.2.1:1, [2001:db8::1]:2\nHAD_WITNESS_LIST = w:3\n")
     view = load_pool(path, [], {})
@@ -347,8 +336,7 @@ def test_whoever_only_asks_needs_little(tmp_path: Path) -> None:
         load_pool(path, ["HAD_LIST="], {})
 
 
-def test_values_hold_every_name(loaded: Load) -> None:
-    """Whatever has a row in the schema can be asked for."""
+def test_values_has_both_set_and_default_variables(loaded: Load) -> None:
     values = dict(loaded("HAD_HOOK_TIMEOUT=7", "NEGOTIATOR_CHECK_INTERVAL=3").values)
     assert values["HAD_HOOK_TIMEOUT"] == "7"
     assert values["NEGOTIATOR_CHECK_INTERVAL"] == "3"
@@ -356,7 +344,6 @@ def test_values_hold_every_name(loaded: Load) -> None:
 
 
 def test_state_directory_must_be_writable(loaded: Load, tmp_path: Path) -> None:
-    """A state directory that is a file, or below one, is said before the start."""
     (tmp_path / "file").touch()
     for path in (tmp_path / "file", tmp_path / "file" / "state"):
         with pytest.raises(ConfigError, match="is not a directory"):
@@ -365,8 +352,7 @@ def test_state_directory_must_be_writable(loaded: Load, tmp_path: Path) -> None:
         loaded("HAD_STATE_DIR=/proc/hadelect")
 
 
-def test_the_monitor_knows_what_a_failover_may_take() -> None:
-    """The lease and a round, and what the administrator's own commands may take."""
+def test_the_monitors_bound_includes_the_time_limits_of_hooks_and_units() -> None:
     sets = ["HAD_LIST=127.0.0.1:1", "HAD_PRESET=fast"]
     assert load_monitor(None, sets).bound == 1.52
     assert load_monitor(None, [*sets, "HAD_PRE_START=/bin/true"]).bound == 11.52

@@ -18,19 +18,19 @@ def read(tmp_path: Path, *sets: str, mode: str = "lock") -> Config:
     return load(Path("/dev/null"), [*PAIR, *own, *sets], {})
 
 
-def test_what_it_promises(tmp_path: Path) -> None:
+def test_two_members_with_a_lock_survive_one_failure_within_the_bound(tmp_path: Path) -> None:
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x")
     assert (config.lock_file, config.warnings) == (tmp_path / "x", ())
     assert survives(config) == 1
     assert failover_bound(config) == pytest.approx(4.53)
 
 
-def test_the_lock_needs_a_place(tmp_path: Path) -> None:
+def test_mode_lock_requires_had_lock_file(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="required in mode lock"):
         read(tmp_path)
 
 
-def test_htcondors_variables(tmp_path: Path) -> None:
+def test_htcondors_lock_variables_give_the_defaults_in_mode_lock(tmp_path: Path) -> None:
     theirs = (f"HA_LOCK_URL=file:{tmp_path}/", "HA_LOCK_HOLD_TIME=300", "HA_POLL_PERIOD=60")
     config = read(tmp_path, *theirs)
     assert config.lock_file == tmp_path / "NEGOTIATOR.lock"
@@ -53,15 +53,17 @@ def test_htcondors_variables(tmp_path: Path) -> None:
         (("HAD_LEASE_MARGIN=0.1",), "a sixth of the lease"),
     ],
 )
-def test_warnings(tmp_path: Path, sets: tuple[str, ...], said: str) -> None:
+def test_a_witness_or_a_small_margin_gets_a_warning(
+    tmp_path: Path, sets: tuple[str, ...], said: str
+) -> None:
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", *sets)
     assert said in "\n".join(config.warnings)
 
 
-def test_the_place_of_the_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only `check config` looks there: a file server that hangs must not keep a member from its
-    start.
-    """
+def test_a_missing_directory_or_mount_of_the_lock_is_found_but_not_while_loading(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only `check config` looks there, because a hanging file server must not block a start."""
     config = read(tmp_path, "HAD_LOCK_FILE=/no/such/place/x")
     assert (config.warnings, list(shared_place.place_warnings(config))) == (
         (),
@@ -75,12 +77,12 @@ def test_the_place_of_the_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     assert not list(shared_place.place_warnings(read(tmp_path, mode="none")))
 
 
-def test_another_mode_needs_no_lock(tmp_path: Path) -> None:
+def test_a_lock_file_in_another_mode_gets_a_warning(tmp_path: Path) -> None:
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", mode="none")
     assert "has no effect in mode none" in "\n".join(config.warnings)
 
 
-def test_a_file_system_of_this_machine_alone(
+def test_a_lock_on_a_local_file_system_gets_a_warning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mounts = tmp_path / "mountinfo"
@@ -106,7 +108,9 @@ def test_a_file_system_of_this_machine_alone(
         ("cifs", "", "make sure that a rename is atomic"),
     ],
 )
-def test_what_holds_on_a_file_system(tmp_path, monkeypatch, kind, warning, advice):
+def test_each_network_file_system_gets_its_warning_or_advice(
+    tmp_path, monkeypatch, kind, warning, advice
+):
     (tmp_path / "mountinfo").write_text(f"2 1 8:1 / {tmp_path} rw - {kind} server:/x rw\n")
     monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", tmp_path / "mountinfo")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x")

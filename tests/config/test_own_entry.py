@@ -45,8 +45,9 @@ HOST = Host("cm2", frozenset({"127.0.0.1", "10.0.0.2", "192.168.0.2", "fd00::2"}
         ("localhost:1 localhost:2", 2, "localhost:2"),
     ],
 )
-def test_found(entries: str, port: int | None, ours: str) -> None:
-    """The entry with one of our addresses, and our port, is ours."""
+def test_the_entry_with_our_address_and_port_is_ours(
+    entries: str, port: int | None, ours: str
+) -> None:
     assert find(tuple(map(address, entries.split())), port, HOST).name == ours
 
 
@@ -62,8 +63,9 @@ def test_found(entries: str, port: int | None, ours: str) -> None:
         ("cm2.wisc.edu:1 alias:1", 1, "could both be"),
     ],
 )
-def test_refused(entries: str, port: int | None, said: str) -> None:
-    """No entry of ours, or two that could be, is an error with the remedy."""
+def test_no_matching_entry_or_two_are_an_error_with_a_remedy(
+    entries: str, port: int | None, said: str
+) -> None:
     with pytest.raises(InvalidValue) as refusal:
         find(tuple(map(address, entries.split())), port, HOST)
     assert said in f"{refusal.value.allowed}; {refusal.value.remedy}"
@@ -80,10 +82,8 @@ def test_refused(entries: str, port: int | None, said: str) -> None:
         ("[fd00::2]:1 [fd00:0::2]:1", "[fd00::2]:1 [fd00:0::2]:1"),
     ],
 )
-def test_one_member_under_two_names(entries: str, double: str) -> None:
-    """Names that begin alike are compared by their addresses: otherwise a pool of two counts
-    three.
-    """
+def test_one_member_under_two_names_is_found(entries: str, double: str) -> None:
+    """Otherwise a pool of two members would count three votes."""
     known = DNS | {"cm2": frozenset({"10.0.0.2"})}
 
     def ask(names: Iterable[str]) -> dict[str, frozenset[str]]:
@@ -94,15 +94,13 @@ def test_one_member_under_two_names(entries: str, double: str) -> None:
     assert " ".join(entry.name for entry in pair or ()) == double
 
 
-def test_a_name_that_nobody_knows_now() -> None:
-    """The name server may boot later than we do: that is no mistake of the configuration's."""
+def test_a_name_that_does_not_resolve_is_a_temporary_error() -> None:
+    """The name server may boot later than this machine."""
     with pytest.raises(Unresolved, match="unknown cannot be resolved at the moment"):
         find((address("cm1.wisc.edu:1"), address("unknown:1")), 1, HOST)
 
 
-def test_no_name_is_resolved_without_need() -> None:
-    """When a literal address is ours, no resolver is asked."""
-
+def test_no_name_is_resolved_if_a_literal_address_is_ours() -> None:
     def refuse(names: Iterable[str]) -> dict[str, frozenset[str]]:
         raise AssertionError(f"asked for {names}")
 
@@ -111,7 +109,6 @@ def test_no_name_is_resolved_without_need() -> None:
 
 
 def test_a_hanging_resolver_delays_for_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A resolver that never answers costs RESOLVE_SECONDS, however many names are asked."""
     release = threading.Event()
     monkeypatch.setattr(own_entry, "RESOLVE_SECONDS", 0.2)
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: (release.wait(60), [])[1])
@@ -120,11 +117,10 @@ def test_a_hanging_resolver_delays_for_a_bounded_time(monkeypatch: pytest.Monkey
         assert own_entry.resolve_within_limit(["a", "b", "c"]) == {}
     finally:
         release.set()
-    assert time.monotonic() - begin < 50  # It waits for 60
+    assert time.monotonic() - begin < 50  # The resolver hangs for 60 s.
 
 
-def test_this_host() -> None:
-    """This host knows its own loopback address."""
+def test_our_addresses_include_loopback() -> None:
     assert "127.0.0.1" in own_addresses()
 
 
@@ -141,6 +137,5 @@ def test_this_host() -> None:
         ("fe80::1%eth0", False),
     ],
 )
-def test_loopback(host: str, expected: bool) -> None:
-    """Loopback is told by the text, never by a resolver."""
+def test_loopback_is_recognised_by_the_text_of_the_host(host: str, expected: bool) -> None:
     assert is_loopback(host) is expected

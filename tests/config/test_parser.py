@@ -14,7 +14,7 @@ FILE = Path("/etc/hadelect/hadelect.conf")
 
 
 def read(text: str, files: dict[str, str] | None = None, **environ: str) -> Language:
-    """The text as if it stood in FILE, with `files` beside it."""
+    """Parse `text` as the content of FILE, with `files` in the same directory."""
     beside = {FILE.parent / name: content for name, content in (files or {}).items()}
 
     def read_text(path: Path) -> str:
@@ -106,8 +106,7 @@ def errors(text: str, files: dict[str, str] | None = None) -> list[str]:
         ("if = 3\nX = $(if)", "3"),
     ],
 )
-def test_values(text: str, expected: str) -> None:
-    """Each construct means what HTCondor's manual says."""
+def test_each_construct_means_what_htcondors_manual_says(text: str, expected: str) -> None:
     assert value(text, HOME="/root") == expected
 
 
@@ -146,8 +145,7 @@ def test_values(text: str, expected: str) -> None:
         ("if defined $RANDOM(1)\nendif", 1, "$RANDOM() is not understood"),
     ],
 )
-def test_errors(text: str, line: int, said: str) -> None:
-    """What is not understood is one line that names file, line and remedy."""
+def test_a_mistake_is_one_error_with_its_file_and_line(text: str, line: int, said: str) -> None:
     found = errors(text, {"loop.conf": "include : loop.conf"})
     assert len(found) == 1
     assert said in found[0]
@@ -156,12 +154,10 @@ def test_errors(text: str, line: int, said: str) -> None:
 
 
 def test_all_errors_come_at_once() -> None:
-    """Reading goes on after an error: the administrator mends all of them in one go."""
     assert [line.split(":")[1] for line in errors("a\nX = 1\nuse A : B\nb")] == ["1", "3", "4"]
 
 
-def test_include() -> None:
-    """An included file stands where it is included, relative to the file that says so."""
+def test_an_included_file_is_read_in_place_and_relative_to_the_including_file() -> None:
     language = read(
         "X = 1\ninclude : sub/a.conf\ninclude ifexist : none\nY = $(X)\n",
         {"sub/a.conf": "X = 2\ninclude : b.conf\n", "sub/b.conf": "Z = $(X)\n"},
@@ -170,8 +166,7 @@ def test_include() -> None:
     assert [language.macros.expand(f"$({name})") for name in "XYZ"] == ["2", "2", "2"]
 
 
-def test_include_of_what_cannot_be_read(tmp_path: Path) -> None:
-    """A directory, or bytes that are no text: an error of the line that includes it."""
+def test_an_unreadable_include_is_an_error_of_the_including_line(tmp_path: Path) -> None:
     main = tmp_path / "main.conf"
     main.write_text(f"X = 1\ninclude : {tmp_path}\ninclude : a\0b\n")
     language = Language(Macros({}))
@@ -183,8 +178,10 @@ def test_include_of_what_cannot_be_read(tmp_path: Path) -> None:
     assert "\0" not in second
 
 
-def test_files_that_htcondors_main_file_names(tmp_path: Path) -> None:
-    """A missing one is a warning, one that cannot be read is an error. Commands are not run."""
+def test_a_local_config_file_is_a_warning_if_missing_and_an_error_if_unreadable(
+    tmp_path: Path,
+) -> None:
+    """A command in place of a file is not run, and gets a warning."""
     (tmp_path / "commands").write_text("include command : /bin/x --password y\nX = 1\n")
     main = tmp_path / "condor_config"
     main.write_text("LOCAL_CONFIG_FILE = commands, none, .\n")
@@ -205,8 +202,7 @@ def test_files_that_htcondors_main_file_names(tmp_path: Path) -> None:
     assert "password" not in warning
 
 
-def test_include_of_a_computed_name() -> None:
-    """The name of an included file may be made of what was defined before."""
+def test_the_name_of_an_included_file_may_use_variables() -> None:
     language = read("D = sub\n@INCLUDE : $(D)/a.conf", {"sub/a.conf": "X = 2"})
     assert not language.errors
     assert language.macros.expand("$(X)") == "2"
@@ -215,13 +211,12 @@ def test_include_of_a_computed_name() -> None:
 @pytest.mark.parametrize(
     ("templates", "warnings"), [("host_based, strong", 0), ("strong, host_based", 0), ("strong", 1)]
 )
-def test_templates_that_allow_hosts_are_needed(templates: str, warnings: int) -> None:
-    """Nobody is told to remove them: without them, a pool that has no TLS would not start."""
+def test_templates_that_allow_hosts_get_no_warning(templates: str, warnings: int) -> None:
+    """Without them, a pool that has no TLS would not start."""
     assert len(read(f"use SECURITY : {templates}").warnings) == warnings
 
 
-def test_warning_statement() -> None:
-    """`warning :` is said and stops nothing."""
+def test_a_warning_statement_gives_a_warning_and_no_error() -> None:
     language = read("A = 5\nwarning : A is $(A)")
     assert [str(item) for item in language.warnings] == [f"{FILE}:2: warning: A is 5"]
     assert not language.errors
@@ -241,8 +236,7 @@ def test_warning_statement() -> None:
         ),
     ],
 )
-def test_expansion_ends(text: str, said: str) -> None:
-    """What cannot be expanded is refused with the reason; it neither hangs nor explodes."""
+def test_an_invalid_or_endless_expansion_is_refused_with_the_reason(text: str, said: str) -> None:
     language = read(text)
     assert not language.errors
     with pytest.raises(
@@ -252,7 +246,6 @@ def test_expansion_ends(text: str, said: str) -> None:
 
 
 def test_self_reference_cannot_grow_for_ever() -> None:
-    """A value that doubles itself on every line is refused at some line."""
     assert "longer than" in errors("X = aaaaaaaa\n" + "X = $(X)$(X)\n" * 40)[0]
 
 
@@ -268,8 +261,7 @@ WORDS = st.sampled_from(
 
 @pytest.mark.ci
 @given(st.lists(WORDS, max_size=60).map("".join) | st.text(max_size=200))
-def test_nothing_crashes_the_language(text: str) -> None:
-    """Any text becomes definitions and findings; expanding any of them ends or is refused."""
+def test_no_text_crashes_the_parser(text: str) -> None:
     language = read(text, {"a.conf": text}, HOME="/root")
     for finding in (*language.errors, *language.warnings):
         assert "\n" not in str(finding)
@@ -286,6 +278,5 @@ PLAIN = st.text(st.characters(codec="ascii", exclude_characters="$\\\r\n\0", min
 
 @pytest.mark.ci
 @given(NAMES, PLAIN)
-def test_plain_values_come_back(name: str, text: str) -> None:
-    r"""A value without `$` and `\` is what was written, less the blanks around it."""
+def test_a_value_without_dollar_and_backslash_is_only_stripped(name: str, text: str) -> None:
     assert value(f"{name} = {text}", name) == text.strip()

@@ -1,4 +1,4 @@
-"""What the configuration says of replication: parallel lists, paths that can be exchanged."""
+"""The variables of replication."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -27,15 +27,14 @@ def refused(loaded: Loaded, *sets: str) -> str:
     return "\n".join(error.value.problems)
 
 
-def test_a_pool_that_does_not_replicate(loaded: Loaded) -> None:
-    """Without HAD_USE_REPLICATION nothing of it is asked or checked."""
+def test_without_had_use_replication_its_variables_are_not_checked(loaded: Loaded) -> None:
     config = loaded("REPLICATION_LIST = elsewhere:1")
     assert config.replication is None
     assert not [line for line in config.warnings if "REPLICATION" in line]
 
 
-def test_everything_is_read(loaded: Loaded, tmp_path: Path) -> None:
-    """Each member knows its own daemon by the place of its entry."""
+def test_the_settings_of_replication_are_read(loaded: Loaded, tmp_path: Path) -> None:
+    """A member's entry has the same position in REPLICATION_LIST as in HAD_LIST."""
     config = loaded(*USE, "REPLICATION_LOG = /tmp/r.log", "REPLICATION_COMPRESSION = zstd")
     found = config.replication
     assert found is not None
@@ -60,7 +59,7 @@ def test_only_its_own_address_needs_a_restart(
 
 
 def test_the_daemon_finds_itself_by_its_own_port(valid_conf: Path) -> None:
-    """-p and REPLICATION_ARGS name a port of REPLICATION_LIST; its place names the member."""
+    """The position of that port in REPLICATION_LIST gives the member in HAD_LIST."""
     assert load_replication(valid_conf, USE, {}, port=6003).me.name == "127.0.0.1:5003"
     with_args = (*USE, "REPLICATION_ARGS = -p 6002")
     assert load_replication(valid_conf, with_args, {}).me.name == "127.0.0.1:5002"
@@ -78,10 +77,9 @@ def test_the_daemon_finds_itself_by_its_own_port(valid_conf: Path) -> None:
         (6001, (*USE, "REPLICATION_ARGS = -q"), "REPLICATION_ARGS"),
     ],
 )
-def test_a_daemon_that_cannot_tell_who_it_is(
+def test_a_daemon_that_cannot_find_its_entry_is_refused_with_the_reason(
     valid_conf: Path, port: int, sets: tuple[str, ...], words: str
 ) -> None:
-    """It does not start, and says which of the lists to correct."""
     if words == "REPLICATION_ARGS":
         with pytest.raises(ConfigError, match="-q"):
             load_replication(valid_conf, sets, {})
@@ -90,8 +88,9 @@ def test_a_daemon_that_cannot_tell_who_it_is(
         load_replication(valid_conf, sets, {}, port=port)
 
 
-def test_a_name_server_that_boots_later(valid_conf: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Worth another try: exit code 75. With a mistake beside it: 78, and both are said."""
+def test_an_unresolved_name_is_a_temporary_error_unless_there_is_another_mistake(
+    valid_conf: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(own_entry, "resolve_within_limit", lambda _: {})
     sets = (*USE, "REPLICATION_LIST = r1:6001, r2:6001, r3:6001", "REPLICATION_ARGS = -p 6001")
     with pytest.raises(ConfigError, match="r1.* cannot be resolved") as error:
@@ -127,18 +126,19 @@ def test_a_name_server_that_boots_later(valid_conf: Path, monkeypatch: pytest.Mo
         ("REPLICATION_MAX_LAG = soon", "must be seconds"),
     ],
 )
-def test_mistakes(loaded: Loaded, setting: str, words: str) -> None:
-    """Each is an error at the start that names what is allowed."""
+def test_an_invalid_setting_is_refused_with_the_reason(
+    loaded: Loaded, setting: str, words: str
+) -> None:
     assert words in refused(loaded, *USE, setting)
 
 
-def test_a_link_is_no_state(loaded: Loaded, tmp_path: Path) -> None:
-    """It could not be exchanged for what it points to."""
+def test_a_symbolic_link_is_refused_as_state_file(loaded: Loaded, tmp_path: Path) -> None:
+    """An exchange of the state would replace the link, and not its target."""
     (tmp_path / "link").symlink_to(tmp_path)
     assert "is a symbolic link" in refused(loaded, *USE, f"STATE_FILE = {tmp_path}/link")
 
 
-def test_what_can_still_be_made_is_a_warning(loaded: Loaded, tmp_path: Path) -> None:
+def test_a_missing_parent_of_the_state_is_only_a_warning(loaded: Loaded, tmp_path: Path) -> None:
     """HAD starts without the directory of the state; the replication daemon would not."""
     warned = "\n".join(loaded(*USE, f"STATE_FILE = {tmp_path}/later/state").warnings)
     assert f"{tmp_path}/later is not there: the replication daemon will not start" in warned
@@ -146,8 +146,7 @@ def test_what_can_still_be_made_is_a_warning(loaded: Loaded, tmp_path: Path) -> 
     assert not [line for line in fine if "STATE_FILE" in line]
 
 
-def test_a_key_is_secret_and_long_enough(loaded: Loaded, tmp_path: Path) -> None:
-    """Others may not read it, and a short one is none."""
+def test_a_key_file_must_be_private_and_long_enough(loaded: Loaded, tmp_path: Path) -> None:
     key = tmp_path / "key"
     key.write_bytes(b"x" * 32)
     key.chmod(0o644)
@@ -158,8 +157,8 @@ def test_a_key_is_secret_and_long_enough(loaded: Loaded, tmp_path: Path) -> None
     assert "at least 16 bytes" in refused(loaded, *USE, f"REPLICATION_KEY_FILE = {key}")
 
 
-def test_an_open_door_is_a_warning(valid_conf: Path) -> None:
-    """Without key and TLS on a network, whoever reaches the port can pass for a member."""
+def test_replication_over_a_network_without_key_and_tls_gets_a_warning(valid_conf: Path) -> None:
+    """Anybody who reaches the port could pretend to be a member."""
     outside = (
         "HAD_LIST = 10.1.1.1:5001, 10.1.1.2:5001",
         "HAD_USE_REPLICATION = true",
@@ -170,8 +169,7 @@ def test_an_open_door_is_a_warning(valid_conf: Path) -> None:
     assert "REPLICATION_KEY_FILE" in warned
 
 
-def test_a_reload_keeps_what_the_files_hang_on(loaded: Loaded) -> None:
-    """Limits change at once; what is replicated, where and with which key needs a restart."""
+def test_a_reload_changes_the_limits_but_not_what_is_replicated(loaded: Loaded) -> None:
     old = loaded(*USE)
     new = loaded(*USE, "STATE_FILE = /srv/other", "REPLICATION_RATE_LIMIT = 1 MB")
     merged = reloaded(old, new).replication

@@ -1,4 +1,4 @@
-"""What is made of a Config: the core's rules, the promise in words, a reload, the manual."""
+"""The core's rules that follow from a configuration, and what a reload changes."""
 
 from pathlib import Path
 
@@ -19,19 +19,18 @@ from tests.config.conftest import Load
     ("seconds", "expected"),
     [(0.5, 500), (0.29, 290), (0.58, 580), (0.0009, 0), (1.0019, 1001), (3, 3000), (0, 0)],
 )
-def test_millis(seconds: float, expected: int) -> None:
-    """Whole milliseconds, rounded down; binary fractions lose nothing."""
+def test_seconds_are_rounded_down_to_milliseconds_without_float_errors(
+    seconds: float, expected: int
+) -> None:
     assert millis(seconds) == expected
 
 
 @given(st.integers(0, 10**9))
-def test_whole_millis_come_back(number: int) -> None:
-    """A length written in milliseconds is that length."""
+def test_whole_milliseconds_survive_the_conversion_to_seconds(number: int) -> None:
     assert millis(number / 1000) == number
 
 
-def test_rules(loaded: Load) -> None:
-    """The file's members are the voters when nothing durable says otherwise."""
+def test_the_rules_have_the_members_mode_and_timing_of_the_file(loaded: Load) -> None:
     rules = rules_of(loaded("HAD_ARBITRATION=majority", "HAD_PRESET=fast", "HAD_USE_PRIMARY=1"))
     assert rules.me == "127.0.0.1:5001"
     assert rules.identity.members == ("127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003")
@@ -40,16 +39,14 @@ def test_rules(loaded: Load) -> None:
     assert rules.primary == "127.0.0.1:5001"
 
 
-def test_the_durable_list_rules(loaded: Load) -> None:
-    """The voters' list in force is durable: the file only proposes."""
+def test_the_stored_list_of_members_wins_over_the_file(loaded: Load) -> None:
     in_force = (Name("127.0.0.1:5001"), Name("127.0.0.1:5009"))
     rules = rules_of(loaded("HAD_WITNESS_LIST=127.0.0.1:7"), in_force, (Name("w:1"),))
     assert rules.voters == (*in_force, "w:1")
     assert rules_of(loaded("HAD_WITNESS_LIST=127.0.0.1:7"), in_force, ()).voters == in_force
 
 
-def test_survives(loaded: Load) -> None:
-    """How many members may fail at once."""
+def test_the_survivable_failures_and_the_failover_bound_follow_from_the_file(loaded: Load) -> None:
     none, majority = loaded(), loaded("HAD_ARBITRATION=majority")
     assert (survives(none), survives(majority)) == (2, 1)
     two = loaded(
@@ -61,8 +58,7 @@ def test_survives(loaded: Load) -> None:
     assert failover_bound(none) == pytest.approx(3 + 0.03 + 0.5)
 
 
-def test_reload(loaded: Load) -> None:
-    """What may change live is taken, the rest is named and kept."""
+def test_a_reload_applies_live_changes_and_names_the_others(loaded: Load) -> None:
     old = loaded()
     new = loaded(
         "HAD_LEASE_DURATION=4", "HAD_POOL=x", "HAD_LIST=127.0.0.1:5001",
@@ -88,8 +84,7 @@ def test_reload(loaded: Load) -> None:
     assert left == ["HAD_LIST", "HAD_POOL"]
 
 
-def test_another_manager_for_the_controllee_needs_a_restart(loaded: Load) -> None:
-    """Nothing of its program is taken by a reload if systemd is to start it, or did."""
+def test_another_manager_for_the_scheduler_needs_a_restart(loaded: Load) -> None:
     old, new = loaded(), loaded("NEGOTIATOR=", "NEGOTIATOR_START=/bin/true",
         "NEGOTIATOR_STOP=/bin/true", "NEGOTIATOR_STATUS=/bin/true", "NEGOTIATOR_ARGS=")  # fmt: skip
     for before, after in ((old, new), (new, old)):
@@ -106,21 +101,22 @@ def test_the_probe_keeps_its_limits_until_another_module_is_in_use(loaded: Load)
 
 
 @pytest.mark.parametrize("name", ["STATE_FILE", "HAD_LOCK_FILE"])
-def test_a_path_needs_no_stop_without_replication_and_lock(loaded: Load, name: str) -> None:
+def test_a_new_path_needs_only_a_restart_without_replication_and_lock(
+    loaded: Load, name: str
+) -> None:
     (found,) = differences(loaded(), loaded(f"{name}=/srv/other"))
     assert (found.change, found.steps) == (Change.RESTART, None)
 
 
-def test_another_controllee_is_one_difference(loaded: Load) -> None:
-    """Not one for each variable that is named after it."""
+def test_another_scheduler_is_one_difference_and_not_one_for_each_variable(loaded: Load) -> None:
     new = loaded("HAD_CONTROLLEE=SCHEDD", "SCHEDD=/bin/sleep")
     assert [item.name for item in differences(loaded(), new)] == ["HAD_CONTROLLEE"]
 
 
-def test_tls_is_read_again_and_switched_with_all_stopped(loaded: Load, tmp_path: Path) -> None:
-    """Other files are live; TLS instead of none, or none, is another kind of port:
-    the first member that is restarted with it would hear nobody, and lead.
-    """
+def test_a_reload_takes_new_certificates_but_does_not_switch_tls_on_or_off(
+    loaded: Load, tmp_path: Path
+) -> None:
+    """The first member that switched would hear no other member, and might lead."""
     files = {}
     for name in ("CERT", "KEY", "CA"):
         for which in ("old", "new"):
@@ -138,15 +134,14 @@ def test_tls_is_read_again_and_switched_with_all_stopped(loaded: Load, tmp_path:
     assert reloaded(old, none).tls == old.tls
 
 
-def test_reload_of_the_same(loaded: Load) -> None:
-    """A reload without a change changes nothing."""
+def test_a_reload_of_the_same_file_changes_nothing(loaded: Load) -> None:
     config = loaded()
     assert differences(config, loaded()) == ()
     assert reloaded(config, loaded()) == replace(config)
 
 
-def test_another_probe_is_told_from_the_same_with_other_limits(loaded: Load) -> None:
-    """By a digest of its command: the words may hold a secret."""
+def test_the_digest_of_a_probe_depends_on_its_command_and_not_on_its_limits(loaded: Load) -> None:
+    """The rules have only a digest, because the command may contain a secret."""
     same, other = "NEGOTIATOR_CHECK=/bin/true -a", "NEGOTIATOR_CHECK=/bin/true -b"
     digest = rules_of(loaded(same)).check_digest
     assert rules_of(loaded(same, "NEGOTIATOR_CHECK_FAILURES=9")).check_digest == digest

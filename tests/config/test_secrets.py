@@ -1,4 +1,4 @@
-"""Passwords in the configuration: who reads a log, a status or a journal does not see them."""
+"""Passwords in the configuration appear in no log, status or journal."""
 
 import hashlib
 from pathlib import Path
@@ -16,7 +16,7 @@ SECRET = "hunter2"
 
 
 def test_every_command_argument_and_environment_is_private() -> None:
-    """By its kind, so that a new variable is private without anybody thinking of it."""
+    """The kind of a variable decides, so a new variable cannot be forgotten."""
     private = {row.name for row in VARIABLES if row.private}
     kinds = {ValueKind.ARGUMENTS, ValueKind.ENVIRONMENT}
     assert private == {row.name for row in VARIABLES if row.kind in kinds}
@@ -32,8 +32,9 @@ def test_every_command_argument_and_environment_is_private() -> None:
         ("HAD_PRE_START", "/bin/true hunter"),
     ],
 )
-def test_a_reload_says_that_it_changed_not_what(loaded: Load, name: str, text: str) -> None:
-    """Old and new value alike, and also where one of them is none."""
+def test_a_reload_names_a_private_variable_but_not_its_values(
+    loaded: Load, name: str, text: str
+) -> None:
     none, one, other = loaded(f"{name}="), loaded(f"{name}={text}1"), loaded(f"{name}={text}2")
     for old, new in ((none, one), (one, other), (other, none)):
         (changed,) = (item for item in differences(old, new) if item.name == name)
@@ -59,9 +60,7 @@ def test_a_reload_says_that_it_changed_not_what(loaded: Load, name: str, text: s
     ],
 )
 def test_errors_show_passwords_to_the_operator_alone(valid_conf: Path, line: str) -> None:
-    """A start or a reload that is refused names file, line and remedy: that goes to log, history
-    and status. The value is there for who checks the file on this machine.
-    """
+    """Errors go to the log, the history and the status. Only a local check uses `in_full`."""
     valid_conf.write_text(f"{valid_conf.read_text()}{line}\n")
     with pytest.raises(ConfigError) as refused:
         load(valid_conf, (), {})
@@ -74,8 +73,8 @@ def test_errors_show_passwords_to_the_operator_alone(valid_conf: Path, line: str
 @pytest.mark.parametrize(
     "line", ["NEGOTIATOR_ENVIRONMENT = A=hunter2 # s", "HAD_PRE_STRAT = /bin/true hunter2"]
 )
-def test_so_do_warnings(valid_conf: Path, line: str) -> None:
-    """They stand in every status."""
+def test_warnings_show_passwords_to_the_operator_alone(valid_conf: Path, line: str) -> None:
+    """Every status contains the warnings."""
     valid_conf.write_text(f"{valid_conf.read_text()}{line}\n")
     (warning,) = load(valid_conf, (), {}).warnings
     assert f"{valid_conf}:6: {line.split(maxsplit=1)[0]}: " in warning
@@ -83,8 +82,8 @@ def test_so_do_warnings(valid_conf: Path, line: str) -> None:
     assert f"{line}: " in in_full(warning)
 
 
-def test_a_recorded_digest_is_no_way_to_guess_a_password(loaded: Load) -> None:
-    """The flight recorder keeps the digest of the probe's command: it is salted."""
+def test_the_digest_of_the_probes_command_is_salted(loaded: Load) -> None:
+    """The flight recorder stores this digest, so a plain hash would help to guess a password."""
     command = ("/bin/true", SECRET)
     plain = hashlib.sha256(repr([command]).encode()).hexdigest()
     assert rules_of(loaded(f"NEGOTIATOR_CHECK={' '.join(command)}")).check_digest != plain[:12]

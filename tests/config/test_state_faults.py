@@ -39,15 +39,17 @@ def test_check_config_fails_and_the_daemons_start(valid_conf: Path, tmp_path: Pa
 @pytest.mark.parametrize(
     ("name", "faults"), [("a?", 1), ("[ab]", 1), ("*/x", 1), ("[1]", 0), ("[1]/new", 0), ("new", 0)]
 )
-def test_wildcards(tmp_path: Path, name: str, faults: int) -> None:
-    """A directory that really has such a name is no pattern."""
+def test_a_wildcard_is_a_fault_unless_a_directory_has_that_very_name(
+    tmp_path: Path, name: str, faults: int
+) -> None:
     (tmp_path / "[1]").mkdir()
     assert len(list(path_faults([tmp_path / name]))) == faults
 
 
 @pytest.mark.parametrize("name", ["state", "state/a b", "state/file", ".state.hadelect/x"])
-def test_bind_mounts_of_the_same_device(tmp_path: Path, name: str) -> None:
-    """At the root, below it, of a file, in the second copy; also by way of a link."""
+def test_a_bind_mount_in_the_state_or_in_its_second_copy_is_a_fault(
+    tmp_path: Path, name: str
+) -> None:
     for directory in ("spool/state/a b", "spool/.state.hadelect/x", "spool/state2"):
         (tmp_path / directory).mkdir(parents=True)
     (tmp_path / "spool/state/file").touch()
@@ -90,15 +92,16 @@ def slurmctld(home: Path, text: str) -> ControlleeSpec:
         ("StateSaveLocation=/a\1", None),
     ],
 )
-def test_where_slurmctld_keeps_its_state(tmp_path: Path, text: str, place: str | None) -> None:
-    """What cannot be read whole is unknown."""
+def test_slurmctlds_state_is_found_only_if_slurm_conf_is_clear_and_readable(
+    tmp_path: Path, text: str, place: str | None
+) -> None:
     (tmp_path / "demo.conf").write_text("StateSaveLocation=/included\n")
     found = state_place(slurmctld(tmp_path, text))
     assert (found and str(found.path)) == place
 
 
-def test_which_slurm_conf_is_read(tmp_path: Path) -> None:
-    """-f wins over SLURM_CONF. The default of a foreign build, and a wrapper, are unknown."""
+def test_slurm_conf_is_named_by_the_option_f_or_else_by_the_environment(tmp_path: Path) -> None:
+    """The file is unknown for a wrapper, and for a site's own build that names no file."""
     slurmctld(tmp_path, "StateSaveLocation=/a")
     conf = str(tmp_path / "slurm.conf")
     assert state_place(ControlleeSpec("X", ("/opt/slurmctld",), (("SLURM_CONF", conf),)))
@@ -121,7 +124,9 @@ def test_which_slurm_conf_is_read(tmp_path: Path) -> None:
         ("real/state/out", "real/state", 1),
     ],
 )
-def test_state_file_must_contain_it(tmp_path: Path, place: str, root: str, faults: int) -> None:
+def test_state_file_must_contain_the_schedulers_state(
+    tmp_path: Path, place: str, root: str, faults: int
+) -> None:
     """Links are followed, also one that leads out of STATE_FILE."""
     (tmp_path / "real/state").mkdir(parents=True)
     (tmp_path / "link").symlink_to("real")
@@ -148,14 +153,17 @@ def negotiator(home: Path, tool: str, *arguments: str) -> ControlleeSpec:
         ("echo Not defined", None),
     ],
 )
-def test_where_the_negotiator_keeps_its_state(tmp_path: Path, tool: str, place: str | None) -> None:
-    """An old release knows only SPOOL. A tool that fails says nothing."""
+def test_the_negotiators_state_is_found_by_condor_config_val(
+    tmp_path: Path, tool: str, place: str | None
+) -> None:
+    """An old release of HTCondor knows only SPOOL."""
     found = state_place(negotiator(tmp_path, tool))
     assert (found and str(found.path)) == place
 
 
-def test_with_the_real_condor_config_val(tmp_path: Path) -> None:
-    """It reads as the negotiator does: with its subsystem, its local name and its file."""
+def test_condor_config_val_gets_the_negotiators_subsystem_local_name_and_file(
+    tmp_path: Path,
+) -> None:
     if not shutil.which("condor_config_val"):
         needs.excuse("an installed HTCondor")
     tool = f'exec {shutil.which("condor_config_val")} "$@"'
@@ -180,8 +188,8 @@ def test_with_the_real_condor_config_val(tmp_path: Path) -> None:
         ("sh -c", 0),
     ],
 )
-def test_an_option_that_discards_the_state(words: str, faults: int) -> None:
-    """As in slurmctld, the last of -c, -r and -R counts."""
+def test_an_option_that_discards_the_state_is_a_fault(words: str, faults: int) -> None:
+    """As in slurmctld, the last of -c, -r and -R wins."""
     scheduler = ControlleeSpec("X", tuple(f"/opt/{words}".split()))
     assert len(list(scheduler_faults(scheduler, [Path("/state")]))) == faults
 

@@ -17,7 +17,7 @@ def roots(tmp_path):
 
 
 @pytest.mark.parametrize("target", ["b", "..", "../../usage/c", "../../file", "nowhere", "link"])
-def test_a_link_that_leaves_no_directory_behind(roots, target):
+def test_a_link_gets_no_warning_unless_it_leads_to_a_directory_outside_the_state(roots, target):
     (roots[0] / "a/link").symlink_to(target)
     assert not link_warning(roots)
 

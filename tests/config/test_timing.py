@@ -27,8 +27,8 @@ LONG = (MAJORITY, "HAD_LEASE_DURATION=60")
         ((*LONG, "HAD_LEASE_MARGIN=29", "HAD_HEARTBEAT_INTERVAL=15"), (3.75, 15, 5)),
     ],
 )
-def test_what_is_in_force(loaded, sets, timing):
-    """Mode majority: no lease above 15 s, no margin below a sixth of it; else what is written."""
+def test_mode_majority_shortens_a_long_lease_and_raises_a_small_margin(loaded, sets, timing):
+    """The lease is at most 15 s, and the margin is at least a sixth of the lease."""
     config = loaded(*sets)
     assert (config.heartbeat, config.lease, config.margin) == pytest.approx(timing)
     rules = rules_of(config)
@@ -44,15 +44,14 @@ def test_there_is_time_to_kill_in_a_shortened_lease(loaded, kill, margin):
     assert config.controllee.external.kill_timeout == kill
 
 
-def test_what_does_not_fit_into_the_longest_lease_is_refused(loaded):
-    """Nothing could be sure that the scheduler is dead in time."""
+def test_a_kill_timeout_that_does_not_fit_into_the_longest_lease_is_refused(loaded):
+    """The scheduler might still run when the lease ends."""
     with pytest.raises(
         ConfigError, match=r"KILL_TIMEOUT = 8: must be below .* \(7.5\); use a quick"
     ):
         loaded(*COMMANDS, KILL, *LONG, "NEGOTIATOR_KILL_TIMEOUT=8")
 
 
-def test_a_wrong_value_is_still_an_error(loaded):
-    """Only what was accepted before is made safe."""
+def test_a_margin_above_half_of_the_written_lease_is_refused_and_not_corrected(loaded):
     with pytest.raises(ConfigError, match="must be less than half of the lease"):
         loaded(*LONG, "HAD_LEASE_MARGIN=31")

@@ -1,4 +1,4 @@
-"""Texts become values; what is refused says what is allowed."""
+"""Parsing single values. A refusal says what is allowed."""
 
 from collections.abc import Callable
 
@@ -67,8 +67,9 @@ from hadelect.config.model import Address
         (values.port_of, "", None),
     ],
 )
-def test_values(parse: Callable[[str], object], text: str, expected: object) -> None:
-    """Each text means this value."""
+def test_a_valid_text_gives_its_value(
+    parse: Callable[[str], object], text: str, expected: object
+) -> None:
     assert parse(text) == expected
 
 
@@ -85,8 +86,9 @@ def test_values(parse: Callable[[str], object], text: str, expected: object) -> 
         ("1and1.de:65535", "1and1.de", 65535),
     ],
 )
-def test_addresses(text: str, host: str, port: int) -> None:
-    """The entry without its brackets is the member's name."""
+def test_an_entry_gives_host_port_and_a_name_without_angle_brackets(
+    text: str, host: str, port: int
+) -> None:
     assert values.address(text) == Address(text.strip("<>"), host, port)
 
 
@@ -135,16 +137,16 @@ def test_addresses(text: str, host: str, port: int) -> None:
         (values.port_of, "-local-name x", "not understood"),
     ],
 )
-def test_refusals(parse: Callable[[str], object], text: str, said: str) -> None:
-    """What is not allowed is refused, and the remedy is said."""
+def test_an_invalid_text_is_refused_with_a_remedy(
+    parse: Callable[[str], object], text: str, said: str
+) -> None:
     with pytest.raises(InvalidValue) as refusal:
         parse(text)
     assert said in f"{refusal.value.allowed}; {refusal.value.remedy}"
 
 
 @given(st.text(max_size=40) | st.from_regex(r"[\[\]<>:.0-9a-f#? *+/()-]{0,12}", fullmatch=True))
-def test_no_text_crashes_a_kind(text: str) -> None:
-    """Every text is a value or refused."""
+def test_any_text_gives_a_value_or_is_refused(text: str) -> None:
     for parse in (
         values.boolean,
         values.number,

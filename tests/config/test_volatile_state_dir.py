@@ -29,12 +29,12 @@ def table(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("place", ["/usr", "/live", "/packed", "/ram", "/tmp", "/var/tmp"])
-def test_a_place_that_loses_its_files(place):
+def test_a_directory_in_memory_or_below_tmp_is_volatile(place):
     assert "reboot" in why_volatile(Path(place, "hadelect"))
 
 
 @pytest.mark.parametrize("place", ["/var/lib", "/usr/disk", "/kept", "/container"])
-def test_a_place_that_keeps_them(place):
+def test_a_directory_that_may_be_on_a_disk_is_not_volatile(place):
     assert not why_volatile(Path(place, "hadelect"))
 
 
@@ -48,7 +48,9 @@ def test_a_place_that_keeps_them(place):
         ("127.0.0.1", None, "/ram/own", False),
     ],
 )
-def test_a_trial_gets_no_warning(tmp_path, host, file, directory, warns):
+def test_a_volatile_directory_gets_a_warning_unless_the_pool_is_a_trial(
+    tmp_path, host, file, directory, warns
+):
     me = Address(f"{host}:1", host, 1)
     config = replace(config_in(tmp_path, me, (me,)), state_dir=Path(directory))
     assert any(volatile_warnings(config, file)) is warns

@@ -22,7 +22,7 @@ def test_each_name_has_an_explanation():
     assert not set(FaultName) & set(COMMANDS)
 
 
-def test_each_name_is_given_somewhere():
+def test_each_name_is_used_in_the_source():
     code = "".join(path.read_text() for path in (ROOT / "hadelect").rglob("*.py"))
     assert set(re.findall(r"FaultName\.([A-Z_]+)", code)) == set(FaultName.__members__)
 

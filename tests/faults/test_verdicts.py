@@ -121,7 +121,7 @@ def test_a_voter_that_the_leader_does_not_hear_is_a_fault():
 
 
 @each_pool
-def test_all_readers_select_from_one_list(name):
+def test_json_metrics_and_check_pool_show_the_same_faults(name):
     facts, state = pool(**POOLS[name])
     view, metrics = view_of(**POOLS[name]), Metrics()
     health, document = judge_pool(view), status_dict(view)
@@ -145,13 +145,13 @@ def test_a_user_without_the_key_gets_the_same_status_by_http(name):
     assert status_dict(reply_in(document)) == document
 
 
-def test_the_same_from_a_paused_member_of_0_4_0():
+def test_the_pause_of_a_member_of_0_4_0_is_read_by_http():
     document = THEN["paused for a time"]["json"]
     assert status_dict(reply_in(document))["paused"] == document["paused"]
 
 
 @pytest.mark.parametrize("document", [[], 7, {"members": [1]}, {"paused": {"x": 1}}, {"term": "x"}])
-def test_other_json_is_refused(document):
+def test_json_that_is_no_status_is_refused(document):
     with pytest.raises(ValueError, match="something else"):
         reply_in(document)
 

@@ -1,4 +1,4 @@
-"""A history is read whatever became of it."""
+"""Reading a history that is damaged, rotated or long."""
 
 import json
 from collections.abc import Callable
@@ -27,8 +27,7 @@ def terms(lines: tuple[str, ...]) -> list[int]:
     return [json.loads(line)["term"] for line in lines]
 
 
-def test_an_earlier_life_that_died_in_a_line_costs_that_line_only(tmp_path: Path) -> None:
-    """The next life begins a line of its own."""
+def test_a_line_that_a_dead_daemon_has_half_written_damages_no_later_line(tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_text(json.dumps(entry(1)) + "\n" + '{"time": "2026')
     history = History(path, 4_000_000)
@@ -38,8 +37,7 @@ def test_an_earlier_life_that_died_in_a_line_costs_that_line_only(tmp_path: Path
     assert (terms(found.lines), found.damaged, found.half_written) == ([1, 2], 1, False)
 
 
-def test_the_bound_is_kept_by_rotation(tmp_path: Path) -> None:
-    """Two files, each below the bound; a reader in the middle misses nothing that is kept."""
+def test_rotation_limits_both_files_and_a_reader_gets_all_their_lines(tmp_path: Path) -> None:
     path = tmp_path / "history"
     history = History(path, 1000)
     for number in range(20):
@@ -59,7 +57,9 @@ def test_the_bound_is_kept_by_rotation(tmp_path: Path) -> None:
 
 
 def test_since_skips_no_line_that_is_wanted(tmp_path: Path) -> None:
-    """Pieces of the rotated file in which nothing is new enough are gone through, not past."""
+    """The first pieces of the rotated file have only older lines, but its last pieces are
+    wanted.
+    """
     path = tmp_path / "history"
     old = "".join(json.dumps(entry(number)) + "\n" for number in range(20))
     path.with_name("history.old").write_text(old)
@@ -72,7 +72,7 @@ def test_since_skips_no_line_that_is_wanted(tmp_path: Path) -> None:
     assert seen == [15, 16, 17, 18, 19, 20]
 
 
-def test_one_read_skips_only_a_part_of_a_long_past(tmp_path: Path) -> None:
+def test_one_read_skips_only_a_part_of_a_long_history(tmp_path: Path) -> None:
     """Each read has the same time limit, however long the history is."""
     path = tmp_path / "history"
     old, new = (json.dumps(entry(number), separators=(",", ":")) + "\n" for number in (1, 20))
@@ -83,8 +83,8 @@ def test_one_read_skips_only_a_part_of_a_long_past(tmp_path: Path) -> None:
     assert (terms(rest.lines), rest.more, rest.damaged) == ([20], False, 0)
 
 
-def test_a_cursor_of_another_file_begins_anew(tmp_path: Path) -> None:
-    """Nonsense, a file that was removed, a file that was emptied."""
+def test_an_invalid_cursor_reads_from_the_beginning(tmp_path: Path) -> None:
+    """The cursors are nonsense, belong to a removed file, or point behind the end of the file."""
     path = tmp_path / "history"
     path.write_text(json.dumps(entry(1)) + "\n")
     inode = path.stat().st_ino
@@ -93,8 +93,7 @@ def test_a_cursor_of_another_file_begins_anew(tmp_path: Path) -> None:
     assert excerpt(tmp_path / "absent", "5:7").cursor == "5:7"
 
 
-def test_a_line_longer_than_any_of_ours_is_damage(tmp_path: Path) -> None:
-    """Binary junk of any size is skipped piece by piece."""
+def test_an_overlong_line_is_skipped_as_damaged(tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_bytes(b"x" * 1000 + b"\n" + json.dumps(entry(1)).encode() + b"\n")
     seen, damaged, cursor = [], 0, ""
@@ -108,7 +107,7 @@ def test_a_line_longer_than_any_of_ours_is_damage(tmp_path: Path) -> None:
 
 
 class Caller:
-    """By TCP; its answer is on its way until `over` is called."""
+    """The gRPC context of a caller by TCP. Its answer is unread until the test calls `over`."""
 
     over: Callable[[object], None]
 
@@ -125,8 +124,8 @@ class Caller:
         raise HistoryBusy(why)
 
 
-async def test_histories_that_nobody_takes_are_few(tmp_path: Path) -> None:
-    """An answer that is not read stays in memory: the next one by TCP is refused meanwhile."""
+async def test_unread_answers_are_limited_for_each_address_and_in_total(tmp_path: Path) -> None:
+    """An unread answer stays in the daemon's memory."""
     archive = HistoryReader(tmp_path / "history")
     service = ControlService(Mock(me="cm1:1"), Mock(), archive, Mock())
     addresses = [f"10.0.0.{number % (HISTORIES // OF_ONE_ADDRESS)}" for number in range(HISTORIES)]

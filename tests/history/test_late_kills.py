@@ -80,12 +80,12 @@ def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
     assert f"split brain, two schedulers {words}" in takeover(events)
 
 
-def test_a_successor_that_misses_the_dead_leader_makes_no_split() -> None:
+def test_a_successors_note_that_the_old_leader_is_missing_makes_no_split() -> None:
     line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
     assert splits_in([*FIRST, *SECOND, line, *BOOTS]) == []
 
 
-def test_the_second_leader_has_just_booted_and_the_first_is_stopped() -> None:
+def test_a_split_with_a_second_leader_that_has_just_booted_is_found() -> None:
     stopped = Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")
     second = leads(100, "cm2", 65, "cold_start")
     assert splits_in([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
@@ -93,7 +93,7 @@ def test_the_second_leader_has_just_booted_and_the_first_is_stopped() -> None:
 
 @ANY_AGE
 @pytest.mark.parametrize("end", [[], BOOTS], ids=["lasts", "reset"])
-def test_a_kill_that_fails(first, end) -> None:
+def test_a_kill_that_fails_is_a_possible_split_until_the_machine_is_reset(first, end) -> None:
     failed = [replace(WAKES, at=97.5), Milestone(97.6, "cm1", Mark.OUTLIVES_LEASE, 64)]
     line = takeover([*first, *SECOND, *failed, *end])
     assert "two schedulers may have run" in line
@@ -101,7 +101,7 @@ def test_a_kill_that_fails(first, end) -> None:
 
 
 @pytest.mark.parametrize("behind", [40, 20, 0])
-def test_a_pause_is_one_split_while_the_clock_is_corrected(behind) -> None:
+def test_a_paused_machine_makes_one_split_while_its_clock_is_corrected(behind) -> None:
     own = [*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100)]
     record = Milestone(150, "cm2", Mark.RIVAL_WAS_PAUSED, 65, other="cm1", ended_before=10.5)
     events = [*(replace(one, at=one.at + behind) for one in own), *SECOND, record]
@@ -128,7 +128,7 @@ def test_only_a_clock_that_was_behind_at_the_kill_shows_a_pause(
 
 
 @pytest.mark.parametrize("ahead", [{"cm1": -18, "cm2": 0}, {"cm1": 0, "cm2": 18}])
-def test_a_pause_does_not_turn_earlier_failovers_into_splits(ahead) -> None:
+def test_a_paused_machine_does_not_turn_earlier_failovers_into_splits(ahead) -> None:
     written = [
         *(*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100), *SECOND),
         *(Milestone(200, "cm2", Mark.LEFT, 65), *leads(201, "cm1", 128, "handover")),

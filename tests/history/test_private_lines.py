@@ -43,7 +43,7 @@ LOST = logged(Kind.JOB_LOST, job=7, user="alice", directory="/alice/dir", script
 
 
 def line_of(event=LOST) -> str:
-    """As release 0.4.0 wrote it into the history."""
+    """Return the line as release 0.4.0 wrote it into the history."""
     entry = entry_for(Emit(Role.LEADER, Term(64), event), "2026-01-01T00:00:00.000Z", "cm1:1")
     return json.dumps(entry, separators=(",", ":"))
 
@@ -77,8 +77,8 @@ def long_answer_limit(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.ci
-async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
-    """Without TLS: the files, the page and the port tell only the id."""
+async def test_without_tls_only_operators_see_the_owner_of_a_lost_job(tmp_path: Path) -> None:
+    """The public files, the web page and the TCP port show at most the job's id."""
 
     def with_debug_log(config: Config) -> Config:
         return replace(config, log=replace(config.log, debug=True))
@@ -103,8 +103,10 @@ async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_with_tls_only_a_members_certificate_does(tmp_path: Path) -> None:
-    """The command of release 0.4.0 shows one. A machine that only monitors has another one."""
+async def test_with_tls_only_a_members_certificate_reveals_the_owner_over_tcp(
+    tmp_path: Path,
+) -> None:
+    """The command of release 0.4.0 asks with a member's certificate."""
     members, monitors = (certify(tmp_path, name) for name in ("IP:127.0.0.1", "DNS:monitor"))
     async with pool_of(tmp_path, 2, lambda config: replace(config, tls=members)) as pool:
         leader = await lose_a_job(pool)
@@ -115,7 +117,7 @@ async def test_with_tls_only_a_members_certificate_does(tmp_path: Path) -> None:
             assert ("alice" in str(reply), reply.withheld) == (is_shown, not is_shown)
 
 
-def test_lines_of_the_last_release_become_private_in_their_places(tmp_path: Path) -> None:
+def test_lines_of_release_0_4_0_become_private_and_keep_their_offsets(tmp_path: Path) -> None:
     """So the cursor of `monitor` stays valid. Operators read the same lines as before."""
     path = tmp_path / "history"
     lines = (line_of(logged(Kind.STARTS)), line_of(), line_of(logged(Kind.READY)))

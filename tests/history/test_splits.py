@@ -16,6 +16,7 @@ from tests.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader, 
 
 
 def mended(at: float) -> list[Milestone]:
+    """Return the lines in which both leaders meet, and cm2 steps down."""
     return [
         Milestone(at, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2"),
         Milestone(at, "cm2", Mark.LEFT, 65, "yields", "split_brain", "cm1"),
@@ -45,13 +46,13 @@ def test_a_split_is_found_however_it_ends(first, end, seconds) -> None:
     ]
 
 
-def test_the_first_leader_is_the_one_that_is_stopped() -> None:
+def test_a_split_ends_when_the_first_leader_is_stopped() -> None:
     events = [*FIRST, *SECOND, Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")]
     assert splits_in(events) == [("cm2", 20)]
     assert moves(events)[-1]["to"] == "cm2"
 
 
-def test_the_first_leaders_supervisor_is_killed() -> None:
+def test_a_split_ends_when_the_first_leaders_supervisor_is_killed() -> None:
     killed = [
         Milestone(120, "cm1", Mark.ENDED, 64),
         Milestone(120, "cm1", Mark.LEFT, 64, cause="unfit"),
@@ -62,7 +63,7 @@ def test_the_first_leaders_supervisor_is_killed() -> None:
 
 
 @pytest.mark.parametrize("member", sorted(BOTH))
-def test_one_history_is_enough_after_a_meeting(member: str) -> None:
+def test_one_history_shows_a_split_in_which_the_leaders_have_met(member: str) -> None:
     events = [one for one in (*FIRST, *SECOND, *mended(120)) if one.member == member]
     assert [one[0] for one in splits_in(events, frozenset({member}))] == ["cm1"]
 
@@ -72,7 +73,7 @@ def test_a_split_that_lasts_has_no_end() -> None:
     assert "cm1 -> cm2  split brain, two schedulers for 15 min so far, on cm1 and cm2" in line
 
 
-def test_two_leaders_with_one_scheduler() -> None:
+def test_two_leaders_with_one_scheduler_are_no_split() -> None:
     events = [*FIRST, *SECOND[:-1], *mended(120)]
     assert splits_in(events) == []
     assert moves(events)[-1]["to"] == "cm1"
@@ -119,14 +120,14 @@ def test_a_history_that_begins_late_makes_no_split() -> None:
     assert splits_in([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
 
 
-def test_three_leaders_end_with_the_right_one() -> None:
+def test_after_three_leaders_the_last_move_names_the_remaining_one() -> None:
     run = run_trace("fault_everybody_alone_none")
     answers = Answers(run.present.now, run.present.answered, {})
     *_, last = moves_in(in_order(run.milestones({})), answers)
     assert [last["to"]] == list(run.present.running)
 
 
-def test_a_real_split_in_the_moves_and_in_the_note() -> None:
+def test_a_simulated_split_is_shown_in_the_moves_and_for_a_day_in_a_note() -> None:
     run = run_trace("case19_partition_none")
     now = run.present.now
     *_, begin, end = moves_in(in_order(run.milestones({})), Answers(now, run.present.answered, {}))

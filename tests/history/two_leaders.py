@@ -16,6 +16,7 @@ def leads(at: float, member: str, term: int, cause: str = "silence") -> list[Mil
 
 
 def loses_leader(at: float, term: int = 64, cause: str = "silence") -> Milestone:
+    """Return the line in which cm2 notices that its leader cm1 is gone."""
     return Milestone(at, "cm2", Mark.LOST, term, other="cm1", cause=cause)
 
 
@@ -24,6 +25,7 @@ SECOND = [loses_leader(97), *leads(100, "cm2", 65)]
 
 
 def splits_in(events, answered=BOTH, active=None):
+    """Return the remaining leader and the length in seconds of each split brain."""
     ordered = in_order(events)
     runs = scheduler_runs(ordered, Answers(1000, answered, active or {}))
     return [(one.remaining.member, one.seconds) for one in splits(runs, ordered, answered)]

@@ -1,4 +1,4 @@
-"""The protos are installed, and users can compile them as they lie."""
+"""The protos are installed, and users can compile them unchanged."""
 
 import tomllib
 

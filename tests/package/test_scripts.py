@@ -43,7 +43,7 @@ def install(root: Path, content: str) -> str:
 
 
 def test_the_same_version_with_other_files_replaces_the_build(tmp_path: Path) -> None:
-    """Only the build before it stays, however often the package is installed."""
+    """Only the previous build is kept, however often the package is installed."""
     for content in ("first", "second", "third", "fourth"):
         install(tmp_path, content)
         assert (tmp_path / "usr/lib/hadelect/current/code").read_text() == content

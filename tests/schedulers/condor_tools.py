@@ -1,4 +1,4 @@
-"""Stand-ins for HTCondor's tools. Only tests/real has the true ones."""
+"""Stand-ins for HTCondor's tools. Only tests/real uses the real tools."""
 
 from pathlib import Path
 

@@ -35,7 +35,7 @@ class SlurmHeadNode:
         self.service = service_of(lambda: self.config)
 
     def write(self, name, text):
-        """A new inode, because two writes may have the same time."""
+        """Replace the file by a new inode, because two writes may get the same time stamp."""
         (self.home / "new").write_text(text)
         (self.home / "new").rename(self.home / name)
 

@@ -1,4 +1,4 @@
-"""What is made of slurmctld's queue of records, and of a slurmdbd that is down or hangs."""
+"""The faults for records that wait in slurmctld, and for a slurmdbd that is down or hangs."""
 
 import pytest
 
@@ -46,7 +46,7 @@ class StandInSlurmdbd:
     ],
     ids=["short", "down", "locked", "over", "busy", "catching up"],
 )
-def test_records_that_wait(sizes, slurmdbd, names):
+def test_only_records_that_wait_for_a_long_time_are_a_fault(sizes, slurmdbd, names):
     assert StandInSlurmdbd(slurmdbd).names_after(*sizes) == names
 
 
@@ -81,7 +81,7 @@ def test_a_hang_forbids_a_move_and_explains_a_silent_start(head):
     assert (answer.outcome, answer.because) == (Outcome.UNKNOWN, HANGS)
 
 
-def test_a_slurmdbd_that_is_down_forbids_and_explains_nothing(head):
+def test_a_slurmdbd_that_is_down_forbids_no_move_and_excuses_no_failed_probe(head):
     head.install_tool("sacctmgr", "echo 'Connection refused' >&2; exit 1")
     assert head.service.harm_of_move() == ""
     assert head.service.ask(leads=True).outcome is Outcome.FAILED

@@ -1,4 +1,4 @@
-"""What a loss has done to each job of Slurm. The lines are those of a real power cut."""
+"""What a loss has done to each job of Slurm. The records follow those of a real power cut."""
 
 import re
 import subprocess
@@ -70,6 +70,7 @@ class StandInJobLists:
 
 
 def surveyed(records, queue="", **more):
+    """Read the accounting as before a start, then return the stand-in and the jobs' fates."""
     slurm = StandInJobLists(records, queue, **more)
     slurm.aftermath.read_early(lambda: False)
     return slurm, slurm.survey()
@@ -128,7 +129,7 @@ def test_only_the_last_run_of_a_requeued_job_counts():
     assert (fates, slurm.commands) == (["20 finished", "21 lost"], [])
 
 
-def test_a_read_that_the_start_has_overtaken_or_that_has_no_ids_is_incomplete():
+def test_a_survey_is_incomplete_if_the_early_read_was_too_late_or_had_no_ids():
     slow, blind = StandInJobLists(""), StandInJobLists("")
     blind.aftermath = Aftermath(JobLists(blind), Loss(AT, 0, 0), IdRange(1, 1_000_000, 10_000))
     for slurm, has_answered in ((slow, True), (blind, False)):
@@ -274,7 +275,7 @@ def test_a_second_start_is_watched_however_late_it_comes():
     assert not slurm.aftermath.survey(has_accounting=True).is_provisional
 
 
-def test_a_job_that_has_completed_needs_no_result():
+def test_a_job_need_not_run_again_for_a_dependent_that_has_completed():
     records = "9 19_6 COMPLETED -60 -50 -3\n12 12 COMPLETED -60 -2 -1"
     waits = "12 12 PENDING -60 None None Dependency|afterok:19_*(unfulfilled)"
     slurm, _ = surveyed(records, f"9 19_6 RUNNING -60 -50 999\n{waits}")
@@ -393,7 +394,7 @@ def test_the_cancellation_of_a_heterogeneous_job_that_had_not_started_is_found()
 
 
 @pytest.mark.parametrize("state", ["CONFIGURING", "STOPPED", "REQUEUE_HOLD"])
-def test_a_task_in_a_passing_state_is_not_cancelled_with_its_sibling(state):
+def test_a_task_in_a_transient_state_is_not_cancelled_with_its_sibling(state):
     queue = f"8 7_1 CONFIGURING -60 4 999\n9 7_2 {state} -60 4 999"
     assert surveyed("8 7_1 CANCELLED -60 None -3", queue)[0].commands == ["scancel 7_1"]
 

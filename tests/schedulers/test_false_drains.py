@@ -32,6 +32,7 @@ def head(tmp_path):
 
 
 def clean_up(head, *nodes):
+    """Return the updates that `scontrol` has received, and the text of what has failed."""
     head.write("nodes", "".join(nodes))
     left = head.service.clean_up(LOST_AT)
     return (head.home / "typed").read_text(), left
@@ -52,7 +53,7 @@ def test_only_the_drains_of_the_loss_are_undone(head):
     assert clean_up(head, node("n1"), *others) == ("NodeName=n1 State=UNDRAIN\n", "")
 
 
-def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
+def test_a_node_stays_drained_until_the_script_of_each_of_its_jobs_runs(head):
     jobs = "7 1 runs\n8 1 starts\n9 1 starts\n10 0 srun\n11 1 elsewhere"
     head.install_tool("squeue", f"echo '{jobs}'")
     head.install_tool("sstat", "echo $4 | grep -o '[78].batch'")

@@ -1,4 +1,4 @@
-"""The header of job_state is compared with what slurmctld says, and a doubt is never silent."""
+"""The header of job_state is compared with slurmctld's next job id. A mismatch gives a warning."""
 
 import pytest
 
@@ -18,6 +18,7 @@ def head(tmp_path):
 
 
 def compare_counters(head, saved, saved_at, told):
+    """Return whether slurmctld's id `told` confirms the id `saved`, or None if that is unknown."""
     (head.home / "job_state").write_bytes(HEADER.pack(MAGIC, 99 << 8, saved_at, saved))
     head.install_tool("scontrol", f"echo 'NEXT_JOB_ID             = {told}'")
     return head.service.confirms_counter()
@@ -47,7 +48,9 @@ def warnings(head):
         "ahead",
     ],
 )
-def test_the_time_between_two_saves_is_allowed_for(head, looks, verdicts):
+def test_the_comparison_of_the_counters_allows_for_the_time_between_two_saves(
+    head, looks, verdicts
+):
     assert [compare_counters(head, *one) for one in looks] == verdicts
 
 

@@ -30,6 +30,7 @@ class StandInCondor:
             (self.home / name.replace("_", "-")).write_text(text)
 
     def find_stuck(self, age=1):
+        """Check once, `age` seconds after the start. Return the slots or jobs of each fault."""
         tools = Tools([f"{self.home}/condor_schedd"], {"HOME": str(self.home), "PATH": "/bin"})
         self.leftovers.find_stuck(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
         texts = [one.text for one in self.leftovers.obstacles]
@@ -42,7 +43,7 @@ def pool(tmp_path):
     return StandInCondor(tmp_path)
 
 
-def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_look(pool):
+def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_check(pool):
     pool.write(
         cm2="idle undefined\nlost 9.0\nagain 6.0\nknown 5.0\nnew 7.0\n",
         queue=f"5.0 {START - 9} undefined t\n6.0 {START + 5} undefined s\n7.0 {START + 5} 0 new",
@@ -64,12 +65,12 @@ def test_the_slot_of_a_held_job_is_named_only_when_the_schedd_has_left_it(pool):
     assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm2 left"]]
 
 
-def test_a_slot_is_not_named_if_another_collector_knows_better(pool):
+def test_a_slot_is_not_named_if_another_collector_has_a_newer_claim(pool):
     pool.write(cm1="stale 9.0\n", cm2_newer="stale 77.0\n")
     assert pool.find_stuck() == pool.find_stuck() == []
 
 
-def test_a_dead_collector_hides_nothing_and_a_silent_schedd_proves_nothing(pool):
+def test_a_slot_is_named_without_one_collector_but_not_without_the_schedd(pool):
     pool.write(cm2="lost 9.0\n")
     (pool.home / "cm1").unlink()
     assert [pool.find_stuck(), pool.find_stuck()][1] == ["cm2 lost"]
@@ -77,7 +78,7 @@ def test_a_dead_collector_hides_nothing_and_a_silent_schedd_proves_nothing(pool)
     assert pool.find_stuck() == []
 
 
-def test_a_look_without_any_collector_does_not_end_the_watch(pool):
+def test_a_check_without_any_collector_does_not_end_the_watch(pool):
     pool.write(cm2="lost 9.0\n")
     pool.find_stuck()
     for name in ("cm1", "cm2"):
@@ -95,7 +96,7 @@ def test_the_command_for_many_slots_is_not_cut_on_its_way_to_the_other_members(p
     assert f"frees {text.count('@node003')} of them" in text
 
 
-def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):
+def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_named(pool):
     pool.write(queue=f"5.0 {START - 9} 3 a\n6.0 {START - 9} 1 b\n7.0 {START + 9} 4 c\n")
     pool.find_stuck()
     pool.write(queue=f"5.0 {START - 9} 9 a\n6.0 {START - 9} 9 b\n")

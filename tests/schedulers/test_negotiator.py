@@ -1,4 +1,4 @@
-"""What the negotiator's module makes of what stand-ins for HTCondor's tools print."""
+"""The negotiator's module, with stand-ins for HTCondor's tools."""
 
 import os
 import shutil
@@ -31,7 +31,7 @@ def head(tmp_path):
 
 
 @pytest.mark.ci
-def test_the_leader_wants_a_negotiator_that_runs(head):
+def test_the_leaders_probe_waits_for_a_late_negotiator_and_fails_for_a_frozen_one(head):
     with subprocess.Popen(["sleep", "600"]) as negotiator:
         try:
             head.service.pid = negotiator.pid
@@ -86,7 +86,9 @@ def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head
 
 @needs.OTHER_USERS.mark
 @pytest.mark.parametrize(("user", "expected"), [(0, Severity.UNABLE), (65534, Severity.NOT_READY)])
-def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, user, expected):
+def test_a_frozen_collector_moves_the_negotiator_unless_an_ordinary_user_runs_it(
+    head, user, expected
+):
     install(head.home, "condor_status", "exit 1")
     program = os.open(shutil.copy("/bin/sh", head.home / "condor_collector"), os.O_RDONLY)
     argv = (f"/proc/self/fd/{program}", "-c", "kill -STOP $$")
@@ -104,12 +106,12 @@ def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, use
 
 @pytest.mark.ci
 @pytest.mark.parametrize("line", [REFUSED, DENIED])
-def test_refused_machines_count_until_they_are_heard(head, line):
+def test_refused_machines_are_a_fault_until_the_collector_has_their_ads(head, line):
     head.set_collector_ads()
     head.log(line, age=3600)
-    assert head.severities() == [], "a pool without execute nodes"
+    assert head.severities() == [], "a pool may have no execute nodes"
     head.log(line, times=1)
-    assert head.severities() == [], "one mistake of a user"
+    assert head.severities() == [], "one refusal may be a user's mistake"
     head.log(line, times=1)
     head.set_collector_ads(master="<10.0.0.3:9618?sock=m> 5", slots="<10.0.0.3:9618> 5")
     assert head.severities() == [Severity.WARNING], "a user on that node can write these lines"
@@ -118,11 +120,11 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     head.set_collector_ads(slots="<10.0.0.4:9618> 5")
     assert head.severities() == [Severity.WARNING]
     head.set_collector_ads(master=f"<10.0.0.3:9618?sock=m> {2**32}")
-    assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master is heard"
+    assert head.severities() == [Severity.NOT_READY] * (line == DENIED), "only its master reports"
     head.set_collector_ads(slots=f"<10.0.0.3:9618> {2**32}")
     assert head.severities() == []
     head.log(line)
-    assert head.severities() == [], "its slots are heard, and its master is not yet"
+    assert head.severities() == [], "its slots report, although its master does not yet"
     head.set_collector_ads()
     head.log(line)
     assert head.severities() == [Severity.NOT_READY]
@@ -135,7 +137,7 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     [(["<10.0.0.3:9618>"], 5, True), (["<10.0.0.3:9618>"], 700, False), (["<a:1>", ""], 5, False)],
     ids=["a new collector", "the nodes stay away", "the pool had scaled to zero"],
 )
-def test_a_new_collector_misses_the_slots_that_the_old_one_knew(
+def test_a_new_collector_that_lacks_the_slots_of_the_old_one_is_a_fault(
     head, monkeypatch, before, age, is_missed
 ):
     def texts_with(slots):
@@ -158,7 +160,7 @@ def test_a_new_collector_misses_the_slots_that_the_old_one_knew(
 
 @pytest.mark.parametrize(("age", "is_missed"), [(5, True), (300, False)])
 def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_missed):
-    """Both write the address file. The nodes were stored 100 s ago, and are switched off now."""
+    """Both write the address file. The list of nodes is 100 s old, and the nodes are off now."""
     address, kept = head.home / ".collector_address", head.config.state_dir / "startds"
     address.write_text("<10.0.0.1:9618>\n$CondorVersion: 23.9.6 $\n")
     head.configure(f"COLLECTOR_ADDRESS_FILE = {address}")
@@ -252,7 +254,7 @@ def test_the_priorities_reach_every_collector_that_answers(head, is_only):
     assert ('NegotiatorName =!= "cm1"' in sent) == is_only
 
 
-def test_users_of_long_ago_are_not_sent():
+def test_the_priorities_of_long_inactive_users_are_not_sent():
     times = {"waits": 0, "old": 5, "recent": 10**6 - 5}
     printed = "".join(f"Name = {name}\nLastUsageTime = {at}\n\n" for name, at in times.items())
     assert [ad.split()[2] for ad in ads_in(printed, '"cm1"', 10**6)] == ["waits", "recent"]
@@ -271,7 +273,7 @@ def test_a_new_collector_gets_the_port_of_the_first(host, entries, entry):
     assert collector_entry(host, entries) == entry
 
 
-def test_the_line_fits_only_the_negotiator(head):
+def test_had_scheduler_htcondor_sets_the_environment_and_requires_the_negotiator(head):
     assert not list(wrong_module(head.config))
     assert "_CONDOR_NEGOTIATOR_UPDATE_INTERVAL" in default_environment(head.config)
     without = replace(head.config, scheduler="")
@@ -281,8 +283,8 @@ def test_the_line_fits_only_the_negotiator(head):
 
 
 @pytest.mark.parametrize(("age", "moves"), [(5, True), (700, False)])
-def test_only_a_new_collector_is_left_for_its_lack_of_idle_jobs(head, age, moves):
-    """Otherwise the other collector may only be ahead or behind with a user's jobs."""
+def test_a_lack_of_idle_jobs_moves_the_negotiator_only_from_a_new_collector(head, age, moves):
+    """Two older collectors may differ only because a user's jobs have reached one of them first."""
     started = head.home / ".collector_address"
     started.touch()
     os.utime(started, (time.time() - age,) * 2)

@@ -121,13 +121,13 @@ def warnings_of(head, *, leads):
     ],
     ids=["header", "counter", "commit"],
 )
-def test_an_unknown_format_is_told_at_once_and_is_not_edited(head, content):
+def test_an_unknown_format_is_reported_at_once_and_is_not_edited(head, content):
     assert not warnings_of(head, leads=True)
     head.queue.write_text(content.replace("107 1", "107 2"))
     before, head.config = head.queue.read_text(), replicating(head.config)
     assert warnings_of(head, leads=True)
     head.service.is_in_daemon = False
-    assert warnings_of(head, leads=False), "`check config`"
+    assert warnings_of(head, leads=False), "`check config` must warn, too"
     assert start(head, 50, is_unplanned=False) == StartPlan(50)
     assert start(head, 50, is_unplanned=True).is_lossy
     assert head.queue.read_text() == before
@@ -142,7 +142,7 @@ def test_an_empty_queue_is_a_loss_unless_the_pool_is_new(head):
     assert "INITIAL_VALUE = 30050" in plan.warning
 
 
-def test_a_big_queue_moves_no_schedd(head):
+def test_a_queue_that_is_big_for_its_disk_is_only_a_warning(head):
     os.truncate(head.queue, shutil.disk_usage(head.home).free)
     found = head.service.obstacles(leads=True, in_doubt=True)
     assert [one.severity for one in found if "disk" in one.text] == [Severity.WARNING]
@@ -157,7 +157,7 @@ def test_a_big_queue_moves_no_schedd(head):
         (("NOT_RESPONDING_TIMEOUT = 2 * 3600",), math.inf),
     ],
 )
-def test_we_are_as_patient_as_condor_master(head, lines, seconds):
+def test_hadelect_waits_for_a_silent_schedd_as_long_as_condor_master_does(head, lines, seconds):
     head.configure(*lines)
     assert head.service.patience() == seconds
 
@@ -249,14 +249,14 @@ def serving(head):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("tool", ["condor_q", "condor_ping"])
-def test_a_silent_schedd_has_failed(serving, tool):
-    """The real tools give up by themselves, unless their limits are multiplied."""
+def test_the_probe_fails_if_the_schedd_is_silent(serving, tool):
+    """The real tools time out by themselves, unless their time limits are multiplied."""
     install(serving.home, tool, '[ "$_CONDOR_TOOL_TIMEOUT_MULTIPLIER" ] && exec sleep 600')
     serving.config = replace(serving.config, check=CheckSpec(timeout=1))
     assert serving.service.ask(leads=True).outcome is Outcome.FAILED
 
 
-def test_a_schedd_that_no_collector_knows_starts_no_job(serving):
+def test_a_schedd_that_no_collector_knows_is_a_fault_after_three_checks(serving):
     def texts_with(known):
         install(serving.home, "condor_status", f"echo '{known}'")
         serving.service.tend()
@@ -281,7 +281,9 @@ def test_without_any_collector_the_advice_is_condor_on(serving):
 @pytest.mark.parametrize(
     ("leads", "severity"), [(True, Severity.NOT_READY), (False, Severity.UNABLE)]
 )
-def test_a_journal_that_its_daemon_could_not_open(head, leads, severity):
+def test_a_journal_that_its_daemon_could_not_open_is_a_fault_that_advises_chown(
+    head, leads, severity
+):
     shutil.chown(head.home, "nobody")
     (found,) = journal_obstacles(head.queue, leads=leads)
     assert (found.severity, f"`chown nobody: {shlex.quote(str(head.queue))}`" in found.text) == (

@@ -18,7 +18,9 @@ from tests.schedulers.condor_tools import CONFIG_VAL, install
         ("LOWPORT = 1\nHIGHPORT = 2\nIN_LOWPORT = 7000\nIN_HIGHPORT = 8000", "7000 to 8000", None),
     ],
 )
-def test_the_shadows_get_a_range_unless_they_have_one(tmp_path, monkeypatch, own, printed, written):
+def test_the_shadows_get_a_range_of_ports_unless_they_have_one(
+    tmp_path, monkeypatch, own, printed, written
+):
     install(tmp_path, "condor_config_val", CONFIG_VAL)
     install(tmp_path, "condor_schedd", "true")
     (tmp_path / "conf").write_text(f"SBIN = {tmp_path}\nSPOOL = {tmp_path}\n{own}\n")

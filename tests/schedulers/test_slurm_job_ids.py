@@ -30,7 +30,7 @@ def test_after_a_crash_ids_are_skipped_and_the_lost_jobs_are_named(state):
     assert (state.path / "job_state").read_bytes().endswith(JOBS)
 
 
-def test_a_planned_move_runs_nothing(state):
+def test_a_planned_move_repairs_nothing_and_skips_no_ids(state):
     state.submit(99)
     state.save(100)
     plan = state.start(100, is_unplanned=False)
@@ -44,7 +44,7 @@ def test_a_job_that_the_state_lacks_shows_an_unplanned_end(state):
 
 
 @pytest.mark.parametrize("is_unplanned", [True, False], ids=["a second failover", "a restore"])
-def test_an_older_state_goes_on_above_what_the_pool_remembers(state, is_unplanned):
+def test_an_older_state_continues_above_the_highest_id_that_the_pool_knows(state, is_unplanned):
     state.save(100)
     assert state.start(10_200, is_unplanned=is_unplanned).void == (100, 20_199)
 

@@ -1,4 +1,4 @@
-"""What the Slurm module makes of slurm.conf, and of what stand-ins for Slurm's tools print."""
+"""The Slurm module, with a slurm.conf and with stand-ins for Slurm's tools."""
 
 import os
 import pwd
@@ -47,7 +47,7 @@ def leader(tmp_path):
         ("squeue: fatal: squeue: fatal: No", Outcome.UNKNOWN),
     ],
 )
-def test_only_silence_counts_against_slurmctld(head, complaint, outcome):
+def test_the_probe_fails_only_if_slurmctld_does_not_answer(head, complaint, outcome):
     assert head.service.ask(leads=True).outcome is Outcome.DONE
     head.install_tool("squeue", f"echo '{complaint}' >&2; exit 1")
     answer = head.service.ask(leads=True)
@@ -116,7 +116,7 @@ def test_a_leader_that_cannot_read_its_files_keeps_the_last_comparison(head, lea
     assert not head.differs_from(leader)
 
 
-def test_the_release_that_runs_counts_until_the_next_process(head, leader):
+def test_the_leader_reports_the_release_that_runs_until_slurmctld_restarts(head, leader):
     leader.service.pid = 7
     assert not head.differs_from(leader)
     leader.install_tool("slurmctld", "")
@@ -137,7 +137,9 @@ def test_the_release_that_runs_counts_until_the_next_process(head, leader):
         ("25.05", "23.11", "23.02"),
     ],
 )
-def test_which_release_reads_which(reader, oldest, too_old):
+def test_a_release_reads_the_state_of_recent_releases_but_not_of_a_newer_one(
+    reader, oldest, too_old
+):
     assert (can_read(reader, oldest), can_read(reader, too_old), can_read(oldest, reader)) == (
         True,
         False,
@@ -223,7 +225,7 @@ def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
     assert not list(machine.enabled_unit_obstacles("slurmctld"))
 
 
-def test_the_line_is_advised_and_must_fit_the_program(head):
+def test_had_scheduler_is_advised_and_must_fit_the_program(head):
     head.write("slurm.conf", f"{CONF}MessageTimeout=30\nUnkillableStepTimeout=150\n")
     config = head.config
     assert not [*wrong_module(config), *advice_on(config)]
@@ -243,7 +245,9 @@ def test_the_line_is_advised_and_must_fit_the_program(head):
     ],
     ids=["btrfs", "CephFS", "no inodes", "remounted after an error"],
 )
-def test_what_a_file_system_says_about_itself(monkeypatch, files, free_files, flags, found):
+def test_a_file_system_is_a_fault_if_it_is_read_only_or_out_of_inodes(
+    monkeypatch, files, free_files, flags, found
+):
     blocks = (4096, 4096, 10**7, 10**7, 10**7)
     disk = os.statvfs_result((*blocks, files, free_files, free_files, flags, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
@@ -264,7 +268,7 @@ def test_what_a_file_system_says_about_itself(monkeypatch, files, free_files, fl
     ],
 )
 def test_slurmctld_must_be_the_primary_here(head, monkeypatch, lines, is_primary):
-    """A leader makes way for that only if it serves nobody."""
+    """A leader hands over for this fault only if its slurmctld serves nobody."""
     monkeypatch.setattr(socket, "gethostname", lambda: "cm2.example.org")
     head.write("slurm.conf", CONF.replace("SlurmctldHost=localhost", lines))
     found = [
@@ -326,7 +330,7 @@ def test_a_file_that_the_leader_uses_must_be_on_the_standby(head, leader):
 
 @pytest.mark.ci
 @needs.OTHER_USERS.mark
-def test_the_state_must_be_open_to_its_user():
+def test_the_first_directory_that_the_schedulers_user_cannot_use_is_found():
     nobody = pwd.getpwnam("nobody")
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         home = Path(name)
@@ -347,8 +351,8 @@ def test_the_state_must_be_open_to_its_user():
 
 @pytest.mark.ci
 @needs.OTHER_USERS.mark
-def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
-    """It would fail every waiting job."""
+def test_the_owners_and_modes_of_job_directories_are_repaired_before_a_start(head):
+    """A slurmctld that cannot read the scripts would fail every waiting job."""
     uid = pwd.getpwnam("nobody").pw_uid
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         os.chown(name, uid, 0)
@@ -360,7 +364,7 @@ def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert [path.stat().st_uid for path in (job.parent, job, outside)] == [uid, uid, 0]
         assert not head.service.plan_start(0, is_unplanned=False).repair
-        job.chmod(0)  # The bucket is mended, as after an interrupted repair.
+        job.chmod(0)  # Only hash.7 is right now, as after an interrupted repair.
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert job.stat().st_mode & 0o777 == 0o700
 
@@ -412,14 +416,16 @@ def unreadable(head, *, leads=False):
         ("31.08", 99, True),  # Nothing is known about a release in another month.
     ],
 )
-def test_the_header_says_who_can_read_the_state(head, release, protocol, is_readable):
+def test_a_standby_is_unable_if_its_slurm_cannot_read_the_protocol_of_the_state(
+    head, release, protocol, is_readable
+):
     head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
     head.install_tool("squeue", f"echo slurm {release}.1")
     (head.home / "job_state").write_bytes(HEADER.pack(MAGIC, protocol << 8, 0, 7))
     assert unreadable(head) == ([] if is_readable else [Severity.UNABLE])
 
 
-def test_a_leader_names_its_release_until_slurmctld_has_served(head):
+def test_a_leader_reports_a_too_old_slurm_only_until_slurmctld_has_answered(head):
     head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
     for content in (b"", b"\0", bytes(20), b"other"):
         (head.home / "last_config_lite").write_bytes(content)
@@ -439,7 +445,9 @@ def test_a_leader_names_its_release_until_slurmctld_has_served(head):
         ("echo 'squeue: no such user' >&2; exit 1", False, None),
     ],
 )
-def test_a_slurm_conf_that_slurm_rejects(head, monkeypatch, script, is_missing, named):
+def test_a_mistake_in_slurm_conf_is_named_only_if_it_is_certain(
+    head, monkeypatch, script, is_missing, named
+):
     monkeypatch.setattr(slurm_service, "PARSE_SECONDS", 0.1 if "sleep" in script else 60)
     head.install_tool("squeue", script)
     if is_missing:

@@ -69,7 +69,7 @@ def test_ids_go_on_above_all_that_may_have_been_given(state, given, is_unplanned
     assert (state.path / "serverdb").read_text() == SERVERDB.format(used + MARGIN)
 
 
-def test_the_copy_has_the_id_of_a_job_but_not_the_job(state):
+def test_a_job_with_a_used_id_and_only_a_script_is_lost(state):
     state.save(103)
     state.log("E", 100)
     (state.jobs / "101.head1.SC").write_text("echo\n")
@@ -132,7 +132,7 @@ def test_no_link_is_followed(state, tmp_path):
     assert state.start().lost == (LostJob(98, "", "", ""),)
 
 
-def test_a_slow_disk_costs_only_the_names(state, monkeypatch):
+def test_on_a_slow_disk_ids_are_skipped_but_lost_jobs_are_not_named(state, monkeypatch):
     monkeypatch.setattr(job_ids, "NAMING_SECONDS", -9)
     state.write_job(98, text="")
     plan = state.start()
@@ -159,7 +159,7 @@ def test_an_interrupted_save_is_completed(state, files, after, is_unplanned):
     assert state.set_aside() == [text for text in files.values() if not text.endswith("</job>\n")]
 
 
-def test_a_task_of_an_array_in_a_subdirectory(state):
+def test_the_interrupted_save_of_an_array_task_in_a_subdirectory_is_completed(state):
     state.jobs /= "5"
     state.jobs.mkdir()
     state.write_job(5, "TA")
@@ -185,7 +185,7 @@ def test_an_unknown_format_is_never_edited(state, content):
     assert not state.start(120, is_unplanned=False).is_lossy
 
 
-def test_a_missing_serverdb(state):
+def test_a_missing_serverdb_is_a_loss_unless_the_pool_is_new(state):
     (state.path / "serverdb").unlink()
     assert f"next_job_number = {120 + MARGIN}" in state.start(120).warning
     assert (state.start(120).is_lossy, state.start(0).is_lossy) == (True, False)
@@ -198,7 +198,7 @@ def test_a_state_that_has_changed_since_the_plan_is_left_alone(state):
     assert counter_in(state.path).next_id == 50_000
 
 
-def test_the_ids_begin_again(tmp_path):
+def test_the_ids_begin_again_after_the_highest(tmp_path):
     state = TorqueState(tmp_path)
     state.save(IDS - 3)
     state.write_job(IDS - 4)

@@ -1,4 +1,4 @@
-"""What the TORQUE module makes of a stand-in for TORQUE's daemons and commands."""
+"""The TORQUE module, with a stand-in for TORQUE's daemons and commands."""
 
 import ipaddress
 import shutil
@@ -45,7 +45,7 @@ def test_a_server_that_refuses_the_connection_has_failed(head, leads):
 
 
 @pytest.mark.ci
-def test_the_first_question_waits_until_the_server_listens(head, monkeypatch):
+def test_the_first_probe_waits_until_the_server_listens(head, monkeypatch):
     head.kill("pbs_server")
     head.service.plan_start(100, is_unplanned=False)
     (head.home / "recovering").touch()
@@ -103,7 +103,7 @@ def test_a_leader_whose_jobs_are_started_elsewhere_needs_no_trqauthd(head):
 
 @pytest.mark.ci
 def test_a_standby_looks_for_the_server_as_its_users_do(head):
-    """Its trqauthd has read an old server_name."""
+    """The standby's trqauthd has read an old server_name."""
     head.kill("trqauthd")
     (head.home / "server_name").write_text("old\n")
     head.start("trqauthd")
@@ -113,17 +113,17 @@ def test_a_standby_looks_for_the_server_as_its_users_do(head):
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-def test_pbs_sched_must_go_on_running(head, number):
+def test_a_dead_or_frozen_pbs_sched_makes_the_head_node_unable(head, number):
     assert not head.obstacles()
     head.daemons["pbs_sched"].send_signal(number)
-    (obstacle,) = wait_until(head.obstacles, 30, lambda: "it is not missed")
+    (obstacle,) = wait_until(head.obstacles, 30, lambda: "no obstacle names pbs_sched")
     assert (obstacle.severity, obstacle.text[:22]) == (Severity.UNABLE, "pbs_sched does not run")
 
 
 @needs.PTRACE.mark
 @pytest.mark.parametrize("name", ["trqauthd", "pbs_sched", "maui", "moab"])
 def test_a_users_program_is_no_daemon_of_torque(name):
-    """Its end would be taken for a fault of the head node."""
+    """Otherwise the end of that program would be taken for a fault of the head node."""
     with public_directory() as home:
         with users_process(shutil.copy("/bin/sh", home / name), "-c", "echo; read _") as pid:
             assert fitness.running_daemons([str(pid)]) == {}
@@ -145,8 +145,8 @@ def test_maui_may_have_its_own_user_in_its_unit(tmp_path, monkeypatch, cgroup, f
 
 
 @pytest.mark.ci
-def test_jobs_may_be_started_from_another_host(head):
-    """Unless a unit is enabled here, or the leader has such a daemon."""
+def test_maui_or_moab_must_run_only_if_its_unit_is_enabled_or_the_leader_runs_it(head):
+    """Jobs may also be started from another host."""
     head.kill("pbs_sched")
     assert not head.obstacles()
     assert "maui does not run" in head.differs_from(**{service.STARTER: "maui"})
@@ -164,7 +164,7 @@ def test_jobs_may_be_started_from_another_host(head):
         ("", False),
     ],
 )
-def test_some_node_must_report(head, monkeypatch, listed, is_silent):
+def test_the_leader_is_not_ready_if_all_nodes_stay_down(head, monkeypatch, listed, is_silent):
     monkeypatch.setattr(nodes, "AGAIN_SECONDS", -1)
     (head.home / "nodes").write_text(listed)
     assert head.service.ask(leads=True).outcome is Outcome.DONE
@@ -176,7 +176,7 @@ def test_some_node_must_report(head, monkeypatch, listed, is_silent):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("refusing", "is_unable"), [("n1 n3", True), ("n1", False), ("", False)])
-def test_the_nodes_must_accept_a_standby(head, monkeypatch, refusing, is_unable):
+def test_a_standby_is_unable_if_all_running_nodes_refuse_it(head, monkeypatch, refusing, is_unable):
     monkeypatch.setattr(nodes, "AGAIN_SECONDS", -1)
     monkeypatch.setattr(nodes, "NODE_SECONDS", 30)
     (head.home / "nodes").write_text("n1  free\nn2  down\nn3  job-exclusive\n")
@@ -218,7 +218,7 @@ def test_server_name_must_lead_to_this_member(head, monkeypatch):
         ({"server_name": "head2,head1"}, "server_name differs"),
     ],
 )
-def test_what_must_fit_the_leader(head, facts, text):
+def test_a_standby_needs_the_leaders_server_name_and_no_older_series(head, facts, text):
     difference = head.differs_from(**facts)
     assert text in difference
     assert bool(text) == bool(difference)
@@ -241,7 +241,7 @@ def test_an_unknown_format_is_named_before_any_crash(head):
         assert (obstacle.severity, "is unknown" in obstacle.text) == (Severity.WARNING, True)
 
 
-def test_a_standby_without_torque(head):
+def test_a_standby_without_torque_reports_the_missing_program(head):
     (head.home / "bin/pbs_server").unlink()
     assert "is missing" in head.differs_from(release="6.1.3")
 
@@ -255,7 +255,7 @@ def test_a_standby_without_torque(head):
         ("a", ("-p", "15021"), "localhost:15021"),
     ],
 )
-def test_qterm_meets_only_this_members_server(head, servers, options, server):
+def test_qterm_stops_only_this_members_server(head, servers, options, server):
     (head.home / "server_name").write_text(servers)
     (head.home / "bin/qterm").write_text(f'#!/bin/sh\necho "$*" > {head.home}/asked\n')
     spec = replace(head.config.controllee, argv=(*head.config.controllee.argv, *options))
@@ -278,8 +278,8 @@ def test_the_commands_have_only_the_rights_of_the_scheduler():
 
 @pytest.mark.ci
 @needs.NAMESPACES.mark
-def test_a_client_in_a_pid_namespace_is_refused(head):
-    """That is why no wrapper can stop pbs_server."""
+def test_the_module_stops_a_server_that_refuses_a_qterm_from_a_pid_namespace(head):
+    """A wrapper runs in such a namespace, so it cannot stop pbs_server."""
     inside = ["unshare", "--pid", "--fork"]
     qterm = [*inside, head.home / "bin/qterm"]
     assert b"15008" in subprocess.run(qterm, capture_output=True, check=False).stderr
@@ -308,7 +308,7 @@ def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
 
 
 @pytest.mark.ci
-def test_only_the_administrator_begins_a_cycle(head):
+def test_a_scheduling_cycle_is_only_advised_and_never_started(head):
     """Our command would undo a `scheduling = false` that is typed at the same moment."""
     waiting = {"scheduling": True, "state_count": "Transit:0 Queued:2", "scheduler_iteration": 600}
     head.probe_with_settings(**waiting)

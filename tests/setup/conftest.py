@@ -25,6 +25,8 @@ PROGRAM = ("--scheduler", "/bin/sleep 9876")
 
 
 class SetupMachine:
+    """Runs hadelect's commands below `root`. Each method asserts the exit code `code`."""
+
     def __init__(self, root: Path) -> None:
         self.root = root
         self.etc = root / "etc/hadelect"
@@ -63,7 +65,7 @@ def authority_of(machine: SetupMachine) -> Authority:
 
 @contextmanager
 def days_from_now(days: float) -> Iterator[None]:
-    """Certificates that are made in this block are dated so."""
+    """Shift the dates of the certificates that are made in this block."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(certificates, "_now", lambda: datetime.now(UTC) + timedelta(days=days))
         yield
@@ -76,7 +78,7 @@ def expired_identity(machine: SetupMachine) -> Identity:
 
 @pytest.fixture(autouse=True)
 def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
-    """`init` and `certs` call every member. Only what a test has put in here is reached."""
+    """The only addresses to which `init` and `certs` can connect. They would call every member."""
     allowed, connect = set(), socket.create_connection
 
     def only_allowed(address: tuple[str, int], *more: object) -> socket.socket:

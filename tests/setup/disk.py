@@ -1,4 +1,4 @@
-"""A disk that fails at a chosen step, and that knows what a power cut could still take back."""
+"""A disk that fails at a chosen step, and that knows which changes are not synced yet."""
 
 import errno
 import os
@@ -14,7 +14,7 @@ CALLS = (*CHANGES, "open", "fchown", "fchmod", "fsync")
 
 
 class Killed(BaseException):
-    """The process is gone."""
+    """Imitates a SIGKILL."""
 
 
 def full() -> OSError:

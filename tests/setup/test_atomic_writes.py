@@ -72,7 +72,7 @@ def steps_of(place: FileSet) -> range:
 
 
 def test_at_every_moment_a_reader_gets_all_old_or_all_new_files(places):
-    """So does a daemon that starts after a kill. Nobody else may ever read a key."""
+    """A daemon that starts after a kill is such a reader. Other users can never read a key."""
     place, seen = next(places), []
 
     def look(*_: object) -> None:
@@ -107,8 +107,7 @@ def test_each_step_is_on_the_disk_before_the_next_one_begins(places):
 
 
 @pytest.mark.ci
-def test_after_an_error_at_any_step_the_answer_is_true(places):
-    """A refusal leaves the very same files, and nothing else."""
+def test_after_an_error_at_any_step_the_result_says_which_files_are_in_place(places):
     outcomes = set()
     for step in steps_of(next(places)):
         place = next(places)
@@ -191,7 +190,7 @@ def test_a_file_that_somebody_has_put_there_since_the_kill_stays(places):
     assert (place.read(), place.is_tidy()) == ([b"by hand", *NEW[1:]], True)
 
 
-def test_a_write_that_the_kernel_cuts_short(places):
+def test_a_write_that_the_kernel_cuts_short_leaves_the_old_files(places):
     place, limits = next(places), resource.getrlimit(resource.RLIMIT_FSIZE)
     before = place.entries()
     resource.setrlimit(resource.RLIMIT_FSIZE, (4, limits[1]))

@@ -41,7 +41,7 @@ def by_mail(text: str) -> str:
     return message_from_bytes(mail.as_bytes(), policy=policy.SMTP).get_content()
 
 
-def test_its_lines_are_short_and_ascii():
+def test_a_carried_file_has_only_short_ascii_lines():
     assert TEXT.isascii()
     assert max(map(len, TEXT.splitlines())) <= 72
 
@@ -60,7 +60,7 @@ def test_its_lines_are_short_and_ascii():
         lambda text: f"From: root\n\nHello {{Ann}},\n{text}\n-- \nGrüße",
     ],
 )
-def test_it_survives_mail(file: Path, change):
+def test_a_carried_file_survives_the_changes_that_mail_programs_make(file: Path, change):
     file.write_bytes(change(TEXT).encode())
     assert read_carried_file(file) == CARRIED
 
@@ -80,7 +80,7 @@ def test_an_edit_of_any_line_is_noticed(file: Path):
         assert "checksum" in refusal(file, TEXT.replace(line, edited, 1))
 
 
-def test_two_in_one_mail_are_not_guessed_between(file: Path):
+def test_two_carried_files_in_one_mail_are_refused(file: Path):
     assert "more than one" in refusal(file, TEXT + TEXT)
 
 
@@ -92,13 +92,13 @@ def test_a_huge_file_is_refused_without_being_read(file: Path):
 
 
 @pytest.mark.ci
-def test_none_is_written_that_is_too_large_to_be_read():
+def test_a_file_that_would_be_too_large_to_read_is_not_written():
     with pytest.raises(SetupError, match="too large"):
         replace(CARRIED, conf="#" * 13 * 2**20).packed()
 
 
 @pytest.mark.parametrize("name", ["missing", "."])
-def test_what_is_no_file(tmp_path: Path, name: str):
+def test_a_missing_file_or_a_directory_is_refused(tmp_path: Path, name: str):
     with pytest.raises(SetupError, match="cannot be read"):
         read_carried_file(tmp_path / name)
 
@@ -109,7 +109,7 @@ def test_release_0_3_0_finds_the_number_of_a_newer_format():
 
 
 @pytest.mark.parametrize("body", [OLD, RELEASED])
-def test_the_old_format_opens(file: Path, body: dict):
+def test_the_old_format_is_read(file: Path, body: dict):
     file.write_text(json.dumps(body, indent=1).replace("\n", " \r\n"))
     assert read_carried_file(file) == replace(CARRIED, conf="A = 1\n")
 
@@ -159,5 +159,5 @@ def test_damage_is_named(file: Path, body: object, cause: str):
     ],
     ids=range(6),
 )
-def test_what_is_no_carried_file(file: Path, text: str, cause: str):
+def test_other_text_is_refused_with_the_cause(file: Path, text: str, cause: str):
     assert cause in refusal(file, text)

@@ -1,4 +1,4 @@
-"""`hadelect certs` on the files; tests/e2e/test_setup.py has it under a running pool."""
+"""`hadelect certs` without running members. tests/e2e/test_setup.py has a running pool."""
 
 import json
 import os
@@ -29,6 +29,7 @@ from tests.setup.conftest import (
 
 @pytest.fixture
 def first(machine: SetupMachine) -> SetupMachine:
+    """The pool's first machine, which has the authority's key."""
     machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--state", "/tmp/jobs")
     return machine
 
@@ -51,7 +52,7 @@ def test_renew_renews_members_witnesses_and_clients(first: SetupMachine):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("options", "sizes"), [((), (3, 1)), (("--witness",), (2, 2))])
-def test_a_newcomers_file_names_it(first: SetupMachine, options, sizes):
+def test_a_new_members_file_has_that_member_in_its_lists(first: SetupMachine, options, sizes):
     first.certs("issue", "fd77::4", *options)
     settings = settings_in(read_carried_file(first.etc / "carry/fd77__4.json").conf, first.conf)
     pool = Pool.of(settings)
@@ -70,12 +71,14 @@ def test_a_newcomers_file_names_it(first: SetupMachine, options, sizes):
         ("HAD_LIST = a\nHAD_LIST += b\n", "HAD_LIST = a\nHAD_LIST += b\n\nHAD_LIST = new\n"),
     ],
 )
-def test_a_list_is_replaced_where_the_new_line_wins(tmp_path: Path, text: str, edited: str):
+def test_a_list_is_replaced_in_place_unless_a_later_line_would_change_it(
+    tmp_path: Path, text: str, edited: str
+):
     assert with_value(text, tmp_path / "hadelect.conf", "HAD_LIST", "new") == edited
 
 
 @pytest.mark.ci
-def test_a_client_gets_no_members_name(first: SetupMachine):
+def test_a_client_certificate_for_a_members_name_is_refused(first: SetupMachine):
     assert "is a member" in first.certs("issue", "10.77.0.2", "--client", code=1).stderr
 
 
@@ -92,8 +95,9 @@ def test_install_refuses_what_would_cut_this_member_off(first: SetupMachine, tmp
 
 
 @pytest.mark.full
-def test_an_authority_that_was_made_by_hand(first: SetupMachine, tmp_path: Path):
-    """Nothing outlives it."""
+def test_renew_uses_a_hand_made_authority_and_no_certificate_outlives_it(
+    first: SetupMachine, tmp_path: Path
+):
     key, ca = tmp_path / "ca.key", first.etc / "tls/ca.pem"
     made = (
         f"openssl req -x509 -newkey rsa:2048 -nodes -days 100 -subj /CN=x -keyout {key} -out {ca}"
@@ -134,8 +138,9 @@ def test_renew_leaves_a_file_alone_that_also_holds_the_authority(first: SetupMac
 
 
 @pytest.mark.ci
-def test_the_authoritys_key_beside_its_certificate_stays_here(first: SetupMachine):
-    """It is neither lost nor carried to other machines."""
+def test_the_authoritys_key_in_the_file_of_its_certificate_is_kept_and_not_carried(
+    first: SetupMachine,
+):
     both = join(first, "ca.pem", "ca-key.pem")
     before = both.read_bytes()
     first.certs("renew", "--ca-key", both)
@@ -153,7 +158,9 @@ def test_renew_never_replaces_the_authoritys_key(first: SetupMachine):
 
 @pytest.mark.full
 @pytest.mark.parametrize("whom", [("127.0.0.1",), ("10.77.0.9", "--client")])
-def test_a_trial_leaves_the_files_that_its_configuration_names(first: SetupMachine, tmp_path, whom):
+def test_init_with_root_does_not_change_the_real_files_that_its_configuration_names(
+    first: SetupMachine, tmp_path, whom
+):
     first.conf.write_text(first.conf.read_text().replace("$(CONFIG_ROOT)", str(first.etc)))
     first.certs("issue", *whom)
     before, trial = first.files(), SetupMachine(tmp_path / "trial")
@@ -163,7 +170,7 @@ def test_a_trial_leaves_the_files_that_its_configuration_names(first: SetupMachi
 
 
 @pytest.mark.ci
-def test_a_trial_follows_no_link_out_of_its_root(first: SetupMachine, tmp_path: Path):
+def test_init_with_root_follows_no_link_out_of_that_root(first: SetupMachine, tmp_path: Path):
     before, trial = first.files(), SetupMachine(tmp_path / "trial")
     trial.etc.parent.mkdir(parents=True)
     trial.etc.symlink_to(first.etc)
@@ -176,7 +183,7 @@ def test_a_trial_follows_no_link_out_of_its_root(first: SetupMachine, tmp_path: 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("host", ["10.77.0.4", "fd77:0::4"])
-def test_renew_knows_whom_issue_has_prepared(first: SetupMachine, host: str):
+def test_renew_includes_a_machine_that_issue_has_prepared(first: SetupMachine, host: str):
     """The administrator is told, because such a machine may as well have left the pool."""
     first.certs("issue", host, "--days", 10)
     shutil.rmtree(first.etc / "carry")
@@ -188,7 +195,7 @@ def test_renew_knows_whom_issue_has_prepared(first: SetupMachine, host: str):
 
 
 @pytest.mark.ci
-def test_a_newcomers_file_that_still_waits_stays_one_for_init(first: SetupMachine):
+def test_renew_changes_only_the_identity_in_a_new_members_unused_file(first: SetupMachine):
     first.certs("issue", "10.77.0.4", "--witness")
     before = read_carried_file(first.etc / "carry/10.77.0.4.json")
     first.certs("renew")
@@ -228,7 +235,7 @@ def test_the_old_format_can_be_asked_for(first: SetupMachine, command):
 
 
 def install(machine: SetupMachine, identity: Identity, code: int = 0) -> str:
-    """A refusal changes nothing, and names the file."""
+    """Run `certs install`. Assert that a refusal names the file and changes nothing."""
     file = machine.root.with_name("carried.json")
     host = names_of(certificates_in(identity.cert)[0])[0]
     file.write_bytes(CarriedFile(host, Purpose.MEMBER, "", identity).packed())
@@ -273,7 +280,7 @@ def test_install_mends_a_lost_certificate(first: SetupMachine, damage):
 
 
 @pytest.mark.ci
-def test_a_change_of_the_authority_goes_only_forwards(first: SetupMachine):
+def test_install_accepts_a_newer_authority_but_not_an_older_one(first: SetupMachine):
     stale, old = authority_of(first).issue(["127.0.0.1"]), authority_of(first).trusted
     with days_from_now(0.5):
         new = Authority.new("next")

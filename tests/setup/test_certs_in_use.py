@@ -50,8 +50,9 @@ async def test_a_member_that_does_not_answer_is_unknown(member: MachineWithMembe
 
 
 @pytest.mark.ci
-async def test_the_member_is_asked_and_not_its_files(member: MachineWithMember):
-    """Its certificate ends soon, although the files have a good one."""
+async def test_list_shows_the_certificate_in_use_and_not_the_one_in_the_files(
+    member: MachineWithMember,
+):
     await certs(member, "renew", "--days", 5)
     await certs(member, "issue", member.me.host)
     row = (await rows(member, code=1))[member.me.name]
@@ -65,7 +66,9 @@ async def test_the_member_is_asked_and_not_its_files(member: MachineWithMember):
     assert (await rows(member))[member.me.name]["state"] == "current"
 
 
-async def test_a_certificate_of_another_authority(head: MachineWithMember, tmp_path: Path):
+async def test_a_certificate_of_another_authority_is_listed_as_foreign(
+    head: MachineWithMember, tmp_path: Path
+):
     await head.init()
     await head.start(tls=certify(tmp_path, "IP:127.0.0.1", days=100))
     assert (await rows(head))[head.me.name]["state"] == "foreign"
@@ -73,7 +76,7 @@ async def test_a_certificate_of_another_authority(head: MachineWithMember, tmp_p
 
 @pytest.mark.ci
 async def test_a_refused_reload_leaves_both_certificates_working(member: MachineWithMember):
-    """The files for the other machines are named all the same."""
+    """The command still names the files for the other machines."""
 
     def mistake():
         raise ConfigError(["a typo"])
@@ -88,7 +91,9 @@ async def test_a_refused_reload_leaves_both_certificates_working(member: Machine
     assert (await rows(member))[member.me.name]["state"] == "current"
 
 
-def test_a_port_that_is_open_and_silent(machine: SetupMachine, reachable, monkeypatch, tmp_path):
+def test_a_member_whose_port_is_open_but_silent_is_unknown(
+    machine: SetupMachine, reachable, monkeypatch, tmp_path
+):
     monkeypatch.setattr(in_use, "SECONDS", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
@@ -104,7 +109,7 @@ def test_a_port_that_is_open_and_silent(machine: SetupMachine, reachable, monkey
 
 @pytest.fixture
 def reply(machine: SetupMachine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> StatusReply:
-    """This is the status that the member on this machine gives."""
+    """The status that the member on this machine gives."""
     machine.init(*PROGRAM, *MEMBERS, "--set", f"HAD_STATE_DIR={tmp_path}")
     shutil.rmtree(machine.etc / "carry")
     status = StatusReply(answered_by="127.0.0.1:51450")
@@ -116,7 +121,7 @@ def reply(machine: SetupMachine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     return status
 
 
-def test_renew_knows_the_agreed_list(machine: SetupMachine, reply: StatusReply):
+def test_renew_includes_the_members_of_the_agreed_list(machine: SetupMachine, reply: StatusReply):
     reply.agreed.now.members.extend(["127.0.0.1:51450", "10.77.0.4:51450"])
     reply.agreed.now.witnesses.append("[fd77::5]:51450")
     assert "is not listed as a member" not in machine.certs("renew").stdout

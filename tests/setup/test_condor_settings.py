@@ -73,14 +73,14 @@ def test_a_collector_that_is_listed_by_address_is_not_added_by_name(local: Path)
     assert not NegotiatorRecipe().required_changes(POOL)
 
 
-def test_the_way_back_needs_hadelects_file_to_win(local: Path):
+def test_deactivate_requires_that_htcondor_reads_hadelects_file_last(local: Path):
     local.write_text("DAEMON_LIST = MASTER, COLLECTOR\n")
     follow(local, NegotiatorRecipe().required_changes_without_pool(POOL))
     assert f"include ifexist : {local.parent}/config.d/99-hadelect.config" in local.read_text()
     assert not NegotiatorRecipe().required_changes_without_pool(POOL)
 
 
-def test_the_check_of_daemon_list_is_shown_only_by_its_advice(local: Path):
+def test_a_failed_check_of_daemon_list_shows_advice_and_not_its_command(local: Path):
     local.write_text("DAEMON_LIST = MASTER, NEGOTIATOR\n")
     spec, said = ControlleeSpec("NEGOTIATOR", (f"{local.parent}/condor_negotiator",)), []
     config = replace(config_in(local.parent, HEADS[0], HEADS), controllee=spec)
@@ -91,7 +91,7 @@ def test_the_check_of_daemon_list_is_shown_only_by_its_advice(local: Path):
 
 
 def test_htcondors_own_failover_of_a_schedd_is_named(local: Path):
-    """Only the same queue is a reason to refuse."""
+    """`activate` refuses only if that schedd has the same queue."""
     local.write_text("MASTER_HA_LIST = SCHEDD\nALLOW_WRITE_SCHEDD = ann\n")
     recipe, same_queue = ScheddRecipe(), dataclasses.replace(POOL, state=(Path("/spool"),))
     beside, access, _ = recipe.preparations(POOL)

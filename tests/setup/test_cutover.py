@@ -51,7 +51,7 @@ def plan(found, *, as_standby=False, begins_here=False):
         (survey(ME, WAITS, stored=Stage.CUTTING_OVER), Act.CUT_OVER, False),
     ],
 )
-def test_what_activate_does(found, act, asks):
+def test_activate_chooses_its_action_and_asks_for_consent_only_in_doubt(found, act, asks):
     assert (plan(found).act, bool(plan(found).doubt)) == (act, asks)
 
 
@@ -71,7 +71,7 @@ def test_what_activate_does(found, act, asks):
         (survey(replace(ME, home="c"), ACTIVE, stored=Stage.DEACTIVATED), "probably missed"),
     ],
 )
-def test_what_activate_refuses(found, why):
+def test_activate_refuses_an_unsafe_pool_with_the_reason(found, why):
     with pytest.raises(SetupError, match=why):
         plan(found)
 
@@ -107,7 +107,7 @@ IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
         (survey(replace(ME, stage=Stage.WAITING), ACTIVE), "on b first"),
     ],
 )
-def test_what_deactivate_refuses(found, why):
+def test_deactivate_refuses_an_unsafe_pool_with_the_reason(found, why):
     with pytest.raises(SetupError, match=why):
         plan_deactivation(found)
 
@@ -119,9 +119,9 @@ def test_what_deactivate_refuses(found, why):
 class HeadNodeModel:
     stored: Stage | None = None
     home: str = ""
-    is_up: bool = False  # Its hadelect runs.
-    own: bool = False  # The scheduler's own service runs it.
-    age: int = 0  # Of its files. The highest are the ones that users have; 0 means none.
+    is_up: bool = False  # Whether hadelect runs.
+    own: bool = False  # Whether the scheduler runs without hadelect.
+    age: int = 0  # The version of its state. The highest is the newest, and 0 means no state.
 
     @property
     def may_lead(self):
@@ -141,7 +141,7 @@ def surveyed(heads, name):
 
 
 def after_activate(heads, name, *, as_standby):
-    """Yield each way in which it may end. Nobody consents to anything."""
+    """Yield each state in which `activate` may end, if the user never gives consent."""
     me, decided = heads[name], plan(surveyed(heads, name), as_standby=as_standby)
     waiting = replace(me, stored=Stage.WAITING, home="", is_up=True, own=False)
     if decided.doubt and me.own:

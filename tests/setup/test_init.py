@@ -32,7 +32,7 @@ from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine, comman
         ((), "none", False),
     ],
 )
-def test_the_safest_mode(machine: SetupMachine, options, mode, replicates):
+def test_init_chooses_the_safest_possible_mode(machine: SetupMachine, options, mode, replicates):
     printed = machine.init(*PROGRAM, *MEMBERS, *options).stdout
     config = load(machine.conf)
     assert (config.arbitration, config.replication is not None) == (mode, replicates)
@@ -41,23 +41,25 @@ def test_the_safest_mode(machine: SetupMachine, options, mode, replicates):
 
 
 @pytest.mark.parametrize(("kind", "said"), [("nfs4", "is shared"), ("xfs", "is replicated")])
-def test_the_file_system_says_whether_it_is_shared(machine: SetupMachine, monkeypatch, kind, said):
+def test_the_type_of_the_file_system_decides_whether_the_state_is_shared(
+    machine: SetupMachine, monkeypatch, kind, said
+):
     monkeypatch.setattr(conf, "file_system_of", lambda _: kind)
     assert said in machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", "--dry-run").stdout
 
 
-def test_of_an_unknown_file_system_nothing_is_presumed(machine: SetupMachine, monkeypatch):
+def test_an_unknown_file_system_needs_the_option_state_is(machine: SetupMachine, monkeypatch):
     monkeypatch.setattr(conf, "file_system_of", lambda _: "virtiofs")
     assert "--state-is" in machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", code=1).stderr
 
 
-def test_what_this_machine_mounts_is_not_replicated(machine: SetupMachine, monkeypatch):
+def test_a_state_on_a_network_file_system_is_not_replicated(machine: SetupMachine, monkeypatch):
     monkeypatch.setattr(installation, "file_system_of", lambda _: "nfs4")
     refusal = machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", code=1).stderr
     assert "must not be replicated" in refusal
 
 
-def test_keys_are_secret_and_the_authoritys_stays_here(machine: SetupMachine):
+def test_keys_are_private_and_the_authoritys_key_is_in_no_carried_file(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS, *WITNESS)
     carried_files = sorted(machine.etc.glob("carry/*"))
     assert [path.name for path in carried_files] == ["10.77.0.2.json", "10.77.0.3.json"]
@@ -76,8 +78,7 @@ def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: SetupMachine
 
 
 @pytest.mark.ci
-def test_a_second_run_changes_nothing(machine: SetupMachine):
-    """Also when a file has been carried away."""
+def test_a_second_run_changes_nothing_even_if_a_carried_file_is_gone(machine: SetupMachine):
     assert machine.init_json(*PROGRAM, *MEMBERS, *WITNESS)["changed"]
     (machine.etc / "carry/10.77.0.2.json").unlink()
     before = machine.files()
@@ -86,8 +87,7 @@ def test_a_second_run_changes_nothing(machine: SetupMachine):
 
 
 @pytest.mark.ci
-def test_only_force_replaces(machine: SetupMachine):
-    """The authority stays, and the others get the new configuration."""
+def test_only_force_replaces_the_configuration_and_it_keeps_the_authority(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     before, authority = machine.files(), machine.etc / "tls/ca.pem"
     assert "--force" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
@@ -97,13 +97,13 @@ def test_only_force_replaces(machine: SetupMachine):
     assert read_carried_file(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
 
 
-def test_the_harmless_way_is_named_before_force(machine: SetupMachine):
+def test_the_refusal_suggests_pool_name_before_force(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     said = machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
     assert said.index("--pool-name NAME") < said.index("--force")
 
 
-def test_a_witness_is_a_member(machine: SetupMachine, tmp_path: Path):
+def test_the_summary_counts_a_witness_as_a_member(machine: SetupMachine, tmp_path: Path):
     state = ("--state", tmp_path / "state", "--state-is", "local")
     printed = machine.init(*PROGRAM, *MEMBERS, *WITNESS, *state).stdout
     assert "members: 127.0.0.1, 10.77.0.2, 10.77.0.3 (witness);" in printed
@@ -111,8 +111,8 @@ def test_a_witness_is_a_member(machine: SetupMachine, tmp_path: Path):
     assert "is on each head node's own disk" in printed
 
 
-def test_the_authority_is_never_replaced(machine: SetupMachine):
-    """Its key was put into a safe, or this is not the first machine."""
+def test_the_authority_is_not_replaced_if_its_key_is_missing(machine: SetupMachine):
+    """The key may be in a safe, or on the pool's first machine."""
     machine.init(*PROGRAM, *MEMBERS)
     (machine.etc / "tls/ca-key.pem").unlink()
     before = machine.files()
@@ -121,13 +121,13 @@ def test_the_authority_is_never_replaced(machine: SetupMachine):
     assert machine.files() == before
 
 
-def test_on_a_terminal_it_asks(machine: SetupMachine):
+def test_on_a_terminal_init_asks_for_the_missing_options(machine: SetupMachine):
     machine.init(typed="lsf\n/bin/sleep 9876\n127.0.0.1, 10.77.0.2\n10.77.0.3\n\n")
     assert load(machine.conf).arbitration == "majority"
 
 
-def test_without_a_terminal_it_names_the_option(machine: SetupMachine):
-    assert "--members is needed" in machine.init(*PROGRAM, code=2).stderr  # 64 through main().
+def test_without_a_terminal_init_names_the_missing_option(machine: SetupMachine):
+    assert "--members is needed" in machine.init(*PROGRAM, code=2).stderr  # main() gives 64.
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,9 @@ def test_every_user_may_read_the_configuration(machine: SetupMachine):
 
 
 @pytest.mark.parametrize(("mode", "top"), [("1", "/home/ann"), ("0", "/home/ann"), ("1", "/opt")])
-def test_selinux_and_a_home_directory(machine: SetupMachine, monkeypatch, tmp_path, mode, top):
+def test_enforcing_selinux_gets_a_warning_for_an_installation_in_a_home_directory(
+    machine: SetupMachine, monkeypatch, tmp_path, mode, top
+):
     warns = mode == "1" and top != "/opt"
     (tmp_path / "enforce").write_text(mode)
     monkeypatch.setattr(layout, "SELINUX_MODE", tmp_path / "enforce")
@@ -268,7 +270,9 @@ def test_a_later_machine_looks_the_names_up_itself(machine: SetupMachine, names,
         ({"10.77.0.1": True, "10.77.0.9": True}, 0),
     ],
 )
-def test_this_machines_own_address_behind_a_name_for_loopback(machine, monkeypatch, has, code):
+def test_the_only_fixed_address_of_this_machine_is_refused_as_the_service_address(
+    machine, monkeypatch, has, code
+):
     """An address that hadelect or a script has added beside the machine's own is no mistake."""
     found = [SimpleNamespace(ip=socket.inet_aton(ip), is_fixed=has[ip]) for ip in has]
     monkeypatch.setattr(netlink, "addresses", lambda: found)
@@ -280,7 +284,7 @@ def test_this_machines_own_address_behind_a_name_for_loopback(machine, monkeypat
 
 @pytest.fixture
 def carried(machine: SetupMachine, tmp_path: Path) -> Path:
-    """For this machine."""
+    """A carried file for the member 127.0.0.1."""
     machine.init(*PROGRAM, *MEMBERS)
     machine.certs("issue", "127.0.0.1")
     return (machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
@@ -288,7 +292,7 @@ def carried(machine: SetupMachine, tmp_path: Path) -> Path:
 
 @pytest.mark.full
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_it_may_have_passed_through_windows(
+def test_a_carried_file_that_windows_has_saved_is_accepted(
     machine: SetupMachine, carried: Path, tmp_path, encoding
 ):
     carried.write_bytes(carried.read_text().replace("\n", "\r\n").encode(encoding))
@@ -298,7 +302,7 @@ def test_it_may_have_passed_through_windows(
     assert not other.init_json("--from", carried)["changed"]
 
 
-def test_a_damaged_one_changes_nothing(machine: SetupMachine, carried: Path):
+def test_a_damaged_carried_file_changes_nothing(machine: SetupMachine, carried: Path):
     """test_carried_file.py has the kinds of damage."""
     carried.write_text(carried.read_text()[:-200])
     before = machine.files()
@@ -307,7 +311,7 @@ def test_a_damaged_one_changes_nothing(machine: SetupMachine, carried: Path):
     assert machine.files() == before
 
 
-def test_that_of_another_machine_is_refused(machine: SetupMachine):
+def test_the_carried_file_of_another_machine_is_refused(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     wrong = machine.etc / "carry/10.77.0.2.json"
     assert (
@@ -315,7 +319,7 @@ def test_that_of_another_machine_is_refused(machine: SetupMachine):
     )
 
 
-def test_that_of_a_client_does_not_replace_a_members_key(machine: SetupMachine):
+def test_a_clients_carried_file_does_not_replace_a_members_key(machine: SetupMachine):
     machine.init(*PROGRAM, *MEMBERS)
     machine.certs("issue", "10.77.0.9", "--client")
     before, wrong = machine.files(), machine.etc / "carry/10.77.0.9.json"
@@ -323,7 +327,9 @@ def test_that_of_a_client_does_not_replace_a_members_key(machine: SetupMachine):
     assert machine.files() == before
 
 
-def test_an_expired_one_does_not_replace_a_members_key(machine: SetupMachine, carried: Path):
+def test_an_expired_carried_file_does_not_replace_a_members_key(
+    machine: SetupMachine, carried: Path
+):
     carried.write_bytes(
         replace(read_carried_file(carried), identity=expired_identity(machine)).packed()
     )

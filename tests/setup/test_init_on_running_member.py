@@ -59,7 +59,7 @@ async def test_tls_needs_a_full_stop_until_it_is_in_force(
         (("--set", "HAD_POOL=other"), "HAD_POOL = hadelect, not other"),
     ],
 )
-async def test_what_members_must_share_needs_a_full_stop(
+async def test_a_setting_that_all_members_must_share_needs_a_full_stop(
     head: MachineWithMember, options, because
 ) -> None:
     await head.init()
@@ -75,7 +75,7 @@ async def test_another_scheduler_needs_a_full_stop(head: MachineWithMember) -> N
 
 
 @pytest.mark.full
-async def test_config_d_counts_as_it_does_for_the_daemon(head: MachineWithMember) -> None:
+async def test_init_reads_config_d_as_the_daemon_does(head: MachineWithMember) -> None:
     await head.init()
     (head.machine.etc / "config.d").mkdir()
     (head.machine.etc / "config.d/site.conf").write_text("HAD_POOL = site\n")
@@ -96,7 +96,7 @@ async def test_another_lock_needs_a_full_stop(head: MachineWithMember, tmp_path:
 
 @pytest.mark.parametrize("is_on", [True, False])
 @pytest.mark.full
-async def test_replication_is_not_switched_by_a_restart(
+async def test_switching_replication_on_or_off_needs_more_than_a_rolling_restart(
     head: MachineWithMember, tmp_path: Path, is_on
 ) -> None:
     await head.init()
@@ -119,7 +119,7 @@ async def test_a_member_that_moves_to_another_port_is_still_asked(head: MachineW
     assert_advises_full_stop(await head.init(*moved, *WITNESS), "HAD_ARBITRATION")
 
 
-async def test_of_a_member_that_says_nothing_the_worst_is_presumed(head: MachineWithMember) -> None:
+async def test_a_member_that_does_not_answer_needs_a_full_stop(head: MachineWithMember) -> None:
     with socket.socket(socket.AF_UNIX) as member:
         member.bind(str(head.config.control_socket))
         member.listen()

@@ -60,7 +60,7 @@ def test_the_share_of_the_lock_needs_no_guard(machine: SetupMachine, share: Path
         ("{share}/hook", False),
     ],
 )
-def test_a_file_without_the_mounts_needs_a_hook(
+def test_without_had_state_mounts_init_warns_unless_a_hook_checks_the_mount(
     machine: SetupMachine, share: Path, hook: str, is_warned: bool
 ):
     (share / "hook").write_text('#!/bin/sh\nmount "$STATE"\n')

@@ -22,13 +22,17 @@ from tests.setup.conftest import MEMBERS, PROGRAM, SetupMachine
         ("$(DOLLAR)(id) $(HAD_POOL) $(UNSET:7)", ("$(id)", "hadelect", "7")),
     ],
 )
-def test_the_arguments_of_a_program(machine: SetupMachine, typed: str, meant: tuple[str, ...]):
+def test_the_arguments_of_a_program_keep_their_meaning(
+    machine: SetupMachine, typed: str, meant: tuple[str, ...]
+):
     machine.init("--scheduler", f"/bin/sleep {typed}", *MEMBERS)
     assert load(machine.conf).controllee.argv == ("/bin/sleep", *meant)
 
 
 @pytest.mark.parametrize("name", ["R&D;x", "100%h", "it's", 'a"b', "(ü)"])
-def test_the_path_of_the_state(machine: SetupMachine, tmp_path: Path, name: str):
+def test_the_path_of_the_state_may_have_special_characters(
+    machine: SetupMachine, tmp_path: Path, name: str
+):
     machine.init(*PROGRAM, *MEMBERS, "--state", tmp_path / name, "--state-is", "local")
     assert load(machine.conf).replication.roots == (tmp_path / name,)
 
@@ -71,7 +75,9 @@ def test_a_variable_of_config_d_may_be_used(machine: SetupMachine):
         ("/x/my env%h;", '"/x/my env%%h;/hadelect"'),
     ],
 )
-def test_the_command_in_a_unit(machine: SetupMachine, monkeypatch, directory: str, word: str):
+def test_the_command_in_a_unit_is_quoted(
+    machine: SetupMachine, monkeypatch, directory: str, word: str
+):
     monkeypatch.setattr("sys.executable", f"{directory}/python")
     machine.init(*PROGRAM, *MEMBERS)
     unit = (machine.root / "etc/systemd/system/hadelect-had.service").read_text()
@@ -80,7 +86,9 @@ def test_the_command_in_a_unit(machine: SetupMachine, monkeypatch, directory: st
 
 
 @pytest.mark.full
-def test_systemd_finds_that_command(machine: SetupMachine, monkeypatch, tmp_path: Path):
+def test_systemd_finds_a_command_whose_path_has_special_characters(
+    machine: SetupMachine, monkeypatch, tmp_path: Path
+):
     if not shutil.which("systemd-analyze"):
         needs.excuse("a machine with systemd")
     directory = tmp_path / "my env%h; (ü)&#"
@@ -95,7 +103,7 @@ def test_systemd_finds_that_command(machine: SetupMachine, monkeypatch, tmp_path
 
 
 @pytest.mark.parametrize("char", ["'", '"', "\\", "$", "\n"])
-def test_a_command_that_no_unit_can_name(machine: SetupMachine, monkeypatch, char: str):
+def test_a_command_that_no_unit_can_name_is_refused(machine: SetupMachine, monkeypatch, char: str):
     monkeypatch.setattr("sys.executable", f"/x/a{char}b/python")
     assert "unit cannot name" in machine.init(*PROGRAM, *MEMBERS, code=1).stderr
     assert not machine.root.exists()

@@ -64,8 +64,10 @@ def recipe_of(machine: SetupMachine):
         ("torque", "pbs/hadelect-replicated.conf"),
     ],
 )
-def test_it_writes_what_the_example_has(machine: SetupMachine, home: Path, scheduler, example):
-    """But for names and places. The scheduler's own files stay as they are."""
+def test_init_writes_the_settings_of_the_example(
+    machine: SetupMachine, home: Path, scheduler, example
+):
+    """Only host names and paths may differ. The scheduler's own files stay unchanged."""
     theirs = {path: path.read_bytes() for path in home.iterdir() if path.is_file()}
     machine.init("--scheduler", scheduler, *WITNESS, *ADDRESS * (scheduler == "slurm"))
     written, wanted = (
@@ -209,7 +211,9 @@ def test_slurm_needs_an_address(machine: SetupMachine):
 
 
 @pytest.mark.ci
-def test_htcondors_shared_port_primary_and_other_daemons(machine: SetupMachine, home: Path):
+def test_init_replaces_the_shared_port_and_keeps_the_primary_and_the_other_daemons(
+    machine: SetupMachine, home: Path
+):
     with (home / "condor_config").open("a") as file:
         file.write(
             "HAD_LIST = <127.0.0.1:9618?sock=had>, 10.77.0.2:9618\nHAD_USE_PRIMARY = TRUE\n"
@@ -278,7 +282,9 @@ def test_a_second_schedd_needs_another_port_and_gets_another_name(
     ("scheduler", "file"),
     [("htcondor", "condor_config"), ("slurm", "more.conf"), ("torque", "server_name")],
 )
-def test_a_configuration_that_cannot_be_read(machine: SetupMachine, home: Path, scheduler, file):
+def test_a_configuration_that_cannot_be_read_is_refused(
+    machine: SetupMachine, home: Path, scheduler, file
+):
     (home / file).unlink()
     assert "cannot be read" in machine.init("--scheduler", scheduler, code=1).stderr
 
@@ -307,7 +313,7 @@ def test_a_directory_of_other_programs_is_not_replicated(machine: SetupMachine, 
 
 @pytest.mark.ci
 def test_a_pool_that_replicates_slurmds_files_is_warned(machine: SetupMachine, home: Path):
-    """Its daemons still start."""
+    """It is not an error, so the pool's daemons still start."""
     machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)
     with (home / "more.conf").open("a") as file:
         file.write(f"SlurmdSpoolDir={home}/server_priv/d\n")

@@ -71,7 +71,7 @@ def test_a_second_run_keeps_the_ports_that_the_pool_uses(machine: SetupMachine):
 
 
 @pytest.mark.ci
-def test_it_avoids_the_ports_of_pools_and_of_programs(machine: SetupMachine, tmp_path: Path):
+def test_init_avoids_the_ports_of_other_pools_and_programs(machine: SetupMachine, tmp_path: Path):
     """On an empty machine, a name always gets the same ports."""
     empty = SetupMachine(tmp_path / "empty")
     empty.init(*B, *POOL)
@@ -103,7 +103,9 @@ def test_it_avoids_the_ports_of_pools_and_of_programs(machine: SetupMachine, tmp
         (("--address", "10.77.0.100/16"), "choose another with --address"),
     ],
 )
-def test_what_another_pool_has_is_refused(machine: SetupMachine, tmp_path: Path, options, said):
+def test_a_port_path_or_address_of_another_pool_is_refused(
+    machine: SetupMachine, tmp_path: Path, options, said
+):
     """That pool does not run, and has some of its lines in config.d."""
     (tmp_path / "link").symlink_to(tmp_path / "a")
     machine.init(*POOL, "--state", tmp_path / "a/jobs", "--lock-file", tmp_path / "lock")
@@ -116,13 +118,15 @@ def test_what_another_pool_has_is_refused(machine: SetupMachine, tmp_path: Path,
     assert machine.files() == before
 
 
-def test_the_pool_without_a_name_is_refused_too(machine: SetupMachine):
+def test_the_pool_without_a_name_may_not_take_the_port_of_a_named_pool(machine: SetupMachine):
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:51450,10.77.0.2:51450")
     assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
 
 
 @pytest.mark.ci
-def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: SetupMachine, monkeypatch):
+def test_a_pool_of_which_this_machine_is_no_member_reserves_no_port(
+    machine: SetupMachine, monkeypatch
+):
     # A machine whose network card has no address yet might still turn out to be a member.
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1", "10.77.0.1"}))
     machine.etc.mkdir(parents=True)
@@ -130,7 +134,7 @@ def test_a_pool_that_this_machine_only_asks_takes_no_port(machine: SetupMachine,
     machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001")
 
 
-def test_of_a_pool_that_cannot_be_read_nothing_is_presumed(machine: SetupMachine):
+def test_init_refuses_if_the_configuration_of_another_pool_cannot_be_read(machine: SetupMachine):
     machine.etc.mkdir(parents=True)
     machine.conf.symlink_to("gone")
     assert "it is not known what the pool without" in machine.init(*B, *POOL, code=1).stderr
@@ -149,7 +153,7 @@ def test_two_pools_in_one_shared_directory_have_two_locks(machine: SetupMachine,
 
 @pytest.fixture
 def carried(machine: SetupMachine) -> Path:
-    """Of the pool b, for this machine."""
+    """A carried file of the pool b, for the member 127.0.0.1."""
     machine.init(*B, *POOL)
     printed = machine.run("certs", "issue", "127.0.0.1", "--config", conf(machine, "b")).stdout
     assert "'hadelect --pool-name b init --from 127.0.0.1.json" in printed
@@ -157,7 +161,9 @@ def carried(machine: SetupMachine) -> Path:
 
 
 @pytest.mark.ci
-def test_the_carried_file_knows_the_name(machine: SetupMachine, carried: Path, tmp_path: Path):
+def test_a_carried_file_is_installed_under_the_name_of_its_pool(
+    machine: SetupMachine, carried: Path, tmp_path: Path
+):
     other = SetupMachine(tmp_path / "other")
     assert "--pool-name b activate" in other.init("--from", carried).stdout
     assert conf(other, "b").read_text() == conf(machine, "b").read_text()
@@ -166,7 +172,9 @@ def test_the_carried_file_knows_the_name(machine: SetupMachine, carried: Path, t
 
 
 @pytest.mark.parametrize("name", ["a", ""])
-def test_it_is_not_installed_under_another_name(carried: Path, tmp_path: Path, name: str):
+def test_a_carried_file_is_not_installed_under_another_name(
+    carried: Path, tmp_path: Path, name: str
+):
     other = SetupMachine(tmp_path / "other")
     refusal = other.init("--pool-name", name, "--from", carried, code=1).stderr
     assert "is for the pool b" in refusal
@@ -174,7 +182,9 @@ def test_it_is_not_installed_under_another_name(carried: Path, tmp_path: Path, n
 
 
 @pytest.mark.ci
-def test_a_later_machine_refuses_what_its_own_pools_have(machine: SetupMachine, carried, tmp_path):
+def test_a_later_machine_refuses_a_port_that_another_of_its_pools_uses(
+    machine: SetupMachine, carried, tmp_path
+):
     other, members = SetupMachine(tmp_path / "other"), pool(machine, "b").members
     other.init(*PROGRAM, "--members", ",".join(entry.name for entry in members))
     refusal = other.init("--from", carried, code=1).stderr

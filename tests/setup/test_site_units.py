@@ -49,6 +49,7 @@ class SystemdHost:
         subprocess.run(["sh", "-ec", "\n".join(commands).replace(RELOAD, ":")], check=True)
 
     def follow_advice(self) -> Advice:
+        """Run the commands of the only advice, and assert that no advice is left."""
         (advice,) = self.advice()
         self.type(advice.step.commands)
         assert not self.advice()
@@ -119,7 +120,7 @@ def test_variables_and_the_user_reach_only_the_scheduler(host: SystemdHost):
     assert not host.settings()
 
 
-def test_what_could_harm_hadelect_is_only_named(host: SystemdHost):
+def test_settings_that_could_harm_hadelect_are_named_but_not_copied(host: SystemdHost):
     host.write("etc/proxy", "https_proxy=http://user:word@proxy\n")
     host.drop_in(
         "[Unit]\nRequiresMountsFor=/a\n[Service]\nExecStart=\nExecStart=/bin/queued -v\n"
@@ -153,7 +154,7 @@ def test_a_local_unit_without_a_packaged_one_is_no_cause_to_refuse(host: Systemd
     assert not host.follow_advice().is_required
 
 
-def test_of_a_unit_that_stays_only_the_settings_are_lost(host: SystemdHost):
+def test_from_a_unit_that_stays_only_the_settings_of_the_process_are_copied(host: SystemdHost):
     host.recipe.unit, host.recipe.staying_unit = "", "queued"
     host.write(f"{LOCAL}/a.service", "[Unit]\nRequires=queued.service\n")
     host.drop_in("[Unit]\nRequires=db.service\n[Service]\nLimitNOFILE=99999\n")

@@ -57,7 +57,7 @@ class SlurmInstallation:
         return self.machine.init(*options, code=code).output
 
     def ask(self, question: str) -> list[Instruction]:
-        """Ask the recipe as `activate` and `deactivate` have it."""
+        """Call the method `question` of the recipe that `activate` and `deactivate` would use."""
         pool = Pool.of(settings_in(self.machine.conf.read_text(), self.machine.conf))
         return getattr(recipe_for(pool.controllee), question)(pool)
 
@@ -179,7 +179,7 @@ def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(
 
 @pytest.mark.ci
 @pytest.mark.parametrize("piece", ["a", " ", "a ", "\\\\", "\\\n", 'a="', "a=b ", "\\ "])
-def test_a_long_line_is_read_at_once(slurm: SlurmInstallation, piece: str):
+def test_a_long_line_is_read_quickly(slurm: SlurmInstallation, piece: str):
     """If the time were quadratic, this test would reach its limit."""
     slurm.write(f"x{piece * 200_000}x")
     assert SlurmConf(slurm.conf).values["clustername"] == "Demo"
@@ -189,7 +189,9 @@ def test_a_long_line_is_read_at_once(slurm: SlurmInstallation, piece: str):
 
 
 @pytest.mark.ci
-def test_its_own_prefix_wins_over_a_stale_file(slurm: SlurmInstallation):
+def test_the_slurm_conf_of_the_installations_prefix_wins_over_a_stale_file(
+    slurm: SlurmInstallation,
+):
     slurm.init()
     given = dict(load(slurm.machine.conf).controllee.environment)
     assert given["SLURM_CONF"] == str(slurm.conf)
@@ -197,7 +199,7 @@ def test_its_own_prefix_wins_over_a_stale_file(slurm: SlurmInstallation):
 
 
 @pytest.mark.ci
-def test_the_library_knows_where_slurm_conf_is(slurm: SlurmInstallation):
+def test_the_path_of_slurm_conf_is_read_from_slurms_library(slurm: SlurmInstallation):
     elsewhere = slurm.prefix / "it's $(here); 100%/slurm.conf"
     for directory in (elsewhere.parent, slurm.prefix / "lib64/slurm"):
         directory.mkdir(parents=True)
@@ -209,7 +211,9 @@ def test_the_library_knows_where_slurm_conf_is(slurm: SlurmInstallation):
 
 
 @pytest.mark.ci
-def test_the_options_and_variables_of_the_unit(slurm: SlurmInstallation, tmp_path: Path):
+def test_init_copies_the_units_safe_options_and_only_names_its_other_variables(
+    slurm: SlurmInstallation, tmp_path: Path
+):
     other = slurm.conf.rename(tmp_path / "other.conf")
     (tmp_path / "default").write_text(
         f"#SLURMCTLD_OPTIONS=-R\nSLURMCTLD_OPTIONS=\"-Dvc --systemd -L '/a b' \\\n-i\"\n"
@@ -232,7 +236,7 @@ def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path,
     assert not slurm.ask("required_changes")
 
 
-# --- The way to the pool ---
+# --- init and activate ---
 
 
 @pytest.mark.ci
@@ -250,7 +254,9 @@ def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path,
         ("cm1", "cm1,cm2", f"{MOVING}\nSlurmctldHost=cm2", "cm1,cm2"),
     ],
 )
-def test_the_line_has_host_names(slurm: SlurmInstallation, monkeypatch, case: tuple[str, ...]):
+def test_the_advised_slurmctld_host_line_has_host_names(
+    slurm: SlurmInstallation, monkeypatch, case: tuple[str, ...]
+):
     host, members, present, names = case
     monkeypatch.setattr(socket, "gethostname", lambda: host)
     slurm.write(present)
@@ -277,7 +283,7 @@ def test_the_line_has_host_names(slurm: SlurmInstallation, monkeypatch, case: tu
         f"{MOVING}\nCommunicationParameters=NoInAddrAny",
     ],
 )
-def test_what_works_is_not_refused(slurm: SlurmInstallation, text: str):
+def test_a_slurm_conf_that_works_is_not_refused(slurm: SlurmInstallation, text: str):
     slurm.write(text)
     assert "MessageTimeout=30" in slurm.init()
     assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
@@ -297,7 +303,7 @@ def test_what_works_is_not_refused(slurm: SlurmInstallation, text: str):
         ("SlurmctldPrimaryOnProg=add-address", []),
     ],
 )
-def test_a_line_in_the_way_is_named_with_its_place(
+def test_a_conflicting_line_is_named_with_its_place(
     slurm: SlurmInstallation, line: str, instead: list[str]
 ):
     slurm.conf.with_name("add-address").write_text("ip address add 10.0.0.100/24 dev eth0\n")
@@ -342,7 +348,9 @@ def test_advice_refuses_nothing_and_is_no_warning(slurm: SlurmInstallation, line
     ("line", "words"),
     [("SlurmUser=nosuchuser", "Make the user"), ("AuthType=auth/slurm", "slurm.key")],
 )
-def test_a_new_head_node_lacks_something(slurm: SlurmInstallation, line: str, words: str):
+def test_a_missing_slurm_user_or_key_must_be_added_before_activate(
+    slurm: SlurmInstallation, line: str, words: str
+):
     slurm.write(f"{READY}\n{line}")
     slurm.init()
     (step,) = slurm.ask("required_changes")
@@ -437,7 +445,7 @@ def test_the_printed_steps_move_the_state(
     slurm.init()
 
 
-# --- The way back ---
+# --- deactivate ---
 
 
 @pytest.mark.ci
@@ -459,7 +467,9 @@ def test_the_printed_steps_move_the_state(
         ("ControlMachine=cm1", "local", False),
     ],
 )
-def test_the_way_back(slurm: SlurmInstallation, text: str, state_is: str, is_hindered: bool):
+def test_deactivate_requires_a_slurm_conf_that_works_without_the_pool(
+    slurm: SlurmInstallation, text: str, state_is: str, is_hindered: bool
+):
     slurm.init(state_is=state_is)
     slurm.write(text)
     steps = slurm.ask("required_changes_without_pool")
@@ -471,13 +481,13 @@ def test_the_way_back(slurm: SlurmInstallation, text: str, state_is: str, is_hin
 
 
 @pytest.mark.ci
-def test_the_way_back_names_the_address_of_this_member(slurm: SlurmInstallation):
+def test_deactivate_advises_the_address_of_this_member(slurm: SlurmInstallation):
     slurm.init("cm1-ib,cm2-ib")
     assert pasted(slurm.ask("required_changes_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
 
 
 @pytest.mark.ci
-def test_the_way_back_reads_the_file_of_the_unit(slurm: SlurmInstallation):
+def test_deactivate_checks_the_slurm_conf_of_slurms_own_unit(slurm: SlurmInstallation):
     """Without a service address, hadelect's slurmctld has a file that names only this machine."""
     slurm.init()
     slurm.write("SlurmctldHost=cm1")

@@ -49,7 +49,7 @@ LEADS = PeerState(
 
 
 def follower() -> State:
-    """cm2: follows cm1, which it heard 200 ms ago; never heard the witness."""
+    """Return the state of cm2, which heard cm1 200 ms ago, and has never heard the witness."""
     state = boot(RULES, None, False, Millis(50_000)).state
     heard = replace(state.peer(A), heard_at=Millis(NOW - 200), peer_state=LEADS, version="0.2.0")
     return replace(
@@ -67,5 +67,6 @@ THEIRS = Replica(Version(Term(64), 5, "ef"), None, ready=True)
 
 
 def replicating(own: Replica, theirs: Replica | None) -> State:
+    """Return the state of cm2, if it has the copy `own` and the leader has the copy `theirs`."""
     state = replace(follower(), replica=own, replica_at=NOW, now=NOW)
     return with_peer(state, replace(state.peer(A), peer_state=replace(LEADS, replica=theirs)))

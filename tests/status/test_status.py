@@ -40,8 +40,7 @@ from tests.status.standby_state import (
 )
 
 
-def test_the_json_of_the_interface() -> None:
-    """Names and nesting as users' scripts expect them."""
+def test_the_json_has_the_keys_and_values_that_scripts_expect() -> None:
     told = status_dict(status_of(FACTS, {A: "0ther"}, follower(), NOW))
     assert (told["pool"], told["leader"], told["term"]) == ("pool", A, 64)
     assert (told["arbitration"], told["paused"], told["answered_by"]) == ("majority", None, B)
@@ -92,8 +91,7 @@ def test_the_json_of_the_interface() -> None:
     assert (witness["reachable"], witness["last_heard_seconds"]) == (False, None)
 
 
-def test_nobody_claims_that_a_silent_member_runs_a_controllee() -> None:
-    """What it said last is no news: not that it leads, not that it is fit, not its pid."""
+def test_a_silent_members_last_role_fitness_and_scheduler_are_not_shown() -> None:
     (silent, *_) = status_dict(status_of(FACTS, {}, follower(), Millis(NOW + 9000)))["members"]
     assert (silent["role"], silent["term"]) == ("UNREACHABLE", 64)
     assert (silent["fit"], silent["hears"], silent["leader"]) == (False, [], None)
@@ -111,8 +109,7 @@ def test_nobody_claims_that_a_silent_member_runs_a_controllee() -> None:
         (Check(due=NOW, failures=2, because="exit code 1"), "failing"),
     ],
 )
-def test_the_probe_of_the_member_that_answers(check: Check, told: str) -> None:
-    """Its state, failures in a row and last word; without a probe: none."""
+def test_the_member_that_answers_shows_the_state_of_its_probe(check: Check, told: str) -> None:
     facts = replace(FACTS, rules=replace(RULES, actions=(ActionKind.CHECK,)))
     state = replace(follower(), check=check)
     own = status_dict(status_of(facts, {}, state, NOW))["members"][1]["controllee"]["check"]
@@ -121,8 +118,7 @@ def test_the_probe_of_the_member_that_answers(check: Check, told: str) -> None:
     assert own["state"] == "none"
 
 
-def test_what_differs_is_a_warning() -> None:
-    """Configuration, version, refusals, and those of our own configuration."""
+def test_another_configuration_another_version_and_a_refusal_are_warnings() -> None:
     state = follower()
     state = with_peer(state, replace(state.peer(C), refused_because="HAD_POOL is 'x' here"))
     warnings = status_of(FACTS, {A: "0ther"}, state, NOW).warnings
@@ -138,8 +134,10 @@ def test_what_differs_is_a_warning() -> None:
 
 
 @pytest.mark.parametrize(("ages", "warned"), [((), False), ((9,), False), ((9, 40), True)])
-def test_a_scheduler_that_ends_again_and_again(ages: tuple[int, ...], warned: bool) -> None:
-    """It runs whenever one looks: a warning says that it ended, and where the reason is."""
+def test_a_scheduler_that_ends_again_and_again_gets_a_warning(
+    ages: tuple[int, ...], warned: bool
+) -> None:
+    """The scheduler is restarted at once, so its state alone would not show the exits."""
     exits = tuple(Millis(NOW - 1000 * age) for age in ages)
     state = replace(follower(), role=Role.LEADER, leader=B, exits=exits)
     words = f"NEGOTIATOR ended 2 times within 300 s: `hadelect history --member {B}` says why"
@@ -147,7 +145,6 @@ def test_a_scheduler_that_ends_again_and_again(ages: tuple[int, ...], warned: bo
 
 
 def test_a_peer_not_heard_for_a_lease_is_unreachable() -> None:
-    """Whatever it said last; the page says since when."""
     later = Millis(NOW + 3000)
     reply = status_of(FACTS, {}, follower(), later)
     assert reply.members[0].role == "UNREACHABLE"
@@ -157,8 +154,7 @@ def test_a_peer_not_heard_for_a_lease_is_unreachable() -> None:
     assert line_of(reply).startswith("leader (none), term 64; cm1:1 UNREACHABLE, cm2:1 PASSIVE")
 
 
-def test_two_leaders_are_two() -> None:
-    """Nothing is bent to agree: both are named."""
+def test_two_leaders_are_both_named_in_a_warning() -> None:
     state = follower()
     also = replace(LEADS, leader=C)
     state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
@@ -166,8 +162,7 @@ def test_two_leaders_are_two() -> None:
     assert "split brain: 2 members say that they lead: cm1:1, cm3:1" in warnings
 
 
-def test_nobody_fit_is_said() -> None:
-    """No leader, and none to be expected."""
+def test_a_pool_without_a_fit_member_gets_a_warning_unless_a_peer_is_refused() -> None:
     state = boot(RULES, None, False, NOW).state
     warnings = status_of(FACTS, {}, state, NOW).warnings
     assert "no leader: no member that is reachable is fit and undrained" in warnings
@@ -175,8 +170,7 @@ def test_nobody_fit_is_said() -> None:
     assert not any("no leader" in text for text in status_of(FACTS, {}, state, NOW).warnings)
 
 
-def test_copies_of_the_state() -> None:
-    """Each member's own word of its copy; null where there is none."""
+def test_each_row_shows_the_copy_that_its_member_reports() -> None:
     state = replicating(OWN, THEIRS)
     told = status_dict(status_of(FACTS, {}, state, NOW))["members"]
     assert told[1]["replica"] == {
@@ -203,8 +197,7 @@ def test_copies_of_the_state() -> None:
     assert "no copy yet" in page(status_of(FACTS, {}, replicating(Replica(), None), NOW))
 
 
-def test_copies_that_want_an_operator() -> None:
-    """One that is too old, two of one version that differ, a leader that copies nothing."""
+def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings() -> None:
     facts = replace(FACTS, rules=replace(RULES, max_lag_ms=Millis(99_000)))
     assert list(status_of(facts, {}, replicating(OWN, THEIRS), NOW).warnings)[-2:] == [
         (
@@ -225,10 +218,8 @@ def test_copies_that_want_an_operator() -> None:
         assert said in judge_pool(view).faults
 
 
-def test_replication_daemons_that_cannot_talk() -> None:
-    """One warning for each pair, whichever of the two says it, and the pool is not well. A member
-    that is gone altogether is another matter.
-    """
+def test_replication_daemons_that_cannot_talk_are_one_fault_for_each_pair() -> None:
+    """Either daemon may report it. An unreachable member does not get this fault."""
     lost = {name: replace(OWN, unreachable=((name, "no answer"),)) for name in (A, B, C)}
     for own, theirs in ((lost[A], THEIRS), (OWN, lost[B]), (lost[A], lost[B])):
         view = status_of(FACTS, {}, replicating(own, theirs), NOW)
@@ -248,8 +239,7 @@ def test_the_banner_of_a_new_pool_advises_activate() -> None:
     assert status_dict(view)["page"]["banner"][0]["command"] == "systemctl start hadelect-had"
 
 
-def test_the_banner_has_kinds_and_causes() -> None:
-    """A warning that gives the cause of a fault stands in the banner, and not below it."""
+def test_a_warning_that_explains_a_fault_is_in_the_banner_and_not_below_it() -> None:
     own = replace(OWN, unreachable=((A, "cut"),))
     view = status_of(FACTS, {}, replicating(own, replace(THEIRS, problem="no answer")), NOW)
     told = status_dict(view)["page"]
@@ -276,8 +266,7 @@ def test_a_drain_hides_no_other_fault() -> None:
     )
 
 
-def test_another_configuration_is_said_once() -> None:
-    """The member that differs names itself, as the others do."""
+def test_a_member_whose_configuration_differs_from_all_others_names_itself_once() -> None:
     state = follower()
     state = with_peer(state, replace(state.peer(C), heard_at=NOW))
     warnings = status_of(FACTS, {A: "0ther", C: "0ther"}, state, NOW).warnings
@@ -285,8 +274,7 @@ def test_another_configuration_is_said_once() -> None:
     assert said.startswith(f"{B} (c0ffee) has another configuration than {A}, {C} (0ther)")
 
 
-def test_probes_that_fail_within_the_start_grace() -> None:
-    """They do not count, and a warning shows them until one passes."""
+def test_probes_that_fail_within_the_start_grace_are_a_warning_until_one_passes() -> None:
     member = checked(start_grace_ms=Millis(5000))
 
     def warned() -> bool:
@@ -300,15 +288,14 @@ def test_probes_that_fail_within_the_start_grace() -> None:
     assert not warned()
 
 
-def test_the_text_page_gives_advice() -> None:
-    """That of `hadelect status`, below all other lines."""
+def test_the_text_page_gives_advice_below_the_warnings() -> None:
     lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
     advice = next(line for line in lines if line.startswith("what to do: start the members"))
     assert lines.index(advice) > lines.index(f"warning: {FACTS.notices[0].text} [config_warning]")
 
 
 def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
-    """It hears nobody: that does not mean that nobody leads."""
+    """Such a machine hears no member, even if the pool has a leader."""
     facts = replace(FACTS, rules=replace(RULES, me=Name("cm4:1")))
     text = page(status_of(facts, {}, boot(facts.rules, None, False, NOW).state, NOW))
     assert "no leader" not in text.lower()
@@ -322,14 +309,13 @@ def test_an_unfenced_member_does_not_promise_a_single_scheduler() -> None:
     assert last.text == f"promise: {promise}"
 
 
-def test_explain_has_the_number_of_status() -> None:
-    """How many more failures the pool survives."""
+def test_explain_ends_with_the_same_promise_as_status() -> None:
     last = explain_reply(RULES, follower(), B, NOW).lines[-1]
     assert last.text == f"promise: {status_of(FACTS, {}, follower(), NOW).promise}"
 
 
-def test_a_timed_pause_whose_holder_is_silent() -> None:
-    """Both ways out are named: to wait a fifth longer, or to vouch for its death."""
+def test_a_timed_pause_whose_holder_is_silent_names_both_ways_out() -> None:
+    """The operator can wait a fifth longer than the pause, or declare the holder lost."""
     hold = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=3000)
     facts = replace(FACTS, rules=replace(RULES, hold=hold))
     (said,) = hold_warning(status_of(facts, {}, follower(), Millis(NOW + 9000)))
@@ -341,27 +327,24 @@ PAUSE = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=0)
 PAUSED = replace(FACTS, rules=replace(RULES, hold=PAUSE))
 
 
-def test_the_safe_way_comes_first_for_a_silent_holder() -> None:
-    """And it is the last line: the others are not unfit."""
+def test_the_advice_for_a_silent_holder_of_a_pause_begins_with_the_safe_step() -> None:
     said = status_of(PAUSED, {}, follower(), Millis(NOW + 9000)).warnings[-1]
     steps = [f"{A} does not answer", "start hadelect there", "switch it off", "--lost"]
     assert sorted(steps, key=said.index) == steps
 
 
-def test_a_holder_that_answers_is_not_lost() -> None:
-    """It has just started, say."""
+def test_a_holder_of_a_pause_that_answers_is_not_called_lost() -> None:
+    """For example, it has just started."""
     (said,) = hold_warning(status_of(PAUSED, {}, replace(follower(), leader=None), NOW))
     assert said.endswith(f"`hadelect explain {A}` says why")
 
 
-def test_the_page_does_not_repeat_a_pause() -> None:
-    """The promise and the warning say it."""
+def test_the_page_names_a_pause_only_in_the_promise_and_in_the_warning() -> None:
     reply = status_of(PAUSED, {}, follower(), NOW)
     assert page(reply, [f"- promise: {reply.promise}"]).count("keeps the scheduler") == 2
 
 
-def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
-    """It does not give up, and an operator can shorten the wait."""
+def test_a_crash_loop_on_the_last_fit_member_gets_the_advice_to_retry() -> None:
     reply = status_of(FACTS, {}, follower(), NOW)
     reply.members[0].controllee.state = "stopped"
     reply.members[1].fit = False
@@ -371,7 +354,6 @@ def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
 
 
 def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> None:
-    """Our own and a peer's are named with the member. Both members stay fit."""
     ours, theirs = Replica(warnings=("ours: mend it",)), Replica(warnings=("theirs: mend it",))
     state = replicating(ours, theirs)
     reply = status_of(FACTS, {}, state, NOW)
@@ -388,8 +370,8 @@ def lags(state: State, after_ms: int) -> list[float]:
     return [row.replica.lag_seconds for row in rows[1:]]
 
 
-def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
-    """A peer that went silent ages, and so does our own copy when its daemon is silent."""
+def test_equal_copies_show_no_lag_while_their_reports_are_fresh() -> None:
+    """The lag grows when a peer or our own replication daemon is silent."""
     equal = replace(LEADS, role=Role.PASSIVE, replica=THEIRS, longest_lease_ms=Millis(3000))
     state = replicating(THEIRS, THEIRS)
     state = with_peer(
@@ -403,8 +385,10 @@ def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
 @pytest.mark.parametrize(
     ("version", "said"), [(None, "has no copy of the state"), (OWN.version, "lag unknown")]
 )
-def test_no_copy_is_a_year_behind(version: Version | None, said: str) -> None:
-    """Not on the page, in a warning or in an explanation. JSON keeps the number."""
+def test_an_unknown_lag_is_shown_as_a_number_only_in_json(
+    version: Version | None, said: str
+) -> None:
+    """UNKNOWN_MS would read as a lag of a year."""
     state = replicating(Replica(version, lag_ms=UNKNOWN_MS), THEIRS)
     reply = status_of(FACTS, {}, state, NOW)
     text = page(reply, [line.text for line in explain_reply(RULES, state, B, NOW).lines])

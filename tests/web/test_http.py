@@ -1,4 +1,4 @@
-"""HTTP against real clients."""
+"""The daemons' HTTP server, with real clients."""
 
 import errno
 import http.client
@@ -52,8 +52,9 @@ def ask(
     return answer.status, body
 
 
-def test_http_says_who_leads_and_who_lives(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """200 or 503 for balancers and probes; JSON, metrics and a page for the others."""
+def test_each_path_answers_with_its_status_code_and_body(
+    answers: tuple[HttpServer, dict[str, bool]],
+) -> None:
     server, says = answers
     assert ask(server, "/leader") == (503, b"not the leader\n")
     says["leads"] = True
@@ -68,10 +69,10 @@ def test_http_says_who_leads_and_who_lives(answers: tuple[HttpServer, dict[str, 
     assert ask(server, "/etc/passwd")[0] == 404
 
 
-def test_methods(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """HAProxy's usual check asks with OPTIONS and reads the status alone. What would change
-    something is refused, with the methods that work.
-    """
+def test_options_is_answered_and_writing_methods_are_refused(
+    answers: tuple[HttpServer, dict[str, bool]],
+) -> None:
+    """HAProxy's usual check sends OPTIONS, and reads only the status code."""
     server, says = answers
     assert ask(server, "/leader", "OPTIONS") == (503, b"")
     says["leads"] = True
@@ -85,8 +86,8 @@ def test_methods(answers: tuple[HttpServer, dict[str, bool]]) -> None:
     client.close()
 
 
-def test_an_answer_is_sent_at_once(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """On a kept connection, too: in one piece, so that nothing waits for an acknowledgement."""
+def test_an_answer_is_sent_in_one_piece(answers: tuple[HttpServer, dict[str, bool]]) -> None:
+    """On a connection that stays open, a second piece would wait for TCP's acknowledgement."""
     server, _ = answers
     with socket.create_connection(("127.0.0.1", server.port), timeout=60) as client:
         for _ in range(3):
@@ -94,8 +95,8 @@ def test_an_answer_is_sent_at_once(answers: tuple[HttpServer, dict[str, bool]]) 
             assert client.recv(65536).endswith(b"\r\n\r\nnot the leader\n")
 
 
-def test_the_page_draws_on_no_terminal() -> None:
-    """Whoever asks for it by curl sees what a member said, not what it would do."""
+def test_the_text_page_escapes_control_characters() -> None:
+    """`curl` prints the page on a terminal."""
     view = replace(view_of({}), page=lambda: "a pool\nwell\x1b[2J\r\u202e\n")
     server = HttpServer(("127.0.0.1", 0), view)
     body = "a pool\n" + r"well\x1b[2J\r\u202e" + "\n"
@@ -103,10 +104,8 @@ def test_the_page_draws_on_no_terminal() -> None:
     server.close()
 
 
-def test_http_where_nobody_asked_for_a_port(tmp_path: Path) -> None:
-    """A second member on one machine finds the default taken: another port does, and is told. A
-    port that somebody wrote down is meant.
-    """
+def test_a_port_in_use_is_an_error_unless_it_is_only_the_default(tmp_path: Path) -> None:
+    """A second member on one machine finds the default port in use."""
     me = Address("127.0.0.1:1", "127.0.0.1", 1)
     notes: list[str] = []
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -121,8 +120,10 @@ def test_http_where_nobody_asked_for_a_port(tmp_path: Path) -> None:
     assert notes[1:] == [f"HTTP on port {server.port}"]
 
 
-def test_http_without_a_descriptor_does_not_spin(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who waits to be accepted would be tried at full speed, against the heartbeats."""
+def test_the_server_pauses_when_it_has_no_file_descriptor_left(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A busy loop around `accept` would delay the heartbeats."""
     slept: list[float] = []
     monkeypatch.setattr("hadelect.web.server.time.sleep", slept.append)
     with pages.WebServer(("127.0.0.1", 0), view_of({})) as server:
@@ -138,8 +139,9 @@ def test_http_without_a_descriptor_does_not_spin(monkeypatch: pytest.MonkeyPatch
     ("address", "asked"),
     [("[::1]:0", ["::1"]), (":0", ["::1", "127.0.0.1"]), ("*:0", ["::1", "127.0.0.1"])],
 )
-def test_http_speaks_ipv6(address: str, asked: list[str]) -> None:
-    """At an address of its own, and beside IPv4 where no address is named."""
+def test_the_server_listens_on_ipv6_and_without_a_host_on_both_families(
+    address: str, asked: list[str]
+) -> None:
     needs.require_ipv6()
     place = http_address(address)
     assert place
@@ -148,10 +150,9 @@ def test_http_speaks_ipv6(address: str, asked: list[str]) -> None:
     server.close()
 
 
-def test_a_shortage_of_threads_takes_no_room_for_ever(
+def test_the_server_answers_again_after_a_shortage_of_threads(
     answers: tuple[HttpServer, dict[str, bool]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who asked while no thread could be started is refused; later ones are answered."""
     server, _ = answers
     with monkeypatch.context() as shortage:
         shortage.setattr(threading.Thread, "start", Mock(side_effect=RuntimeError("no room")))
@@ -161,8 +162,9 @@ def test_a_shortage_of_threads_takes_no_room_for_ever(
     assert ask(server, "/health")[0] == 200
 
 
-def test_http_has_room_for_one_more(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """Clients that say nothing, as many as there is room for: the oldest makes room."""
+def test_a_full_server_drops_its_oldest_silent_client_for_a_new_one(
+    answers: tuple[HttpServer, dict[str, bool]],
+) -> None:
     server, _ = answers
     silent = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(MAX_CLIENTS)]
     assert ask(server, "/health")[0] == 200
@@ -172,8 +174,9 @@ def test_http_has_room_for_one_more(answers: tuple[HttpServer, dict[str, bool]])
         client.close()
 
 
-def test_junk_on_the_http_port_harms_nobody(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """Random bytes, clients that say nothing, more clients than there is room for."""
+def test_the_server_answers_after_random_bytes_and_too_many_clients(
+    answers: tuple[HttpServer, dict[str, bool]],
+) -> None:
     server, _ = answers
     silent = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(80)]
     silent[0].sendall(os.urandom(4096))
@@ -188,8 +191,10 @@ def test_junk_on_the_http_port_harms_nobody(answers: tuple[HttpServer, dict[str,
             continue
 
 
-def test_browsers_get_the_web_page(answers: tuple[HttpServer, dict[str, bool]]) -> None:
-    """Whoever asks for text, or for anything, gets text. The replication daemon has no page."""
+def test_only_a_client_that_prefers_html_gets_the_web_page(
+    answers: tuple[HttpServer, dict[str, bool]],
+) -> None:
+    """A server without a WebView, as in the replication daemon, always sends text."""
     plain, _ = answers
     web = WebView(explain=lambda: {"lines": []}, timeline=lambda: {"leaders": []})
     server = HttpServer(("127.0.0.1", 0), replace(view_of({}), web=web))

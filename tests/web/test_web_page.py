@@ -1,4 +1,4 @@
-"""The web page in a real browser, before a server that says what each test wants.
+"""The web page in a real browser, with a server whose answers each test chooses.
 
 HADELECT_PICTURES=DIRECTORY keeps a picture of every page.
 """
@@ -33,13 +33,13 @@ pytestmark = pytest.mark.ci
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "google-chrome"))), None)
 PICTURES = os.environ.get("HADELECT_PICTURES")
-TIMEOUT_MS = 120_000  # Milliseconds; a busy machine is no failure.
+TIMEOUT_MS = 120_000  # Long enough for a busy machine.
 A, B, C = "cm1.example.org:51450", "cm2.example.org:51450", "cm3.example.org:51450"
 POOL = (A, B, C)
 
 
 def api() -> Any:
-    """Loaded with the first browser: every process of pytest reads this file, and few open one."""
+    """Import playwright late, because most processes of pytest that read this file never use it."""
     return pytest.importorskip(
         "playwright.sync_api", reason="playwright is missing; see `make dev`"
     )
@@ -60,7 +60,7 @@ Open = Callable[..., Any]
 
 @pytest.fixture
 def open_page(browser: Any, request: pytest.FixtureRequest) -> Iterator[Open]:
-    """Opens the page of a server; afterwards no script has failed or was refused."""
+    """Yield a function that opens a page. At the end, assert that no script has failed."""
     complaints: list[str] = []
     contexts = []
 
@@ -220,8 +220,9 @@ def wait_for_text(page: Any, where: str, *texts: str) -> None:
 
 
 @pytest.mark.parametrize("options", few_first([{}, {"color_scheme": "dark"}, {"width": 390}], 1))
-def test_a_pool_that_is_well(open_page: Open, serve: Serve, options: dict[str, Any]) -> None:
-    """Who leads since when, every member with its state and copy, and the last day."""
+def test_a_healthy_pool_shows_its_leader_its_members_and_the_last_day(
+    open_page: Open, serve: Serve, options: dict[str, Any]
+) -> None:
     page = open_page(serve(healthy_status()), **options)
     wait_for_text(page, "h1", "cm2 leads")
     wait_for_text(page, "header", "(3 h ", "NEGOTIATOR runs")
@@ -232,12 +233,13 @@ def test_a_pool_that_is_well(open_page: Open, serve: Serve, options: dict[str, A
     wait_for_text(page, "#changes", "planned by marie: new kernel", "reload: HAD_LOG (marie)")
     assert page.locator("#links").is_hidden()
     width = page.evaluate("document.documentElement.scrollWidth - innerWidth")
-    assert width <= 0, "it can be moved sideways"
+    assert width <= 0, "the page scrolls sideways"
 
 
 @pytest.mark.parametrize("options", few_first([{}, {"width": 390, "color_scheme": "dark"}], 1))
-def test_nobody_leads(open_page: Open, serve: Serve, options: dict[str, Any]) -> None:
-    """It says so, and what to do."""
+def test_a_pool_without_a_leader_shows_the_reasons_and_what_to_do(
+    open_page: Open, serve: Serve, options: dict[str, Any]
+) -> None:
     gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
     rows = (row(A, **gone), row(B, **gone), row(C, drained=True, hears=[]))
     warning = "no leader: no member that is reachable is fit and undrained"
@@ -260,8 +262,9 @@ def test_nobody_leads(open_page: Open, serve: Serve, options: dict[str, Any]) ->
     wait_for_text(page, "#members", "no answer for 13 min", "nobody")
 
 
-def test_a_cut_link(open_page: Open, serve: Serve) -> None:
-    """A small graph and a sentence, also for a link that works one way only."""
+def test_a_cut_link_is_shown_even_if_it_is_cut_in_one_direction(
+    open_page: Open, serve: Serve
+) -> None:
     one_way = status(row(A, hears=[B]), leader(B), row(C))
     page = open_page(serve(one_way))
     wait_for_text(page, "#links", "cm1 does not hear cm3")
@@ -272,8 +275,9 @@ def test_a_cut_link(open_page: Open, serve: Serve) -> None:
     wait_for_text(page, "#members", "cm3 does not hear it, cm2 does")
 
 
-def test_a_warning_about_a_copy(open_page: Open, serve: Serve) -> None:
-    """The page is not green, and names the member. An unknown lag is not shown as a year."""
+def test_a_warning_about_a_copy_names_the_member_and_makes_the_page_amber(
+    open_page: Open, serve: Serve
+) -> None:
     warned = row(A)
     warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
     page = open_page(serve(status(warned, leader(B), row(C))))
@@ -338,8 +342,9 @@ def test_a_pause_is_shown_once_and_hides_no_other_fault(open_page: Open, serve: 
     assert shown(page).count("new switches") == 1
 
 
-def test_since_when_the_pool_is_degraded(open_page: Open, serve: Serve) -> None:
-    """Each fault has its own time, or the page says that it does not know the beginning."""
+def test_each_fault_shows_its_beginning_or_that_the_beginning_is_unknown(
+    open_page: Open, serve: Serve
+) -> None:
     away = row(A, role="UNREACHABLE", reachable=False, last_heard_seconds=754.0)
 
     def with_alarms(*alarms: str) -> dict[str, Any]:
@@ -362,7 +367,7 @@ def test_since_when_the_pool_is_degraded(open_page: Open, serve: Serve) -> None:
     wait_for_text(page, "#todo li:nth-child(3)", "4 s", "beginning not known")
 
 
-def test_since_when_nobody_leads(open_page: Open, serve: Serve) -> None:
+def test_the_page_shows_since_when_nobody_leads(open_page: Open, serve: Serve) -> None:
     """The drain is named once, although the status and the explanation both have it."""
     gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
     nobody = {"kind": "KIND_NOBODY_FIT", "text": "no leader: nobody is fit", "member": ""}
@@ -378,7 +383,9 @@ def test_since_when_nobody_leads(open_page: Open, serve: Serve) -> None:
     wait_for_text(open_page(serve(says, timeline_of())), "#more", "beginning not known")
 
 
-def test_a_leader_that_only_others_reach(open_page: Open, serve: Serve) -> None:
+def test_a_leader_that_only_others_reach_makes_the_page_amber(
+    open_page: Open, serve: Serve
+) -> None:
     """This member knows nothing of the scheduler, so it does not say that none runs."""
     away = row(B, role="UNREACHABLE", reachable=False)
     page = open_page(serve(status(row(A), away, row(C), leader=B)))
@@ -386,8 +393,7 @@ def test_a_leader_that_only_others_reach(open_page: Open, serve: Serve) -> None:
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
-def test_the_timeline_of_a_young_pool(open_page: Open, serve: Serve) -> None:
-    """Two leaders within ten minutes share the width of the lanes."""
+def test_the_timeline_of_a_young_pool_uses_the_whole_width(open_page: Open, serve: Serve) -> None:
     young = timeline_of(period(A, ago(minutes=10), ago(minutes=5)), period(B, ago(minutes=5)))
     page = open_page(serve(healthy_status(), young))
     page.locator("#hours span").first.wait_for()
@@ -396,8 +402,7 @@ def test_the_timeline_of_a_young_pool(open_page: Open, serve: Serve) -> None:
     assert 0.4 < share < 0.5
 
 
-def test_trouble(open_page: Open, serve: Serve) -> None:
-    """A leader whose scheduler does not run, and two leaders, are not shown as well."""
+def test_a_failed_stop_and_two_leaders_make_the_page_red(open_page: Open, serve: Serve) -> None:
     page = open_page(serve(status(row(A), leader(B, state="stop_failed"), row(C))))
     wait_for_text(page, "header", "cm2 leads", "NEGOTIATOR does not run", "It cannot be killed")
     assert page.locator("html").get_attribute("data-state") == "bad"
@@ -407,15 +412,15 @@ def test_trouble(open_page: Open, serve: Serve) -> None:
 
 
 def test_the_copy_of_a_dead_machine_has_no_age(open_page: Open, serve: Serve) -> None:
-    """Nobody knows what it has now."""
     dead = row(A, role="UNREACHABLE", reachable=False, replica=copy("66.4012", 0.4))
     page = open_page(serve(status(dead, leader(B), row(C))))
     wait_for_text(page, "#members", "its copy of the state was 66.4012")
 
 
-def test_a_member_that_answers_no_more(open_page: Open, serve: Serve) -> None:
-    """The page does not show old news as new, and says where else to look."""
-    for more in ({}, {"alive": lambda: False}):  # The process is gone; its loop hangs.
+def test_a_page_whose_member_stops_answering_is_marked_old_and_links_to_others(
+    open_page: Open, serve: Serve
+) -> None:
+    for more in ({}, {"alive": lambda: False}):  # The daemon is dead, or it hangs.
         beats = [True]
         server = serve(
             healthy_status(), **({"alive": lambda beats=beats: beats[0]} if more else {})
@@ -433,8 +438,7 @@ def test_a_member_that_answers_no_more(open_page: Open, serve: Serve) -> None:
         assert page.locator("#todo a").first.get_attribute("href").startswith("http://cm1.example")
 
 
-def test_text_stays_text(open_page: Open, serve: Serve) -> None:
-    """What users, members and programs wrote is shown as it is."""
+def test_html_in_names_and_reasons_is_shown_as_text(open_page: Open, serve: Serve) -> None:
     name, evil = "<script>alert(1)</script>", "<img src=x onerror=alert(1)>"
     broken = copy("7.4", 0.0, f"{evil} `{evil}`")
     unfit = row(name, unfit_because=f"unfit {evil}", fit=False, replica=broken)
@@ -456,7 +460,6 @@ def test_text_stays_text(open_page: Open, serve: Serve) -> None:
     assert page.locator("img").count() == 0
 
 
-def test_without_scripts(open_page: Open, serve: Serve) -> None:
-    """The text that curl gets."""
+def test_without_javascript_the_text_page_is_shown(open_page: Open, serve: Serve) -> None:
     page = open_page(serve(healthy_status()), java_script_enabled=False)
     wait_for_text(page, "pre", "pool <physics>")
