@@ -22,11 +22,11 @@ class Batch(ABC):
 
     hadelect = "hadelect"  # The command, with the option that selects this pool.
     pause = 0.2  # Seconds between two submissions.
-    proof = 10  # So many jobs after a fault show that users are served.
+    jobs_after_fault = 10  # This number of jobs after a fault shows that users are served.
     question: str  # This command succeeds if the scheduler answers a user within a few seconds.
 
     def __init__(self, site: Site, program: str, others: int = 0) -> None:
-        """`others`: so many further machines follow the login node."""
+        """`others` is the number of machines that follow the login node."""
         self.machines = site.machines
         *self.heads, self.login = site.machines[: -others or None]
         self.controllers = Schedulers(self.heads, program)
@@ -46,7 +46,7 @@ class Batch(ABC):
     def cancel(self, ids: Sequence[int]) -> None: ...
 
     @abstractmethod
-    def node_works(self) -> None:
+    def wait_for_working_node(self) -> None:
         """Wait until no job of the judge runs much too long, and the node takes jobs."""
 
     def decided(self, line: str) -> str:

@@ -66,7 +66,7 @@ queue 3000
 """
 
 
-class Pool:
+class CondorHadPool:
     def __init__(self, site: Site) -> None:
         *self.managers, self.submit = self.machines = site.machines
         self.negotiators = Schedulers(self.managers, "condor_negotiator")
@@ -108,8 +108,8 @@ class Pool:
                     self.matches.append((time.monotonic(), machine))
                 self._read[machine] = file.tell()
 
-    def next_match(self, *, besides: Machine | None = None, seconds: float = 60) -> Machine:
-        """Waits for one, and returns where it was made."""
+    def wait_for_match(self, *, besides: Machine | None = None, seconds: float = 60) -> Machine:
+        """Return the machine whose negotiator makes the next match."""
         seen = len(self.matches)
 
         def found() -> Machine | None:
@@ -123,14 +123,17 @@ class Pool:
         return WRITE_SECONDS * len(re.findall("timed out writing .* to collector", logs))
 
     def fill_collectors(self) -> None:
-        """By itself that takes minutes. A restarted collector refuses the first updates."""
+        """Have the submit machine advertise itself until each collector knows it.
+
+        A restarted collector refuses the first updates, and would stay empty for minutes.
+        """
         for manager in self.managers:
             ask = f"condor_status -pool {manager.full_name} -any -af MyType"
             full = f"[ $({ask} | grep -cxE 'Machine|Submitter|Scheduler') -ge 5 ]"
             self.submit.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
 
     def configure(self, line: str) -> None:
-        """In hadelect.conf of all members."""
+        """Append the line to hadelect.conf on all members, and reload them."""
         conf = "/etc/hadelect/hadelect.conf"
         on_all(self.managers, f"echo '{line}' >> {conf}; sync {conf}; hadelect reload")
 

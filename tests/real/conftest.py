@@ -41,7 +41,7 @@ def quiet(pytestconfig):
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A signal, so that the machines are removed afterwards."""
+    """Time out by a signal, so that the fixtures still remove the machines."""
     for item in items:
         item.add_marker(pytest.mark.timeout(1200, method="signal"))
 

@@ -62,7 +62,7 @@ class Users(ABC):
     def harm(self) -> Sequence[str]:
         """Return a line for each job that failed, was held or requeued, and each changed node."""
 
-    def life(self, scheduler: Schedulers) -> object:
+    def process_identity(self, scheduler: Schedulers) -> object:
         """Return a value that every restart and every move changes, however short it was."""
         return {str(head): first_process(head, scheduler.program) for head in scheduler.running()}
 
@@ -100,7 +100,7 @@ def in_background(machine: Machine, script: str, user: str = "root") -> Iterator
         yield
         machine.sh(f"systemctl is-active {unit} || {{ journalctl -n 20 -u {unit}; false; }}")
     finally:
-        machine.tried(f"systemctl stop {unit}")
+        machine.try_sh(f"systemctl stop {unit}")
 
 
 class Ledger:
@@ -132,11 +132,11 @@ class Ledger:
         ]
 
 
-def does_no_harm(users: Users, disturbances: Sequence[Disturbance]) -> None:
+def assert_no_harm(users: Users, disturbances: Sequence[Disturbance]) -> None:
     """Disturb the cluster while its users work, and then give the verdict."""
     users.machines[0].sh(f"install -d -m 1777 {RUNS}")
     users.begin()
-    lives, ledger = [users.life(one) for one in users.schedulers], Ledger()
+    lives, ledger = [users.process_identity(one) for one in users.schedulers], Ledger()
     with contextlib.ExitStack() as working:
         for scheduler in users.schedulers:
             working.enter_context(repeated(scheduler.look, LOOK_SECONDS * 5))
@@ -160,11 +160,11 @@ def does_no_harm(users: Users, disturbances: Sequence[Disturbance]) -> None:
     harm = [
         f"{scheduler.program} was restarted or moved: {before}, and then {after}"
         for scheduler, before in zip(users.schedulers, lives, strict=True)
-        if (after := users.life(scheduler)) != before
+        if (after := users.process_identity(scheduler)) != before
     ]
     harm += [f"job {name} does not end" for name in left]
     harm += [*users.harm(), *ledger.not_run_once(users.machines[0])]
     assert not harm, "\n".join(harm)
     assert silence <= SILENT_SECONDS
     for scheduler in users.schedulers:
-        scheduler.never_two()
+        scheduler.assert_no_overlap()

@@ -24,11 +24,11 @@ class Faults(list[Fault]):
         return lambda strike: self.append(Fault(strike, may_lose, within)) or strike
 
 
-def is_degraded(judge: Judge, reason: str) -> None:
+def wait_for_degraded(judge: Judge, reason: str) -> None:
     cluster = judge.cluster
     cluster.desk.wait_for(f"{cluster.hadelect} status | grep '^degraded.*{reason}'", 75)
 
 
-def takes_over(judge: Judge, standby: Machine) -> None:
+def wait_for_takeover(judge: Judge, standby: Machine) -> None:
     standby.wait_for(f"pgrep -x {judge.cluster.controllers.program[:15]}", 75)
-    judge.is_served_again()
+    judge.wait_until_served()

@@ -38,9 +38,9 @@ def allow(machines: Sequence[Machine], ports: Iterable[str]) -> None:
             systemctl --quiet enable nftables; systemctl reload-or-restart nftables; sync""")
 
 
-def named(page: str, words: str) -> list[str]:
+def documented_ports(page: str, words: str) -> list[str]:
     """Return the TCP ports and ranges in these words, which must stand on this page."""
-    found = re.findall(r"\b(\d{4,5})(?:(?:-| to )(\d{4,5}))?\b", manual.typed(page, words))
+    found = re.findall(r"\b(\d{4,5})(?:(?:-| to )(\d{4,5}))?\b", manual.documented(page, words))
     assert found, f"no port is named in: {words}"
     return [f"tcp dport {low}-{high}" if high else f"tcp dport {low}" for low, high in found]
 

@@ -12,7 +12,7 @@ from tests.real import firewall, manual
 from tests.real.batch import Batch, BatchWithOrders, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
-from tests.real.manual import among
+from tests.real.manual import command_starting_with
 from tests.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")
@@ -60,7 +60,7 @@ def get_htcondor(machine: Machine, *roles: str) -> None:
 
 
 def open_ports(machines: Sequence[Machine]) -> None:
-    firewall.allow(machines, firewall.named("htcondor.md", "HTCondor's port 9618"))
+    firewall.allow(machines, firewall.documented_ports("htcondor.md", "HTCondor's port 9618"))
 
 
 def start(machines: Sequence[Machine]) -> None:
@@ -112,14 +112,14 @@ def submit_dag(name: str, scripts: dict[str, str]) -> str:
 class Negotiator(Batch):
     """Bob is served when a job of his has been matched and has run. He uses login's own schedd."""
 
-    pause, proof = 1, 3
+    pause, jobs_after_fault = 1, 3
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "condor_negotiator")
         self.numbers = itertools.count(10**6)  # Apart from those of the other judge.
 
     def add_central_manager(self) -> None:
-        """A job runs through these steps."""
+        """Add cm2 by the manual's steps, and assert that a running job survives them."""
         script = "echo >> /shared/first; until [ -e /shared/added ]; do sleep 1; done"
         job = self.login.sh(as_user("bob", submit("first", script, is_held=False))).split()[-1]
         self.login.wait_for("test -e /shared/first")
@@ -133,28 +133,30 @@ class Negotiator(Batch):
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
         ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
-        second.sh(manual.typed("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
+        second.sh(manual.documented("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
         others = {second.full_name: second, "login": login}
-        steps = manual.init(first, others, manual.typed("htcondor.md", INIT))
+        steps = manual.init(first, others, manual.documented("htcondor.md", INIT))
         lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = ", step)]
         for machine in self.machines:
             machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
-        login.sh(f"condor_reconfig; {among(steps[first], 'condor_restart')}; sync")
+        login.sh(f"condor_reconfig; {command_starting_with(steps[first], 'condor_restart')}; sync")
         manual.activate(self.machines)
-        Judge(self).recovers(may_lose=False)  # The new collector may need the advice of `status`.
+        Judge(self).follow_advice_until_ok(
+            may_lose=False
+        )  # The new collector may need the advice of `status`.
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         has_run = f"timeout 280 sh -c 'until [ -e /shared/ran-{name} ]; do sleep 0.2; done'"
         return as_user("bob", f"{submit(name, script, is_held=False)}; {has_run}")
 
     def known_jobs(self, held: Collection[str]) -> set[str]:
-        return set()  # Each has run.
+        return set()  # `submission` returns only when its job has run.
 
     def cancel(self, ids: Sequence[int]) -> None:
-        """Each has run."""
+        """Do nothing, because no job of the judge stays in the queue."""
 
-    def node_works(self) -> None:
-        """Each job has shown that."""
+    def wait_for_working_node(self) -> None:
+        """Do nothing, because each submission has waited for its job to run."""
 
 
 class Schedd(BatchWithOrders):
@@ -169,13 +171,15 @@ class Schedd(BatchWithOrders):
 
     def set_up(self, options: str) -> None:
         (first, second), login = self.heads, self.login
-        command = manual.typed("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
+        command = manual.documented("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
         witness = {"login": login} if "--witness" in options else {}
         self._open_ports(first.sh(f"{command} --dry-run"), list(witness.values()))
         steps = manual.init(first, {"cm2": second, **witness}, command)
         manual.activate([first, second, *witness.values()], "--here", SCHEDD)
-        assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)
-        on_all(self.machines, f"{among(steps[first], 'printf')}; sync")
+        assert command_starting_with(steps[first], "export") == manual.documented(
+            "schedd.md", CHOOSE_SCHEDD
+        )
+        on_all(self.machines, f"{command_starting_with(steps[first], 'printf')}; sync")
         self.give_access()
         first.wait_for(f"{SCHEDD} status")
 
@@ -186,8 +190,13 @@ class Schedd(BatchWithOrders):
         (own,) = re.findall(r"port (\d+) for TCP and UDP", printed)
         (shadows,) = re.findall(r"TCP ports (\d+ to \d+)", printed)
         ports = [f"tcp dport {port}" for port in re.findall(r"(\d+) for replication", printed)]
-        ports += [*firewall.named("schedd.md", f"| {own} | TCP and UDP |"), f"udp dport {own}"]
-        firewall.allow(self.heads, ports + firewall.named("schedd.md", f"| {shadows} | TCP |"))
+        ports += [
+            *firewall.documented_ports("schedd.md", f"| {own} | TCP and UDP |"),
+            f"udp dport {own}",
+        ]
+        firewall.allow(
+            self.heads, ports + firewall.documented_ports("schedd.md", f"| {shadows} | TCP |")
+        )
 
     def reuse_claims(self) -> None:
         """Return to HTCondor's default, with which a schedd keeps its claims between its jobs."""
@@ -195,7 +204,9 @@ class Schedd(BatchWithOrders):
 
     def give_access(self) -> None:
         first, login = self.heads[0], self.login
-        token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))
+        token = first.sh(
+            manual.documented("schedd.md", f"condor_token_create -identity alice@{DOMAIN}")
+        )
         store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
         login.sh(as_user("alice", store))
 
@@ -212,7 +223,7 @@ class Schedd(BatchWithOrders):
         return set(self.login.sh(self.alice("condor_q -af JobBatchName")).split())
 
     def cancel(self, ids: Sequence[int]) -> None:
-        self.login.tried(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
+        self.login.try_sh(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
 
     def long_job(self, name: str, *, runs: bool) -> str:
         text = description("long", "sleep 600", f"batch_name = {name}", f"requirements = {runs}")
@@ -220,7 +231,7 @@ class Schedd(BatchWithOrders):
 
     def order(self, verb: str, job_id: int) -> bool:
         command = {"cancel": "condor_rm", "hold": "condor_hold"}[verb]
-        return self.login.tried(self.alice(f"{command} {job_id}.0")).returncode == 0
+        return self.login.try_sh(self.alice(f"{command} {job_id}.0")).returncode == 0
 
     def unfinished(self) -> dict[str, Queued]:
         """A shadow that only reconnects does not count in NumShadowStarts."""
@@ -246,9 +257,9 @@ class Schedd(BatchWithOrders):
         query = f"condor_q -constraint '({is_stuck}) || ({is_forgotten})' -af:j JobBatchName"
         for job, name in map(str.split, self.login.sh(self.alice(query)).splitlines()):
             is_over = re.match(r"long\d", name) or (self.login.site.shared / f"ran-{name}").exists()
-            self.login.tried(self.alice(f"condor_{'rm' if is_over else 'release'} {job}"))
+            self.login.try_sh(self.alice(f"condor_{'rm' if is_over else 'release'} {job}"))
 
-    def node_works(self) -> None:
+    def wait_for_working_node(self) -> None:
         """Only `status` may tell what to type for a job or a slot that is stuck."""
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
@@ -256,7 +267,7 @@ class Schedd(BatchWithOrders):
         slots = f"condor_status -constraint '{is_held}' -af Name State Activity JobId"
 
         def stuck() -> str:
-            (self.judge or Judge(self)).recovers(may_lose=False)
+            (self.judge or Judge(self)).follow_advice_until_ok(may_lose=False)
             self.tidy_up()
             return self.login.sh(f"{slots}; ({running}) | grep ^judged || true; sleep 1")
 

@@ -90,7 +90,7 @@ class Guest(Machine):
         self.wait_until_up()
 
     def _start(self, *command: str) -> int:
-        """With a high priority, because an emulator on a busy host cannot keep a lease."""
+        """Start the command with a high priority, or the emulator could not keep a lease."""
         with (self.home / "output").open("a") as output:
             process = self._processes[command[0]] = subprocess.Popen(
                 [*self._enter, "nice", "-n", "-10", *command],
@@ -112,7 +112,7 @@ class Guest(Machine):
     def wait_until_up(self) -> None:
         def answers() -> bool:
             assert all(one.poll() is None for one in self._processes.values()), self._console()
-            return self.tried("true").returncode == 0
+            return self.try_sh("true").returncode == 0
 
         wait_until(answers, SLOW_SECONDS, self._console)
         self.sh("swapon /swap; modprobe 9pnet_virtio; mount -t 9p shared /shared")

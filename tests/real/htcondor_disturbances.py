@@ -60,7 +60,7 @@ class CondorUsers(Users):
         return {self.job_of_alice: 12, self.job_of_bob: 12, self.dag: 45}
 
     def _submit(self, user: str, command: str, *names: str) -> Sequence[str]:
-        if self.login.tried(
+        if self.login.try_sh(
             self.shell(user, f"timeout 60 bash -c {shlex.quote(command)}")
         ).returncode:
             return []
@@ -83,7 +83,7 @@ class CondorUsers(Users):
 
     def unfinished(self) -> Sequence[str]:
         queues = (self.shell(user, "condor_q -af:j JobBatchName") for user in ("alice", "bob"))
-        return [line for queue in queues for line in self.login.tried(queue).stdout.splitlines()]
+        return [line for queue in queues for line in self.login.try_sh(queue).stdout.splitlines()]
 
     def harm(self) -> Sequence[str]:
         logs = self.login.site.shared.glob(f"*/{EVENTS}")
@@ -93,7 +93,7 @@ class CondorUsers(Users):
             for output in self._accepted
             if not output.exists() or output.read_text() != "data\n"
         ]
-        return found + self.login.tried("grep Drain /var/log/condor/StartLog").stdout.splitlines()
+        return found + self.login.try_sh("grep Drain /var/log/condor/StartLog").stdout.splitlines()
 
 
 @contextlib.contextmanager
@@ -132,7 +132,7 @@ def _without_hadelect(schedd: Schedd) -> None:
         schedd.login.wait_for(f"condor_status -pool {head.full_name} -af Name | grep slot8")
 
 
-def is_healthy(users: CondorUsers) -> None:
+def wait_until_healthy(users: CondorUsers) -> None:
     """Wait until the standby is ready, because one that is not would hide a needless move."""
     for head in users.heads:
         slots = f"condor_status -pool {head.full_name} -af Name | grep -c slot | grep -x 6"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from hadelect.config.schema import LONG_LEASE
 from tests.real import get_htcondor, manual
-from tests.real.faults import Faults, is_degraded, takes_over
+from tests.real.faults import Faults, wait_for_degraded, wait_for_takeover
 from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd, submit_dag
 from tests.real.judge import Judge, Outage
 from tests.real.machines import Machine, Site, on_all, power_cut
@@ -62,7 +62,7 @@ class Dags:
             if set(codes) != {"0"} and name in self._may_abort:
                 self._may_abort.remove(name)
                 self._aborted[name] += len(codes)
-                self._begin(name, again(name))
+                self._begin(name, resubmit_command(name))
                 continue
             assert set(codes) == {"0"}, text[-4000:]
             assert (home / f"{name}-b.out").read_text() == "data\n"
@@ -70,7 +70,7 @@ class Dags:
             self.succeeded += 1
         return not self._running
 
-    def none_has_vanished(self) -> None:
+    def assert_none_has_vanished(self) -> None:
         """DAGMan logs its exit before it leaves the queue, so ask the queue first."""
         before = set(self._running.values())
         queue = self._schedd.login.sh(self._schedd.alice("condor_q -af ClusterId")).split()
@@ -83,7 +83,7 @@ class Dags:
         name = max(self._running, key=self._running.__getitem__)
         self._schedd.login.wait_for(f"grep 'STARTING UP' /shared/alice/{name}.dag.dagman.out")
 
-    def finish(self) -> None:
+    def wait_for_success(self) -> None:
         wait_until(self.have_ended, 180, self._unfinished)
         print(f"{self.succeeded} DAGs have succeeded; {self._aborted.total()} were submitted again")
 
@@ -95,14 +95,14 @@ class Dags:
         return f"these DAGs have not ended: {self._running}\n{told}"
 
 
-def again(dag: str) -> str:
+def resubmit_command(dag: str) -> str:
     """Return the manual's command for a DAG that has aborted. It prints the new id."""
-    command = manual.typed("schedd.md", "condor_submit_dag my.dag").replace("my.", f"{dag}.")
+    command = manual.documented("schedd.md", "condor_submit_dag my.dag").replace("my.", f"{dag}.")
     return f"{command} | grep -oP 'to cluster \\K\\d+'"
 
 
-class Judges(Judge):
-    """The schedd's judge. It has the negotiator's judge give a verdict on every fault, too."""
+class CondorJudge(Judge):
+    """The schedd's judge, which also has the negotiator's judge check every fault."""
 
     def __init__(self, schedd: Schedd, negotiator: Negotiator) -> None:
         super().__init__(schedd, runs_jobs=True)
@@ -119,7 +119,7 @@ class Judges(Judge):
             yield
         if may_lose:
             self.dags.after_loss()
-        self.dags.none_has_vanished()
+        self.dags.assert_none_has_vanished()
         self.cluster.tidy_up()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
@@ -131,7 +131,7 @@ class Judges(Judge):
 
 
 @contextlib.contextmanager
-def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
+def judged_pool(home: Path, root: Path, package: Path) -> Iterator[CondorJudge]:
     site = Site(home, root, get_htcondor.NAMES)
     negotiator, schedd = Negotiator(site), Schedd(site)
     with site.running():
@@ -140,15 +140,15 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
         negotiator.add_central_manager()
         schedd.set_up(REPLICATED)
         schedd.reuse_claims()
-        judge = Judges(schedd, negotiator)
+        judge = CondorJudge(schedd, negotiator)
         with judge.watching(), judge.matches.watching():
-            judge.serves()
-            judge.matches.serves(2)
+            judge.wait_for_jobs()
+            judge.matches.wait_for_jobs(2)
             yield judge
-            judge.dags.finish()
+            judge.dags.wait_for_success()
 
 
-def is_replaced(machine: Machine, program: str, signal: str) -> None:
+def signal_and_wait_for_exit(machine: Machine, program: str, signal: str) -> None:
     pids = set(machine.pids_of(program))
     machine.sh(f"pkill -{signal} -x {program[:15]}")
     wait_until(lambda: not pids & set(machine.pids_of(program)), 75, lambda: "it is not restarted")
@@ -157,7 +157,7 @@ def is_replaced(machine: Machine, program: str, signal: str) -> None:
 # --- Machines ---
 
 
-def shows_as_leader(collector: Machine, leader: Machine, seconds: float) -> None:
+def wait_for_leader_ad(collector: Machine, leader: Machine, seconds: float) -> None:
     """Wait until this collector has one active HAD for each of the two pools."""
     active = f"condor_status -pool {collector} -subsystem had -constraint HadIsActive -af Machine"
     collector.wait_for(
@@ -165,22 +165,22 @@ def shows_as_leader(collector: Machine, leader: Machine, seconds: float) -> None
     )
 
 
-def both_lead_on(judge: Judges, leader: Machine) -> None:
+def move_negotiator_to(judge: CondorJudge, leader: Machine) -> None:
     if judge.negotiators()[0] is not leader:
         leader.sh("hadelect handover")
-        judge.matches.serves(2)
+        judge.matches.wait_for_jobs(2)
 
 
 @fault(may_lose=True, within=FAILOVER_SECONDS)
 def power_loss(judge, leader, standby):
-    both_lead_on(judge, leader)
+    move_negotiator_to(judge, leader)
     leader.power_off()
-    takes_over(judge, standby)
-    shows_as_leader(standby, standby, 10)
-    judge.matches.serves(2)
+    wait_for_takeover(judge, standby)
+    wait_for_leader_ad(standby, standby, 10)
+    judge.matches.wait_for_jobs(2)
     judge.type_advice()
     leader.boot()
-    shows_as_leader(leader, standby, 70)
+    wait_for_leader_ad(leader, standby, 70)
 
 
 @fault(may_lose=True, within=90)
@@ -188,22 +188,24 @@ def power_loss_of_both(judge, leader, standby):
     power_cut([leader, standby])
     leader.boot()
     standby.boot()
-    judge.matches.recovers(may_lose=False)  # Its advice must not wait for the schedd's verdict.
+    judge.matches.follow_advice_until_ok(
+        may_lose=False
+    )  # Its advice must not wait for the schedd's verdict.
 
 
 @fault(may_lose=True, within=FAILOVER_SECONDS)
 def cut_cable(judge, leader, standby):
-    both_lead_on(judge, leader)
+    move_negotiator_to(judge, leader)
     leader.cut()
-    takes_over(judge, standby)
-    shows_as_leader(standby, standby, 10)
-    judge.matches.serves(2)
+    wait_for_takeover(judge, standby)
+    wait_for_leader_ad(standby, standby, 10)
+    judge.matches.wait_for_jobs(2)
     leader.mend()
 
 
 @fault()
 def reboot(judge, leader, standby):
-    both_lead_on(judge, leader)
+    move_negotiator_to(judge, leader)
     leader.reboot()
 
 
@@ -213,14 +215,14 @@ def reboot(judge, leader, standby):
 @fault()
 def schedd_crashes(judge, leader, standby):
     losses = judge.cluster.reported_losses()
-    is_replaced(leader, "condor_schedd", "KILL")
-    judge.is_served_again()
+    signal_and_wait_for_exit(leader, "condor_schedd", "KILL")
+    judge.wait_until_served()
     assert judge.cluster.reported_losses() <= losses
 
 
 @fault(within=60)
 def schedd_is_stopped(judge, leader, standby):
-    is_replaced(leader, "condor_schedd", "STOP")
+    signal_and_wait_for_exit(leader, "condor_schedd", "STOP")
 
 
 @fault()
@@ -253,7 +255,7 @@ def wrong_owner_of_the_journals(judge, leader, standby):
     ):
         host.sh(f"chown root: {journal}")
         refusal = host.sh(f"{one.cluster.hadelect} restart", code=1)
-        is_degraded(one, "is not accessible to condor")
+        wait_for_degraded(one, "is not accessible to condor")
         host.sh(re.findall("`(chown [^`]*)`", refusal)[0])
 
 
@@ -269,12 +271,12 @@ def standby_would_remove_jobs(judge, leader, standby):
 
 @fault()
 def negotiator_crashes(judge, leader, standby):
-    is_replaced(judge.negotiators()[0], "condor_negotiator", "KILL")
+    signal_and_wait_for_exit(judge.negotiators()[0], "condor_negotiator", "KILL")
 
 
 @fault()
 def negotiator_is_stopped(judge, leader, standby):
-    is_replaced(judge.negotiators()[0], "condor_negotiator", "STOP")
+    signal_and_wait_for_exit(judge.negotiators()[0], "condor_negotiator", "STOP")
 
 
 @fault()
@@ -294,8 +296,8 @@ def standby_lacks_a_group(judge, leader, standby):
 def htcondor_stops_on_the_leader(judge, leader, standby):
     leader, standby = judge.negotiators()
     leader.sh("systemctl stop condor")
-    takes_over(judge.matches, standby)
-    is_degraded(judge.matches, f"collector on {leader}.* does not answer")
+    wait_for_takeover(judge.matches, standby)
+    wait_for_degraded(judge.matches, f"collector on {leader}.* does not answer")
     leader.sh("systemctl start condor")
 
 
@@ -309,5 +311,5 @@ def htcondor_is_restarted_on_the_standby(judge, leader, standby):
 def own_negotiator_is_configured(judge, leader, standby):
     heads = [leader, standby]
     on_all(heads, f"echo 'DAEMON_LIST = MASTER COLLECTOR NEGOTIATOR' > {CONFIG}/99-z.config")
-    is_degraded(judge.matches, "DAEMON_LIST contains NEGOTIATOR")
+    wait_for_degraded(judge.matches, "DAEMON_LIST contains NEGOTIATOR")
     on_all(heads, f"rm {CONFIG}/99-z.config; sync")

@@ -27,7 +27,7 @@ from datetime import datetime
 from tests.real.batch import Batch, BatchWithOrders
 from tests.real.machines import Machine
 from tests.real.orders import PAUSE_SECONDS, Orders
-from tests.real.slurm import Cluster
+from tests.real.slurm import SlurmCluster
 from tests.real.watch import LOOK_SECONDS, Exits, repeated
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
@@ -97,7 +97,7 @@ class Judge:
         self._served_at = time.time()
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
         self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
-        self._false_calm: list[str] = []
+        self._wrongly_ok_at: list[str] = []
         self._gaps: list[Gap] = []
         self._exits = Exits(cluster.heads, cluster.controllers.program)
         self._seen: Machine | None = None
@@ -125,7 +125,7 @@ class Judge:
         runs = self._runs_jobs and number % 5 == 0
         name = f"judged{number}"
         script = f"sleep {JOB_SECONDS * runs}; touch /shared/ran-{name}"
-        done = self._login.tried(self.cluster.submission(name, script, is_held=not runs))
+        done = self._login.try_sh(self.cluster.submission(name, script, is_held=not runs))
         if done.returncode:
             self.errors.append(done.stdout.strip())
             return False
@@ -136,7 +136,7 @@ class Judge:
         return True
 
     def _ask(self) -> None:
-        if self._login.tried(self.cluster.question).returncode == 0:
+        if self._login.try_sh(self.cluster.question).returncode == 0:
             self._served_at = time.time()
 
     def _look(self) -> None:
@@ -163,13 +163,13 @@ class Judge:
             ok_at, stamp = time.time(), time.strftime("%X")
             use()
             if not ok_at - SILENT_SECONDS < self._served_at < ok_at + ANSWER_SECONDS:
-                self._false_calm.append(stamp)
+                self._wrongly_ok_at.append(stamp)
 
     def _status(self) -> subprocess.CompletedProcess[str]:
-        return self.cluster.desk.tried(f"{self.cluster.hadelect} status")
+        return self.cluster.desk.try_sh(f"{self.cluster.hadelect} status")
 
-    def serves(self, jobs: int = 10) -> None:
-        """Wait until so many more jobs are acknowledged."""
+    def wait_for_jobs(self, jobs: int = 10) -> None:
+        """Wait until the scheduler has acknowledged this number of further jobs."""
         wanted, deadline = len(self.jobs) + jobs, time.time() + 300
         while len(self.jobs) < wanted:
             assert time.time() < deadline, f"users are not served:\n{self._status().stdout}"
@@ -179,31 +179,37 @@ class Judge:
 
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
-        """The block causes a fault and removes it. Then the verdict follows."""
+        """Check the promises after the block, which causes a fault and removes it.
+
+        The cost of the fault is appended to `outages`.
+        """
         first, failed = len(self.jobs) - 1, len(self.errors)
         yield
-        self.recovers(may_lose=may_lose)
-        self.serves(self.cluster.proof)
+        self.follow_advice_until_ok(may_lose=may_lose)
+        self.wait_for_jobs(self.cluster.jobs_after_fault)
         self.type_advice()
-        lost = self.verdict()
+        lost = self.check_promises()
         times = [job.at for job in self.jobs[first:]]
         unserved = max(after - before for before, after in itertools.pairwise(times))
         outages.append(Outage(unserved, lost, len(self.errors) - failed))
 
-    def verdict(self) -> list[Job]:
+    def check_promises(self) -> list[Job]:
         """Fail the story if a promise is broken. Return the jobs that were lost, and named."""
-        self.cluster.controllers.never_two()
-        times, self._false_calm = self._false_calm, []  # The next story shall not fail for these.
+        self.cluster.controllers.assert_no_overlap()
+        times, self._wrongly_ok_at = (
+            self._wrongly_ok_at,
+            [],
+        )  # The next story shall not fail for these.
         assert not times, f"`status` was OK while nobody was served: {times}"
         self._check_moves()
         self._check_orders()
         return self._check_jobs()
 
-    def is_served_again(self) -> None:
-        self.serves(3)
+    def wait_until_served(self) -> None:
+        self.wait_for_jobs(3)
 
-    def recovers(self, *, may_lose: bool, pause: float = 2) -> None:
-        """The fault is removed now. Type what `status` advises until it is OK."""
+    def follow_advice_until_ok(self, *, may_lose: bool, pause: float = 2) -> None:
+        """Type what `status` advises until it is OK. Call this after the fault is removed."""
         if may_lose:
             self._crashes.append(time.time())
         deadline, self._typed_at = time.time() + RECOVERY_SECONDS, {}
@@ -245,12 +251,12 @@ class Judge:
         """A question is answered with no. A line that begins with # does nothing, as in a shell."""
         cluster = self.cluster
         is_judged = self._gives_orders and any(not line.startswith("#") for _, line in advice)
-        is_judged = is_judged and cluster.login.tried(cluster.question).returncode == 0
+        is_judged = is_judged and cluster.login.try_sh(cluster.question).returncode == 0
         for machine, command in dict.fromkeys(advice):
             print(f"advised on {machine}: {command}")
         with self._starting_no_ended_job() if is_judged else contextlib.nullcontext():
             for machine, command in advice:
-                machine.tried(command, "n\n")
+                machine.try_sh(command, "n\n")
 
     @contextlib.contextmanager
     def _starting_no_ended_job(self) -> Iterator[None]:
@@ -313,7 +319,7 @@ class Judge:
             for seconds in (gap.end - gap.begin for gap in its_own or near):
                 assert told >= 0.8 * seconds - 0.5, f"{move}: we saw {seconds} s"
 
-    def thin_out(self) -> None:
+    def cancel_old_jobs(self) -> None:
         """Cancel the oldest held jobs, so that the queue stays short."""
         held = [job for job in self.jobs if job.is_held and job.name not in self._excused]
         if old := held[:-MOST_HELD]:
@@ -322,14 +328,16 @@ class Judge:
 
 
 @contextlib.contextmanager
-def judged(cluster: Cluster, name: str, *, may_lose_seconds: float = 0) -> Iterator[Judge]:
+def assert_jobs_survive(
+    cluster: SlurmCluster, name: str, *, may_lose_seconds: float = 0
+) -> Iterator[Judge]:
     """Run one story under a stream of held jobs. The story must remove its own fault.
 
     Only jobs of the last `may_lose_seconds` before the story may be lost.
     """
     before, judge, outages = cluster.queue(), Judge(cluster), list[Outage]()
     with judge.watching():
-        judge.serves(40)
+        judge.wait_for_jobs(40)
         began = time.time()
         with judge.fault(outages, may_lose=bool(may_lose_seconds)):
             yield judge
@@ -338,4 +346,6 @@ def judged(cluster: Cluster, name: str, *, may_lose_seconds: float = 0) -> Itera
     assert oldest <= may_lose_seconds
     after = cluster.queue()
     assert before.items() <= after.items()
-    cluster.runs([job.name for job in judge.jobs if job.name in after and job.at < began][-1])
+    cluster.assert_job_can_run(
+        [job.name for job in judge.jobs if job.name in after and job.at < began][-1]
+    )

@@ -102,7 +102,7 @@ class Machine:
     # -- power and cable -------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """In a new network namespace: no socket of its last life answers."""
+        """Boot in a new network namespace, so that no socket from the last boot answers."""
         run("ip", "netns", "add", self._namespace)
         card = ("name", "eth0", "address", f"02:00:00:00:00:{self.number:02x}")
         self.site.link("add", self.name, "type", "veth", "peer", *card, "netns", self._namespace)
@@ -128,7 +128,7 @@ class Machine:
         self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
 
     def _find_init(self) -> int | None:
-        """Its children are in the same scope for a moment, and may have lower pids."""
+        """Return systemd's pid. Its children share its scope briefly, and may have lower pids."""
         with contextlib.suppress(OSError):
             for pid in (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split():
                 if re.search(
@@ -139,7 +139,7 @@ class Machine:
 
     def reboot(self) -> None:
         self.sh("systemctl reboot", code=None)
-        self._has_ended()
+        self._wait_for_exit_and_clean_up()
         self.boot()
 
     def cut(self) -> None:
@@ -149,7 +149,7 @@ class Machine:
         self.site.link("set", self.name, "master", "br0", "up")
 
     def freeze(self) -> None:
-        """The first instant of a power cut: nobody hears its sockets close."""
+        """Begin a power cut. The cable is cut first, so that no peer sees a socket close."""
         self.cut()
         (self.cgroup / "payload/cgroup.freeze").write_text("1")
 
@@ -165,17 +165,17 @@ class Machine:
         finally:
             os.close(fd)
             os.kill(init, signal.SIGKILL)
-        self._has_ended()
+        self._wait_for_exit_and_clean_up()
 
     def remove(self) -> None:
         if self.init:
             self.power_off()
         elif self._nspawn is not None:  # It never came up.
             self._nspawn.terminate()
-            self._has_ended()
+            self._wait_for_exit_and_clean_up()
         (self.home / "disk.img").unlink(missing_ok=True)
 
-    def _has_ended(self) -> None:
+    def _wait_for_exit_and_clean_up(self) -> None:
         assert self._nspawn is not None
         self._nspawn.wait(300)
         self.init, self._nspawn = 0, None
@@ -195,7 +195,7 @@ class Machine:
         enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w")
         return [*enter, "env", "-i", *ENVIRONMENT, "bash", "-ec", script]
 
-    def tried(self, script: str, given: str = "") -> subprocess.CompletedProcess[str]:
+    def try_sh(self, script: str, given: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.command(script),
             input=given,
@@ -207,27 +207,27 @@ class Machine:
         )
 
     def sh(self, script: str, code: int | None = 0) -> str:
-        """What root's shell prints. `code`: its exit code; None allows any."""
-        done = self.tried(script)
+        """Run the script as root, and return its output. Assert `code`, unless it is None."""
+        done = self.try_sh(script)
         assert code in {None, done.returncode}, f"{self}# {script}\n{done.stdout}"
         return done.stdout
 
     def write(self, name: str, text: str) -> None:
-        assert self.tried(f'mkdir -p "$(dirname {name})"; cat > {name}', text).returncode == 0
+        assert self.try_sh(f'mkdir -p "$(dirname {name})"; cat > {name}', text).returncode == 0
 
     def wait_for(self, script: str, seconds: float = BOOT_SECONDS) -> None:
         def succeeds() -> bool:
-            return self.tried(f"{{ {script}; }} || {{ sleep 0.5; false; }}").returncode == 0
+            return self.try_sh(f"{{ {script}; }} || {{ sleep 0.5; false; }}").returncode == 0
 
-        wait_until(succeeds, seconds, lambda: f"{self}# {script}\n{self.tried(script).stdout}")
+        wait_until(succeeds, seconds, lambda: f"{self}# {script}\n{self.try_sh(script).stdout}")
 
-    def open_files(self, program: str) -> int:
-        """The soft limit of its oldest process."""
+    def open_files_limit(self, program: str) -> int:
+        """Return the soft limit of open files of the program's oldest process."""
         limits = self.sh(f"grep 'open files' /proc/$(pgrep -ox {program[:15]})/limits")
         return int(limits.split()[3])
 
     def pids_of(self, program: str) -> list[int]:
-        """Of its services' living processes with this name, as the host numbers them."""
+        """Return the host's pids of the services' processes that have this name."""
         found = []
         for top, _, _ in os.walk(self.cgroup / "payload/system.slice") if self.init else ():
             with contextlib.suppress(OSError):
@@ -271,7 +271,7 @@ class Site:
 
 
 def on_all(machines: Sequence[Machine], script: str) -> list[str]:
-    """At the same time."""
+    """Run the script on all machines at the same time, and return their outputs."""
     with ThreadPoolExecutor(len(machines)) as threads:
         return list(threads.map(lambda machine: machine.sh(script), machines))
 
@@ -290,5 +290,5 @@ def journals_shown(machines: Sequence[Machine]) -> Iterator[None]:
         yield
     except Exception as error:
         for machine in [one for one in machines if one.init]:
-            error.add_note(f"--- {machine} ---\n{machine.tried(JOURNAL).stdout}")
+            error.add_note(f"--- {machine} ---\n{machine.try_sh(JOURNAL).stdout}")
         raise

@@ -12,8 +12,8 @@ from tests.real.packages import CHECKOUT
 DEPLOY = "/usr/share/hadelect"
 
 
-def typed(page: str, command: str) -> str:
-    """The command, which must stand on this page of the manual."""
+def documented(page: str, command: str) -> str:
+    """Assert that this page of the manual has the command, and return the command."""
     text = " ".join((CHECKOUT / "docs/admin" / page).read_text().split())
     assert " ".join(command.split()) in text, f"{page} does not say: {command}"
     return command
@@ -33,21 +33,24 @@ def restart() -> str:
         "systemctl try-restart hadelect-replication",
         "systemctl start hadelect-had",
     )
-    return typed("upgrade.md", "\n".join(commands))
+    return documented("upgrade.md", "\n".join(commands))
 
 
 def install(machines: Sequence[Machine], package: Path) -> list[str]:
-    """Returns what apt printed on each machine."""
+    """Install the package, and return what apt printed on each machine."""
     shared = machines[0].site.shared
     for old in shared.glob("*.deb"):
         old.unlink()
     shutil.copy(package, shared)
-    command = typed("install.md", "apt-get install ./hadelect_*.deb")
+    command = documented("install.md", "apt-get install ./hadelect_*.deb")
     return on_all(machines, f"cd /shared; {command}")
 
 
 def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machine, list[str]]:
-    """`others`: by their hosts. Returns the commands that each machine printed as next steps."""
+    """Run `init` on all machines, and return the commands that each prints as next steps.
+
+    The keys of `others` are the host names that `command` uses.
+    """
     printed = {first: first.sh(command)}
     force = " --force" * ("--force" in command)
     named = re.search(r"--pool-name[ =](\S+)", command)
@@ -71,13 +74,12 @@ def activate(machines: Sequence[Machine], options: str = "", hadelect: str = "ha
         print(machine.sh(f"{hadelect} activate {options * (machine is machines[0])}"))
 
 
-def among(printed: list[str], beginning: str) -> str:
-    """The one printed command that begins so."""
+def command_starting_with(printed: list[str], beginning: str) -> str:
     (found,) = [command for command in printed if command.startswith(beginning)]
     return found
 
 
-def all_ok(machine: Machine, seconds: float = 120) -> None:
+def wait_for_status_ok(machine: Machine, seconds: float = 120) -> None:
     machine.wait_for("hadelect status", seconds)
 
 

@@ -37,7 +37,7 @@ class Orders:
     def take_turn(self) -> None:
         cluster, (verb, runs) = self._cluster, next(self._turns)
         with contextlib.suppress(subprocess.TimeoutExpired):
-            done = cluster.login.tried(cluster.long_job(f"long{time.time_ns()}", runs=runs))
+            done = cluster.login.try_sh(cluster.long_job(f"long{time.time_ns()}", runs=runs))
             if done.returncode == 0:
                 self._planned.append((verb, int(done.stdout.split()[-1].partition(".")[0])))
             if len(self._planned) > LATER_JOBS:

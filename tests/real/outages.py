@@ -118,7 +118,7 @@ class Stream:
                 call.result()
             except subprocess.TimeoutExpired:  # The command has waited through a long outage.
                 self.failures += 1
-        self.queue.schedulers.never_two()
+        self.queue.schedulers.assert_no_overlap()
 
     def _submit(self, *, is_held: bool) -> tuple[str, str]:
         name, began = f"outage-{secrets.token_hex(4)}", time.monotonic()
@@ -182,7 +182,7 @@ class Stream:
         found["begun twice"] = sorted({*found["begun twice"]} - self.queue.ended_unheard())
         return {what: ids for what, ids in found.items() if ids}
 
-    def each_job_ends_once(self) -> None:
+    def assert_each_job_runs_once(self) -> None:
         began = time.monotonic()
         deadline = began + self.queue.last_jobs_seconds
         while left := self.queue.unfinished() & {*self.running.values()}:
@@ -227,33 +227,35 @@ def stall(machine: Machine, unit: str, seconds: float) -> None:
         freezer.write_text("0")
 
 
-def becomes_ok(queue: Queue) -> None:
+def wait_for_ok(queue: Queue) -> None:
     queue.witness.wait_for(f"{queue.hadelect} status", RECOVERY_SECONDS)
 
 
-def life(schedulers: Schedulers) -> dict[str, tuple[int, int]]:
+def process_identity(schedulers: Schedulers) -> dict[str, tuple[int, int]]:
     return {str(head): first_process(head, schedulers.program) for head in schedulers.running()}
 
 
 @contextlib.contextmanager
-def changes_nothing(stream: Stream, trial: str) -> Iterator[None]:
-    before = life(stream.queue.schedulers)
+def assert_nothing_changes(stream: Stream, trial: str) -> Iterator[None]:
+    before = process_identity(stream.queue.schedulers)
     with stream.flowing():
         lease_ends = time.monotonic() + LONG_LEASE
         yield
         time.sleep(max(0, lease_ends + 1 - time.monotonic()))
     harm = stream.harm(trial)
-    assert life(stream.queue.schedulers) == before, "the scheduler was restarted or moved"
+    assert process_identity(stream.queue.schedulers) == before, (
+        "the scheduler was restarted or moved"
+    )
     assert not harm
 
 
-def loses_nothing(stream: Stream, seconds: float, trial: int) -> None:
+def assert_outage_loses_nothing(stream: Stream, seconds: float, trial: int) -> None:
     """The head nodes take turns as the leader, and the members' links return in changing order."""
     queue, heads = stream.queue, stream.queue.schedulers.machines
     leader, standby = heads[::-1] if trial in {1, 2} else heads
     if queue.schedulers.leader() is not leader:
         queue.schedulers.leader().sh(f"{queue.hadelect} handover")
-        becomes_ok(queue)
+        wait_for_ok(queue)
     # In the first trials, the other two members can elect before they hear the old leader.
     order = [
         standby,
@@ -265,7 +267,7 @@ def loses_nothing(stream: Stream, seconds: float, trial: int) -> None:
         outage(order, seconds, trial, spread=1)
     move = f"from {leader} to {queue.schedulers.leader()}"
     assert not stream.harm(f"all links {seconds} s, back as {' '.join(map(str, order))}, {move}")
-    becomes_ok(queue)
+    wait_for_ok(queue)
 
 
 def power_cut(queue: Queue) -> float:
@@ -283,7 +285,7 @@ def power_cut(queue: Queue) -> float:
         if not leader.init:
             leader.boot()
     queue.repair()
-    becomes_ok(queue)
+    wait_for_ok(queue)
     return seconds
 
 
@@ -296,37 +298,37 @@ class OutageStories:
 
     @pytest.mark.parametrize("trial", TRIALS)
     def test_a_short_outage_of_all_links_changes_nothing(self, queue, stream, trial):
-        with changes_nothing(stream, f"all links {SHORT_OUTAGE} s"):
+        with assert_nothing_changes(stream, f"all links {SHORT_OUTAGE} s"):
             outage(queue.machines, SHORT_OUTAGE, trial)
-        becomes_ok(queue)
+        wait_for_ok(queue)
 
     @pytest.mark.parametrize("trial", TRIALS)
     def test_a_short_outage_of_the_leaders_link_changes_nothing(self, queue, stream, trial):
-        with changes_nothing(stream, f"the leader's link {SHORT_OUTAGE} s"):
+        with assert_nothing_changes(stream, f"the leader's link {SHORT_OUTAGE} s"):
             outage([queue.schedulers.leader()], SHORT_OUTAGE, trial)
-        becomes_ok(queue)
+        wait_for_ok(queue)
 
     def test_a_stall_of_the_witness_changes_nothing_while_the_standby_is_off(self, queue, stream):
         (standby,) = queue.schedulers.standbys()
         standby.power_off()
         try:
             for _ in TRIALS:
-                with changes_nothing(stream, f"the witness stalls {SHORT_OUTAGE} s"):
+                with assert_nothing_changes(stream, f"the witness stalls {SHORT_OUTAGE} s"):
                     stall(queue.witness, queue.unit, SHORT_OUTAGE)
         finally:
             standby.boot()
-        becomes_ok(queue)
+        wait_for_ok(queue)
 
     @pytest.mark.parametrize("trial", TRIALS)
     def test_an_outage_of_half_a_minute_loses_nothing(self, queue, stream, trial):
-        loses_nothing(stream, 30, trial)
+        assert_outage_loses_nothing(stream, 30, trial)
 
     def test_an_outage_of_five_minutes_loses_nothing(self, queue, stream):
-        loses_nothing(stream, 300, 0)
+        assert_outage_loses_nothing(stream, 300, 0)
 
     @pytest.mark.timeout(3600, method="signal")
     def test_each_job_of_these_outages_runs_once(self, queue, stream):
-        stream.each_job_ends_once()
+        stream.assert_each_job_runs_once()
 
     @pytest.mark.parametrize("trial", TRIALS)
     def test_a_job_is_accepted_soon_after_a_power_cut(self, queue, trial):

@@ -33,7 +33,10 @@ mkdir /downloaded; mv /var/cache/apt/archives/*.deb /downloaded
 
 
 def built(root: Path, *, later: bool = False) -> Path:
-    """Kept beside `root` until a file changes. `later`: as if of a commit one minute later."""
+    """Return the package of this checkout, which is cached beside `root` until a file changes.
+
+    With `later`, the package has the version of a commit one minute later.
+    """
     run(CHECKOUT / "scripts/built-from")
     listed = run("git", "-C", CHECKOUT, "ls-files", "-coz", "--exclude-standard", *SHIPPED)
     names = [name for name in listed.split("\0") if (CHECKOUT / name).is_file()]

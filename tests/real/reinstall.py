@@ -4,7 +4,7 @@ import shutil
 from collections.abc import Sequence
 
 from tests.real.machines import Machine, on_all
-from tests.real.slurm import ONE_CONTROLLER, STATE, Cluster
+from tests.real.slurm import ONE_CONTROLLER, STATE, SlurmCluster
 
 KEY = "test -e /shared/id_ed25519 || ssh-keygen -q -N '' -f /shared/id_ed25519"
 SSH = """
@@ -20,8 +20,8 @@ def allow_ssh(machines: Sequence[Machine]) -> None:
     on_all(machines, SSH)
 
 
-def reinstall(cluster: Cluster, machine: Machine) -> None:
-    """It has the site's slurm.conf from before hadelect, and runs no daemon of Slurm."""
+def reinstall(cluster: SlurmCluster, machine: Machine) -> None:
+    """Give the machine a new disk, with the slurm.conf from before hadelect. Slurm stays off."""
     machine.remove()
     shutil.rmtree(machine.home)
     machine.make_disk()

@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"
 SHARED_STATE = "/shared/slurmctld"
-GHOST_SECONDS = 120
+GHOST_SECONDS = 120  # A ghost is a job that has ended, but that Slurm still shows as running.
 SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 
@@ -44,7 +44,7 @@ Include pool.conf
 ONE_CONTROLLER = OLD_CONF.replace("SlurmctldHost=cm2\n", "").replace(SHARED_STATE, STATE)
 
 
-class Cluster(Batch):
+class SlurmCluster(Batch):
     question = "timeout 5 squeue --me -h -t running"
 
     def __init__(self, site: Site, others: int = 0) -> None:
@@ -59,9 +59,9 @@ class Cluster(Batch):
         return {name for name, state in rows if not (name in held and state == "FAILED")}
 
     def cancel(self, ids: Sequence[int]) -> None:
-        self.login.tried(f"scancel --quiet {' '.join(map(str, ids))}")
+        self.login.try_sh(f"scancel --quiet {' '.join(map(str, ids))}")
 
-    def node_works(self) -> None:
+    def wait_for_working_node(self) -> None:
         ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
         self.login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
 
@@ -76,7 +76,7 @@ class Cluster(Batch):
         on_all(self.heads, "systemctl enable --now munge")
         on_all(self.heads[:controllers], "systemctl enable --now slurmctld")
         self.login.sh("systemctl enable --now munge slurmd")
-        self.answers()
+        self.wait_for_answer()
 
     def install(self, package: Path, pool_conf: str = POOL_CONF) -> None:
         manual.install(self.machines, package)
@@ -101,10 +101,10 @@ class Cluster(Batch):
             f"systemctl enable --now {'' if is_shared else 'hadelect-replication'} hadelect-had",
         )
         login.sh("systemctl enable --now hadelect-had slurmd")
-        self.answers()
+        self.wait_for_answer()
         on_all(self.machines, "sync")
 
-    def answers(self) -> None:
+    def wait_for_answer(self) -> None:
         self.login.wait_for("timeout 5 squeue")
 
     def submit(self, count: int) -> None:
@@ -120,8 +120,8 @@ class Cluster(Batch):
         rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
         return {name: int(number) for name, number in rows if name not in self._released}
 
-    def copies_rest(self) -> None:
-        """Wait until no replication daemon has worked for as long as a start is followed up."""
+    def wait_for_idle_replication(self) -> None:
+        """Wait until the replication daemons have been nearly idle for a while."""
         unit = "systemctl show -P CPUUsageNSec hadelect-replication"
 
         def used() -> float:
@@ -134,8 +134,8 @@ class Cluster(Batch):
 
         wait_until(rest, 240, lambda: "the replication daemons do not come to rest")
 
-    def runs(self, name: str) -> None:
-        """The job has its whole script."""
+    def assert_job_can_run(self, name: str) -> None:
+        """Release a held job, and wait until it has run, which proves that its script is intact."""
         self.login.sh(f"scontrol release {self.queue()[name]}")
         self._released.add(name)
         self.login.wait_for(f"test -e /shared/ran-{name}")

@@ -15,7 +15,7 @@ from tests.real import firewall, packages
 from tests.real.disturbances import HAS_HADELECT, Rounds, Users, Work, in_background, job
 from tests.real.machines import Machine, on_all, run
 from tests.real.slurm import STATE
-from tests.real.slurm_faults import LEAVE
+from tests.real.slurm_faults import FILL_DISK_EXCEPT_MIB
 from tests.real.slurm_site import AccountedCluster, as_user
 from tests.real.watch import Schedulers, repeated
 
@@ -64,15 +64,15 @@ class SlurmUsers(Users):
         return self._accepted(self.cluster.plain(name, job(name), options), name)
 
     def _accepted(self, command: str, *names: str) -> Sequence[str]:
-        done = self.desk.tried(as_user("alice", command))
+        done = self.desk.try_sh(as_user("alice", command))
         if done.returncode:
             print(time.strftime("%X"), names[-1], done.stdout.strip())
         return () if done.returncode else names
 
-    def life(self, scheduler: Schedulers) -> object:
+    def process_identity(self, scheduler: Schedulers) -> object:
         """`scontrol reconfigure` makes a new process, but that inherits the listening socket."""
         listening = "ss -Hlte sport 6817 | grep -o 'ino:[0-9]*'"
-        return {str(head): head.tried(listening).stdout for head in scheduler.running()}
+        return {str(head): head.try_sh(listening).stdout for head in scheduler.running()}
 
     def begin(self) -> None:
         self._earlier_jobs |= {line.split()[0] for line in self._new_jobs("all")}
@@ -94,7 +94,7 @@ class SlurmUsers(Users):
         return [line for line in lines if line.split()[0] not in self._earlier_jobs]
 
     def _log(self, head: Machine) -> list[str]:
-        return head.tried(f"cat {LOG} 2>/dev/null").stdout.splitlines()
+        return head.try_sh(f"cat {LOG} 2>/dev/null").stdout.splitlines()
 
 
 ROUNDS = Rounds()
@@ -131,7 +131,7 @@ def database_is_locked(users):
 
 @during("neighbours")
 def leaders_disk_is_nearly_full(users):
-    users.leader.sh(LEAVE.format(200))
+    users.leader.sh(FILL_DISK_EXCEPT_MIB.format(200))
     try:
         yield
     finally:
@@ -234,7 +234,7 @@ def sibling_of_the_federation_is_away(users):
     """A plain `squeue` waits for the sibling, and `sbatch` works."""
     far, db = users.machines[-1], users.cluster.db
     far.write("/etc/slurm/slurm.conf", SIBLING_CONF)
-    firewall.allow([far], firewall.named("slurm.md", "SlurmctldPort, which is 6817"))
+    firewall.allow([far], firewall.documented_ports("slurm.md", "SlurmctldPort, which is 6817"))
     db.wait_for("sacctmgr show cluster")
     db.sh(f"sacctmgr -i add cluster {SIBLING}")
     far.sh(f"install -d -o slurm {STATE}; systemctl start slurmctld")
@@ -283,7 +283,7 @@ def standbys_disk_is_frozen(users):
         yield
 
 
-# --- It needs a site of its own ---
+# --- A disturbance that needs a site of its own ---
 
 
 @contextlib.contextmanager
@@ -295,5 +295,5 @@ def standby_and_witness_get_a_newer_slurm(users: SlurmUsers) -> Iterator[None]:
     shutil.copytree(debs, site.shared / "newer")
     upgrade = "cd /shared/newer; DEBIAN_FRONTEND=noninteractive apt-get install -qq ./*.deb"
     on_all([users.standby, users.cluster.login], upgrade)
-    assert users.cluster.login.tried("squeue").returncode, "its commands are not newer"
+    assert users.cluster.login.try_sh("squeue").returncode, "its commands are not newer"
     yield

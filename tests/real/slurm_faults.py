@@ -1,4 +1,4 @@
-"""What can happen to a Slurm pool, and what its administrator does. Each removes its own fault."""
+"""Faults of a Slurm pool, and commands of its administrator. Each function undoes its fault."""
 
 import contextlib
 import re
@@ -7,18 +7,18 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.real import manual, slurm_site
-from tests.real.faults import Faults, is_degraded, takes_over
+from tests.real.faults import Faults, wait_for_degraded, wait_for_takeover
 from tests.real.judge import Job, Judge, Outage
 from tests.real.machines import Machine, on_all, power_cut, run
-from tests.real.manual import all_ok
-from tests.real.slurm import STATE, Cluster
-from tests.real.slurm_report import Report
+from tests.real.manual import wait_for_status_ok
+from tests.real.slurm import STATE, SlurmCluster
+from tests.real.slurm_report import LossReport
 from tests.real.watch import repeated
 from tests.waiting import wait_until
 
 GHOST_AGE = 20  # Seconds after its start by which a job of the judge has ended, with its Prolog.
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
-LEAVE = (
+FILL_DISK_EXCEPT_MIB = (
     "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {} * 2**20)) $(mktemp /var/fillXXXX)"
 )
 OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
@@ -27,9 +27,9 @@ OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
 class SlurmJudge(Judge):
     """After a loss, `lost` must agree with `sacct`, and its commands must free every stuck job."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SlurmCluster) -> None:
         super().__init__(cluster, runs_jobs=True)
-        self.report = Report(cluster)
+        self.report = LossReport(cluster)
         self._began, self._stuck_before = 0, set[str]()
 
     @contextlib.contextmanager
@@ -37,7 +37,7 @@ class SlurmJudge(Judge):
         self._began, self._stuck_before = int(time.time()), self.report.stuck()
         with super().fault(outages, may_lose=may_lose):
             yield
-        lost = self.report.agrees_with_sacct() if may_lose else {}
+        lost = self.report.check_against_sacct() if may_lose else {}
         self.report.mend(self._stuck_before, lost, self._obey)
         if may_lose and self._cancel_unlisted_ghosts():
             self.report.mend(self._stuck_before, lost, self._obey)
@@ -51,7 +51,7 @@ class SlurmJudge(Judge):
             self._cancel_unlisted_ghosts()
 
     def _cancel_unlisted_ghosts(self) -> bool:
-        """Not even slurmdbd has learned of the end of these jobs."""
+        """Cancel the jobs whose end not even slurmdbd knows. Return whether there were any."""
         ghosts = self.cancel_ghosts()
         assert not ghosts or "Removing a finished job" in self.report.losses()[-1]["advice"]
         return bool(ghosts)
@@ -67,7 +67,7 @@ class SlurmJudge(Judge):
 
         Slurm fails or holds those jobs, and tells their users.
         """
-        self.serves(20)  # The last records reach slurmdbd.
+        self.wait_for_jobs(20)  # The last records reach slurmdbd.
         failed = self._failed()
         self._excused.update(failed.values())
         self.report.failed.update(failed)
@@ -78,7 +78,7 @@ class SlurmJudge(Judge):
     def cancel_ghosts(self) -> list[str]:
         """Follow the manual for jobs whose end slurmctld has missed. Return their names.
 
-        Only a loss or a fault of munge may leave such jobs. Any other one fails `node_works`.
+        Only a loss or a fault of munge may leave such jobs. Any other one fails the story later.
         """
         login, ghosts = self.cluster.login, []
         listed = login.sh("squeue -h -t running -u alice -O JobID:12,StartTime:22,Name:30")
@@ -86,15 +86,15 @@ class SlurmJudge(Judge):
             runs = f"squeue -h -t running -j {number} -o %S | grep {start}"
             is_old = f"[ $(date +%s) -gt $(date +%s -d '{start} {GHOST_AGE} seconds') ]"
             login.wait_for(f"! {runs} || {is_old}")
-            steps = manual.typed("slurm.md", "sstat -j JOB.batch").replace("JOB", number)
-            if login.tried(f"{runs} && ! {steps} -n | grep ^{number}").returncode == 0:
+            steps = manual.documented("slurm.md", "sstat -j JOB.batch").replace("JOB", number)
+            if login.try_sh(f"{runs} && ! {steps} -n | grep ^{number}").returncode == 0:
                 self._excused.add(name)
-                free = manual.typed("slurm.md", "scontrol update JobId=OTHER Dependency=")
+                free = manual.documented("slurm.md", "scontrol update JobId=OTHER Dependency=")
                 waiting = (
                     f"squeue -h -t pending -o '%i %E' | awk '/afterok:{number}\\(/ {{print $1}}'"
                 )
                 login.sh(f"for job in $({waiting}); do {free.replace('OTHER', '$job')}; done")
-                login.sh(manual.typed("slurm.md", "scancel JOB").replace("JOB", number))
+                login.sh(manual.documented("slurm.md", "scancel JOB").replace("JOB", number))
                 ghosts.append(name)
         print(f"         {len(ghosts)} jobs stayed RUNNING")
         return ghosts
@@ -106,7 +106,7 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
     with slurm_site.running(home, root, package) as cluster:
         judge = SlurmJudge(cluster)
         with judge.watching(), repeated(cluster.work_interactively, 5):
-            judge.serves()
+            judge.wait_for_jobs()
             yield judge
         print(f"`srun` has failed in {len(cluster.failed_sruns())} jobs")
 
@@ -121,7 +121,7 @@ fault = FAULTS.fault
 @fault(may_lose=True)
 def power_loss(judge, leader, standby):
     leader.power_off()
-    takes_over(judge, standby)
+    wait_for_takeover(judge, standby)
     leader.boot()
 
 
@@ -135,24 +135,24 @@ def power_loss_of_both(judge, leader, standby):
 @fault(may_lose=True)
 def cut_cable(judge, leader, standby):
     leader.cut()
-    takes_over(judge, standby)
+    wait_for_takeover(judge, standby)
     leader.mend()
 
 
 @fault(may_lose=True)
 def crash(judge, leader, standby):
     leader.sh("pkill -KILL -x slurmctld")
-    judge.is_served_again()
+    judge.wait_until_served()
 
 
 @fault(may_lose=True)
 def two_crashes_in_a_row(judge, leader, standby):
-    """The second one comes before slurmctld has saved the ids that it gave after the first."""
+    """The second crash comes before slurmctld has saved the ids that it gave after the first."""
     leader.sh("pkill -KILL -f '[h]adelect.daemon'")
     standby.wait_for("pgrep -x slurmctld")
-    judge.is_served_again()
+    judge.wait_until_served()
     standby.sh("pkill -KILL -x slurmctld")
-    judge.is_served_again()
+    judge.wait_until_served()
 
 
 # --- The process runs, and nobody is served ---
@@ -161,7 +161,7 @@ def two_crashes_in_a_row(judge, leader, standby):
 @fault(may_lose=True, within=60)
 def stopped_by_a_signal(judge, leader, standby):
     leader.sh("pkill -STOP -x slurmctld")
-    judge.is_served_again()
+    judge.wait_until_served()
 
 
 @fault(may_lose=True, within=300)
@@ -171,14 +171,14 @@ def deadlock(judge, leader, standby):
     (pid,) = leader.pids_of("slurmctld")
     run("gdb", "--batch", "--pid", pid, "-ex", "call (void) assoc_mgr_lock({2, 2, 2, 2, 2, 2, 2})")
     wait_until(lambda: pid not in leader.pids_of("slurmctld"), 300, lambda: "it is not restarted")
-    judge.is_served_again()
+    judge.wait_until_served()
 
 
 @fault(within=60)
 def munge_stops(judge, leader, standby):
     leader.sh("systemctl stop munge")
-    takes_over(judge, standby)
-    is_degraded(judge, "munge does not work")
+    wait_for_takeover(judge, standby)
+    wait_for_degraded(judge, "munge does not work")
     leader.sh("systemctl start munge")
     judge.cancel_ghosts()
     judge.excuse_failed_starts()
@@ -186,9 +186,9 @@ def munge_stops(judge, leader, standby):
 
 @fault(within=75)
 def leader_gets_another_key(judge, leader, standby):
-    """Its own question is answered. The standby and the witness agree that theirs are not."""
+    """The scheduler still answers the leader's queries, but not those of the other members."""
     leader.sh(f"cd /etc/munge; {NEW_KEY}")
-    takes_over(judge, standby)
+    wait_for_takeover(judge, standby)
     leader.sh(f"cd /etc/munge; {OLD_KEY}")
     judge.cancel_ghosts()
     judge.excuse_failed_starts()
@@ -197,23 +197,25 @@ def leader_gets_another_key(judge, leader, standby):
 def fill_disk(judge: Judge, leader: Machine, standby: Machine, writer: str) -> None:
     """The writer also takes the room that hadelect frees by dropping its saved copies."""
     leader.wait_for(f"{{ {writer}; }} 2>/dev/null; ! pgrep -x slurmctld", 75)
-    takes_over(judge, standby)
-    is_degraded(judge, "[Mm]ake room")
+    wait_for_takeover(judge, standby)
+    wait_for_degraded(judge, "[Mm]ake room")
     leader.sh("rm /var/fill*")
 
 
 @fault()
 def disk_fills_up(judge, leader, standby):
     """First `status` warns. Then the scheduler moves while its last save still fits."""
-    leader.sh(LEAVE.format(150))
+    leader.sh(FILL_DISK_EXCEPT_MIB.format(150))
     leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
-    fill_disk(judge, leader, standby, LEAVE.format(15))
+    fill_disk(judge, leader, standby, FILL_DISK_EXCEPT_MIB.format(15))
 
 
 @fault(may_lose=True, within=60)
 def full_disk(judge, leader, standby):
-    """It is full at once, so the last save does not fit."""
-    fill_disk(judge, leader, standby, f"{LEAVE.format(0)}; cat /dev/zero >> /var/fill")
+    """The disk is full at once, so the last save does not fit."""
+    fill_disk(
+        judge, leader, standby, f"{FILL_DISK_EXCEPT_MIB.format(0)}; cat /dev/zero >> /var/fill"
+    )
 
 
 @fault(within=120)
@@ -223,11 +225,11 @@ def frozen_disk(judge, leader, standby):
     run("fsfreeze", "--freeze", disk)
     try:
         thaw = time.monotonic() + 90
-        is_degraded(judge, "")
+        wait_for_degraded(judge, "")
         time.sleep(max(0, thaw - time.monotonic()))
     finally:
         run("fsfreeze", "--unfreeze", disk)
-    judge.is_served_again()
+    judge.wait_until_served()
     assert leader.pids_of("slurmctld") == pids
 
 
@@ -246,7 +248,7 @@ def locked_database(judge: Judge) -> Iterator[None]:
         db.sh("systemctl stop backup")
 
 
-def is_accounted(judge: Judge, jobs: Sequence[Job]) -> None:
+def wait_until_accounted(judge: Judge, jobs: Sequence[Job]) -> None:
     known = f"sacct -a -X -nP -o JobID -j {','.join(str(job.id) for job in jobs)}"
     judge.cluster.login.wait_for(f"[ $({known} | cut -d_ -f1 | sort -u | wc -l) = {len(jobs)} ]")
 
@@ -257,9 +259,9 @@ def handover_during_a_backup_of_the_database(judge, leader, standby):
     with locked_database(judge):
         for command in ("handover", f"drain {leader}", "restart"):
             assert "slurmdbd hangs" in leader.sh(f"hadelect {command}", code=1)
-        is_degraded(judge, "slurmdbd hangs")
+        wait_for_degraded(judge, "slurmdbd hangs")
         assert judge.cluster.controllers.leader() is leader
-    is_accounted(judge, judge.jobs[first:])
+    wait_until_accounted(judge, judge.jobs[first:])
 
 
 @fault()
@@ -268,9 +270,9 @@ def handover_while_slurmdbd_is_down(judge, leader, standby):
     judge.cluster.db.sh("systemctl stop slurmdbd")
     leader.wait_for("hadelect status | grep '^warning.*accounting_waits'", 60)
     leader.sh("hadelect status; hadelect handover")
-    judge.is_served_again()
+    judge.wait_until_served()
     judge.cluster.db.sh("systemctl start slurmdbd")
-    is_accounted(judge, judge.jobs[first:])
+    wait_until_accounted(judge, judge.jobs[first:])
 
 
 @fault(may_lose=True, within=120)
@@ -278,7 +280,7 @@ def power_loss_during_a_backup_of_the_database(judge, leader, standby):
     with locked_database(judge):
         leader.power_off()
         standby.wait_for("hadelect status | grep 'users are not served.*slurmdbd hangs'", 90)
-    judge.is_served_again()
+    judge.wait_until_served()
     standby.wait_for("hadelect lost --since 2m | grep 'incomplete: slurmdbd took no records'")
     leader.boot()
 
@@ -289,31 +291,31 @@ def stop_during_a_backup_of_the_database(judge, leader, standby):
     with locked_database(judge):
         leader.sh("systemctl stop --no-block hadelect-had")
         standby.wait_for("pgrep -x slurmctld", 180)
-    judge.is_served_again()
+    judge.wait_until_served()
     leader.sh("systemctl start hadelect-had")
 
 
 # --- A standby that could not serve ---
 
 
-def is_refused(judge: Judge, leader: Machine, reason: str) -> None:
+def assert_handover_is_refused(judge: Judge, leader: Machine, reason: str) -> None:
     """A handover is refused at once. `status` follows within a minute."""
     assert reason in leader.sh("hadelect handover", code=1)
-    is_degraded(judge, reason)
+    wait_for_degraded(judge, reason)
     assert judge.cluster.controllers.leader() is leader
 
 
 @fault()
 def standby_gets_another_key(judge, leader, standby):
     standby.sh(f"cd /etc/munge; {NEW_KEY}")
-    is_refused(judge, leader, "authentication error")
+    assert_handover_is_refused(judge, leader, "authentication error")
     standby.sh(f"cd /etc/munge; {OLD_KEY}")
 
 
 @fault()
 def standby_misses_a_partition(judge, leader, standby):
     leader.sh("echo PartitionName=new Nodes=node >> /etc/slurm/pool.conf")
-    is_refused(judge, leader, "its pool.conf differs")
+    assert_handover_is_refused(judge, leader, "its pool.conf differs")
     leader.sh("sed -i '$d' /etc/slurm/pool.conf; sync")
 
 
@@ -322,16 +324,16 @@ def standby_misses_a_program(judge, leader, standby):
     heads, lines = [leader, standby], "PrologSlurmctld=/opt/pro\nEpilogSlurmctld=/opt/epi"
     on_all(heads, f"cp /bin/true /opt/pro; echo '{lines}' >> /etc/slurm/pool.conf")
     leader.sh("cp /bin/true /opt/epi")
-    is_refused(judge, leader, "needs /opt/epi; copy")
+    assert_handover_is_refused(judge, leader, "needs /opt/epi; copy")
     standby.sh("cp /bin/true /opt/epi")
-    all_ok(leader)
+    wait_for_status_ok(leader)
     on_all(heads, "sed -i /logSlurmctld/d /etc/slurm/pool.conf; rm /opt/pro /opt/epi; sync")
 
 
 @fault()
 def standby_would_be_a_backup(judge, leader, standby):
     standby.sh(f"sed -i.good '1i SlurmctldHost={leader}(10.0.0.100)' /etc/slurm/slurm.conf")
-    is_refused(judge, leader, "would not be the primary")
+    assert_handover_is_refused(judge, leader, "would not be the primary")
     standby.sh("mv /etc/slurm/slurm.conf.good /etc/slurm/slurm.conf; sync")
 
 
@@ -342,7 +344,7 @@ def wrong_owner_of_the_state(judge, leader, standby):
     waits = "sbatch --begin=now+5 -o /dev/null --wrap true"  # The judge's jobs may all have begun.
     leader.sh(f"{waits}; chown root: {STATE}/hash.*")
     wait_until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
-    judge.is_served_again()
+    judge.wait_until_served()
     judge.excuse_failed_starts()
 
 
@@ -350,7 +352,7 @@ def wrong_owner_of_the_state(judge, leader, standby):
 def state_is_read_only_for_slurm(judge, leader, standby):
     """`squeue` works, and `sbatch` fails. A move would not help."""
     leader.sh(f"chmod u-w {STATE}/hash.*")
-    is_degraded(judge, f"on {leader}.*cannot save its state")
+    wait_for_degraded(judge, f"on {leader}.*cannot save its state")
     assert judge.cluster.controllers.leader() is leader
     advice = re.findall("`(chown [^`]*)`", leader.sh("hadelect status", code=1))[0]
     # These commands complain if slurmctld renames a file meanwhile, but go on with the others.
@@ -362,7 +364,7 @@ def state_is_read_only_for_slurm(judge, leader, standby):
 def own_unit_is_enabled(judge, leader, standby):
     for head in (standby, leader):
         head.sh("systemctl unmask slurmctld; systemctl enable slurmctld")
-        is_degraded(judge, f"{head}.*slurmctld.service is enabled")
+        wait_for_degraded(judge, f"{head}.*slurmctld.service is enabled")
         head.sh("systemctl disable slurmctld; systemctl mask slurmctld; sync")
 
 
@@ -413,7 +415,7 @@ def short_restart_of_munge(judge, leader, standby):
     leader.sh("systemctl stop munge; sleep 3; systemctl start munge; sleep 15")
     judge.cancel_ghosts()
     judge.excuse_failed_starts()
-    judge.cluster.node_works()
+    judge.cluster.wait_for_working_node()
     assert leader.pids_of("slurmctld") == pids
 
 
@@ -423,25 +425,25 @@ def reconfigure(judge, leader, standby):
 
 
 @contextlib.contextmanager
-def no_loss_is_reported(judge: Judge) -> Iterator[None]:
+def assert_no_loss_is_reported(judge: Judge) -> Iterator[None]:
     since = time.strftime("%FT%TZ", time.gmtime(time.time() + 1))
     time.sleep(1)
     yield
-    judge.is_served_again()
+    judge.wait_until_served()
     assert "no loss" in judge.cluster.login.sh(f"hadelect lost --since {since}")
 
 
 @fault()
 def shutdown(judge, leader, standby):
     (pid,) = leader.pids_of("slurmctld")
-    with no_loss_is_reported(judge):
+    with assert_no_loss_is_reported(judge):
         leader.sh("scontrol shutdown slurmctld")
         wait_until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
 
 
 @fault()
 def shutdown_in_a_pause(judge, leader, standby):
-    with no_loss_is_reported(judge):
+    with assert_no_loss_is_reported(judge):
         leader.sh("hadelect pause --reason trial; scontrol shutdown slurmctld")
         leader.wait_for("! pgrep -x slurmctld")
         leader.sh("sleep 2; hadelect resume")

@@ -15,7 +15,7 @@ RUNAWAYS = "echo n | sacctmgr -nP show runawayjobs format=id | grep -E '^[0-9]+$
 MEND_SECONDS = 150
 
 
-class Report:
+class LossReport:
     def __init__(self, cluster: AccountedCluster) -> None:
         self._cluster, self._login = cluster, cluster.login
         self._judged: set[int] = set()  # The last void id of each loss.
@@ -40,13 +40,13 @@ class Report:
         lists = (loss[key] for loss in self.losses() for key in ("ran_twice", "may_run_twice"))
         return {job["name"] for jobs in lists for job in jobs}
 
-    def agrees_with_sacct(self) -> dict[int, list[str]]:
+    def check_against_sacct(self) -> dict[int, list[str]]:
         """Call this before the records are mended. Return the lost jobs of each new loss."""
         new = [loss for loss in self.losses() if loss["last_void_id"] not in self._judged]
         self._judged.update(loss["last_void_id"] for loss in new)
-        return {loss["last_void_id"]: self._agrees(loss) for loss in new}
+        return {loss["last_void_id"]: self._check_loss(loss) for loss in new}
 
-    def _agrees(self, loss: dict) -> list[str]:
+    def _check_loss(self, loss: dict) -> list[str]:
         first, last = loss["first_void_id"], loss["last_void_id"]
         records = self._login.sh(f"seq {first} {last} | {RECORDS}")
         rows = [line.split("|") for line in records.splitlines()]
@@ -83,7 +83,7 @@ class Report:
         for line in dict.fromkeys(line for loss in self.losses() for line in loss["commands"]):
             if found := re.match(r"# Only if [^:]*: (.*)", line):
                 print(f"agreed: {line}")
-                self._cluster.controllers.leader().tried(found[1])
+                self._cluster.controllers.leader().try_sh(found[1])
 
     def mend(
         self, stuck_before: set[str], lost: dict[int, list[str]], obey: Callable[[], None]
@@ -103,7 +103,7 @@ class Report:
             self.decide()
             obey()
             for line in {one for one in commands if "runaway" in one}:
-                self._cluster.controllers.leader().tried(line, "y\n")
+                self._cluster.controllers.leader().try_sh(line, "y\n")
             time.sleep(10)
         for last, names in lost.items():
             assert set(names) <= {job["name"] for job in self._named(last)["jobs"]}

@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.real import firewall, manual, packages
 from tests.real.batch import BatchWithOrders, Queued
 from tests.real.machines import Site, journals_shown, on_all
-from tests.real.slurm import INIT, ONE_CONTROLLER, STATE, Cluster
+from tests.real.slurm import INIT, ONE_CONTROLLER, STATE, SlurmCluster
 
 NAMES = ("cm1", "cm2", "login", "node", "db")
 USERS = ("alice", "bob")
@@ -67,7 +67,7 @@ systemctl enable slurmdbd; systemctl restart slurmdbd
 SRUN = "srun true || { touch /shared/failed-srun.$SLURM_JOB_ID; false; }"
 
 
-class AccountedCluster(Cluster, BatchWithOrders):
+class AccountedCluster(SlurmCluster, BatchWithOrders):
     """Of alice's jobs that run, a third are arrays, and a third depend on another job."""
 
     def __init__(self, site: Site) -> None:
@@ -102,7 +102,7 @@ class AccountedCluster(Cluster, BatchWithOrders):
     def order(self, verb: str, job_id: int) -> bool:
         """`scancel` exits with 0 after some errors."""
         command = {"cancel": "scancel", "hold": "scontrol hold"}[verb]
-        done = self.login.tried(as_user("bob", f"{command} {job_id}"))
+        done = self.login.try_sh(as_user("bob", f"{command} {job_id}"))
         return not (done.returncode or done.stdout)
 
     def unfinished(self) -> dict[str, Queued]:
@@ -117,10 +117,10 @@ class AccountedCluster(Cluster, BatchWithOrders):
 
     def work_interactively(self) -> subprocess.CompletedProcess[str]:
         """The time limit frees the allocation of an `srun` that a fault has ended."""
-        return self.login.tried(as_user("bob", "timeout -k 5 60 srun --time=2 hostname"))
+        return self.login.try_sh(as_user("bob", "timeout -k 5 60 srun --time=2 hostname"))
 
-    def node_works(self) -> None:
-        super().node_works()
+    def wait_for_working_node(self) -> None:
+        super().wait_for_working_node()
         done = self.work_interactively()
         assert done.stdout.endswith("node\n"), done.stdout
 
@@ -140,18 +140,20 @@ class AccountedCluster(Cluster, BatchWithOrders):
         self._start_accounting()
         self.heads[0].sh(f"install -d -o slurm -g slurm -m 700 {STATE}")
         self.heads[0].sh("systemctl enable --now slurmctld")
-        self.answers()
+        self.wait_for_answer()
         self.node.write("/usr/local/sbin/prolog", PROLOG)
         self.node.sh("chmod +x /usr/local/sbin/prolog; systemctl enable slurmd")
         self._fetch_configuration_from("cm1")
         self.login.wait_for("sinfo -h | grep -w idle")
 
     def _close_firewalls(self) -> None:
-        srun = firewall.named("slurm.md", f"such as {SRUN_PORTS}")
-        firewall.allow(self.heads, firewall.named("slurm.md", "SlurmctldPort, which is 6817"))
+        srun = firewall.documented_ports("slurm.md", f"such as {SRUN_PORTS}")
+        firewall.allow(
+            self.heads, firewall.documented_ports("slurm.md", "SlurmctldPort, which is 6817")
+        )
         firewall.allow([self.login], srun)
-        firewall.allow([self.node], firewall.named("slurm.md", "slurmd (6818)") + srun)
-        firewall.allow([self.db], firewall.named("slurm.md", "slurmdbd (6819)"))
+        firewall.allow([self.node], firewall.documented_ports("slurm.md", "slurmd (6818)") + srun)
+        firewall.allow([self.db], firewall.documented_ports("slurm.md", "slurmdbd (6819)"))
 
     def _start_accounting(self) -> None:
         site = self.db.site
@@ -173,21 +175,21 @@ class AccountedCluster(Cluster, BatchWithOrders):
         (first, second), login = self.heads, self.login
         manual.install(self.members, package)
         firewall.allow_hadelect(self.heads, [login])
-        manual.init(first, {"cm2": second, "login": login}, manual.typed("slurm.md", INIT))
+        manual.init(first, {"cm2": second, "login": login}, manual.documented("slurm.md", INIT))
         ours = f"sed 's/,cm3(/(/' {manual.DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf"
         on_all(self.members, ours)
         manual.activate(self.members)
         self._fetch_configuration_from("10.0.0.100")
-        self.answers()
-        manual.all_ok(first)
+        self.wait_for_answer()
+        manual.wait_for_status_ok(first)
 
     def lengthen_timeouts(self) -> None:
         """Give a cluster without hadelect the timeouts that it would have with hadelect."""
-        lines = manual.typed("slurm.md", "MessageTimeout=30\nUnkillableStepTimeout=150")
+        lines = manual.documented("slurm.md", "MessageTimeout=30\nUnkillableStepTimeout=150")
         on_all(self.members, f"echo '{lines}' >> /etc/slurm/slurm.conf")
         self.heads[0].sh("systemctl restart slurmctld")
         self._fetch_configuration_from("cm1")
-        self.answers()
+        self.wait_for_answer()
 
 
 def as_user(user: str, script: str) -> str:

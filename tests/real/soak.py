@@ -1,4 +1,4 @@
-"""`make soak-real`: random faults and deeds on a real pool, for HADELECT_SOAK seconds."""
+"""`make soak-real`: random faults and commands on a real pool, for HADELECT_SOAK seconds."""
 
 import importlib
 import os
@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from hadelect.config.schema import LONG_LEASE, SHORT_OUTAGE
-from tests.real.faults import takes_over
+from tests.real.faults import wait_for_takeover
 from tests.real.machines import journals_shown
-from tests.real.outages import life, outage
+from tests.real.outages import outage, process_identity
 
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
 SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
@@ -23,28 +23,28 @@ def short_outage(judge, dice):
     """All links fail, or only the leader's. That must restart nothing, and lose nothing."""
     controllers, cost = judge.cluster.controllers, []
     machines = dice.choice((judge.cluster.machines, [controllers.leader()]))
-    seconds, before = dice.randint(2, SHORT_OUTAGE), life(controllers)
+    seconds, before = dice.randint(2, SHORT_OUTAGE), process_identity(controllers)
     print(time.strftime("%X"), f"an outage of {seconds} s for", *machines, flush=True)
     with judge.fault(cost, may_lose=False):
         outage(machines, seconds, dice.randrange(2))
         time.sleep(LONG_LEASE + 1 - seconds)
     print(f"         {cost[0]}", flush=True)
-    assert life(controllers) == before, "the scheduler was restarted or moved"
+    assert process_identity(controllers) == before, "the scheduler was restarted or moved"
     assert not cost[0].lost
 
 
 def cut_power_once_ok(judge, *, may_lose):
     """At the first moment at which `status` is OK, a failover must need nobody's consent."""
     controllers = judge.cluster.controllers
-    judge.recovers(may_lose=may_lose, pause=0)
+    judge.follow_advice_until_ok(may_lose=may_lose, pause=0)
     leader, (standby,) = controllers.leader(), controllers.standbys()
     leader.power_off()
-    takes_over(judge, standby)
+    wait_for_takeover(judge, standby)
     leader.boot()
 
 
 @pytest.mark.timeout(SECONDS + 1200, method="signal")
-def test_soak(root, package, tmp_path):
+def test_the_promises_hold_under_random_faults(root, package, tmp_path):
     """The seed chooses the faults and the pauses between them."""
     seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
     dice, outages, short_outages = Random(seed), [], 0
@@ -67,8 +67,8 @@ def test_soak(root, package, tmp_path):
                 if is_tested:
                     cut_power_once_ok(judge, may_lose=fault.may_lose)
             print(f"         {outages[-1]}", flush=True)
-            judge.cluster.node_works()
-            judge.thin_out()
+            judge.cluster.wait_for_working_node()
+            judge.cancel_old_jobs()
             time.sleep(dice.choice((0, 0, 3, 20)))
     lost = sum(len(outage.lost) for outage in outages)
     orders = judge.orders.counts

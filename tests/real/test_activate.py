@@ -10,8 +10,8 @@ import pytest
 
 from tests.real import manual
 from tests.real.machines import Site, on_all
-from tests.real.manual import all_ok
-from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, Cluster
+from tests.real.manual import wait_for_status_ok
+from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 FILES = "find /etc /var/lib/hadelect -xdev -printf '%p %T@\\n' 2>/dev/null | sort"
@@ -43,7 +43,7 @@ PIDS = f"systemctl show -P MainPID {DEPENDENTS}"
 @pytest.fixture(scope="module")
 def cluster(root, package, tmp_path_factory):
     site = Site(tmp_path_factory.mktemp("activate"), root, NAMES)
-    cluster = Cluster(site)
+    cluster = SlurmCluster(site)
     with site.running():
         cluster.start(ONE_CONTROLLER, controllers=1)
         manual.install(site.machines, package)
@@ -62,11 +62,11 @@ def cluster(root, package, tmp_path_factory):
 
 
 @pytest.fixture(autouse=True)
-def _jobs_stay(cluster):
+def _assert_jobs_stay(cluster):
     before = cluster.queue()
     yield
-    cluster.controllers.never_two()
-    cluster.answers()
+    cluster.controllers.assert_no_overlap()
+    cluster.wait_for_answer()
     assert before.items() <= cluster.queue().items()
     assert "long" in cluster.login.sh("squeue -h -t running")
     assert cluster.login.sh("cat /shared/long") == "\n"
@@ -149,7 +149,7 @@ def test_nothing_may_want_a_unit_that_cannot_be_masked(cluster):
     assert "ExecStartPre (use HAD_PRE_START for it)." in printed
 
 
-def test_the_cut_over_comes_too_early(cluster):
+def test_the_cut_over_is_refused_while_the_other_members_do_not_answer(cluster):
     first, pids = cluster.heads[0], cluster.heads[0].pids_of("slurmctld")
     paste(cluster.heads, first.sh("hadelect activate", code=1))
     printed = first.sh("hadelect activate", code=1)
@@ -162,8 +162,8 @@ def test_the_cut_over_comes_too_early(cluster):
     assert first.pids_of("slurmctld") == pids
 
 
-def test_the_others_wait_and_start_nothing(cluster):
-    """Together they have a majority, and an empty state."""
+def test_members_that_are_activated_first_start_no_scheduler(cluster):
+    """These members have a majority, but their state is empty."""
     (first, second), login = cluster.heads, cluster.login
     for machine in (second, login):
         before = machine.sh(FILES)
@@ -187,11 +187,11 @@ def test_a_cut_over_that_fails_puts_the_old_scheduler_back(cluster):
     assert "the old scheduler runs again" in printed
     first.sh("rm /etc/hadelect/config.d/veto.conf; systemctl is-enabled slurmctld")
     first.sh("systemctl is-active slurmctld; ! systemctl is-enabled hadelect-had")
-    cluster.answers()
+    cluster.wait_for_answer()
     cluster.submit(3)  # The next cut-over must take these, and not the copy of the first one.
 
 
-def test_the_cut_over(cluster):
+def test_the_cut_over_warns_of_sessions_and_keeps_the_old_units_settings(cluster):
     (first, second), login = cluster.heads, cluster.login
     jobs, pids = begin_sessions(cluster), first.sh(PIDS)
     for command in (INIT, "hadelect activate --dry-run", "hadelect activate"):
@@ -203,12 +203,14 @@ def test_the_cut_over(cluster):
     variables = first.sh("tr '\\0' '\\n' < /proc/$(pgrep -ox slurmctld)/environ").splitlines()
     assert {"SITE_CLOUD=west", "SITE_NAME=it's $HOME", "SITE_TOKEN=secret"} <= {*variables}
     first.sh("grep 'stack size *16777216' /proc/$(pgrep -ox slurmctld)/limits")
-    cluster.answers()  # The node's old slurm.conf works while the old controller leads.
+    cluster.wait_for_answer()  # The node's old slurm.conf works while the old controller leads.
     tell_the_node(cluster, printed)
-    all_ok(first)
+    wait_for_status_ok(first)
     for machine in cluster.machines:
         assert not json.loads(machine.sh("hadelect activate --format json"))["changed"]
-    assert "salloc -J session" in login.sh(manual.among(commands_in(printed), "ps "))
+    assert "salloc -J session" in login.sh(
+        manual.command_starting_with(commands_in(printed), "ps ")
+    )
     end_sessions(cluster)
     login.sh("hadelect drill --yes; hadelect handover")
     assert cluster.controllers.leader() is second
@@ -220,11 +222,11 @@ def test_the_units_around_the_scheduler_start_after_a_reboot(cluster):
     first.sh("systemctl start report")
     for unit in (*DEPENDENTS.split(), "report", "accounting"):
         first.wait_for(f"systemctl is-active {unit}")
-    all_ok(first)
+    wait_for_status_ok(first)
     assert "warning" not in first.sh("hadelect activate")
 
 
-def test_the_way_back_begins_on_the_leader(cluster):
+def test_deactivate_begins_on_the_leader_and_restores_slurms_own_unit(cluster):
     (first, second), login = cluster.heads, cluster.login
     for machine in (first, login):
         assert "cm2:51450 is the leader" in machine.sh("hadelect deactivate", code=1)
@@ -237,10 +239,10 @@ def test_the_way_back_begins_on_the_leader(cluster):
     paste([second], refusal)
     printed = second.sh("hadelect deactivate")
     print(printed)
-    second.sh(manual.among(commands_in(printed), "ip address add"))
+    second.sh(manual.command_starting_with(commands_in(printed), "ip address add"))
     tell_the_node(cluster, printed)
     end_sessions(cluster)
-    second.sh(manual.among(commands_in(printed), "ip address del"))
+    second.sh(manual.command_starting_with(commands_in(printed), "ip address del"))
     second.sh("systemctl is-active portal")
     second.sh("systemctl is-active slurmctld")
     first.reboot()
@@ -263,7 +265,7 @@ def test_a_second_cut_over_takes_the_newer_state(cluster):
     assert "moves to cm1:51450 after the cut-over" in second.sh(with_primary, code=1)
     end_sessions(cluster)
     tell_the_node(cluster, second.sh("hadelect activate --here"))
-    all_ok(second)
+    wait_for_status_ok(second)
     second.sh("hadelect handover")
     assert cluster.queue() == before
 
@@ -271,7 +273,7 @@ def test_a_second_cut_over_takes_the_newer_state(cluster):
 def test_a_head_node_that_has_missed_the_way_back_does_not_lead(cluster):
     """The witness still runs, and would give it a majority."""
     (first, second), login = cluster.heads, cluster.login
-    all_ok(first)
+    wait_for_status_ok(first)
     second.power_off()
     assert "--lost cm2:51450" in first.sh("hadelect deactivate", code=1)
     paste([first], first.sh("hadelect deactivate --lost cm2", code=1))

@@ -7,11 +7,11 @@ import shutil
 import pytest
 
 from tests.real import manual, packages
-from tests.real.judge import judged
+from tests.real.judge import assert_jobs_survive
 from tests.real.machines import Site, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.reinstall import allow_ssh, reinstall
-from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, POOL_CONF, Cluster
+from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, POOL_CONF, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 # Only `login` is a name that resolves.
@@ -49,7 +49,7 @@ UNREACHABLE = 4  # Ansible's exit code.
 @contextlib.contextmanager
 def unwatched(root, home, conf, others=()):
     site = Site(home, root, (*NAMES, *others))
-    cluster = Cluster(site, len(others))
+    cluster = SlurmCluster(site, len(others))
     with site.running():
         cluster.start(conf, controllers=conf.count("SlurmctldHost"))
         shutil.copytree(CHECKOUT / "deploy/ansible", site.shared / "ansible")
@@ -84,7 +84,7 @@ def cluster(root, tmp_path_factory):
 def play(cluster, playbook, package, options="", code=0):
     """Return all that Ansible prints, and how many tasks have changed something."""
     shutil.copy(package, cluster.login.site.shared)
-    command = manual.typed("ansible.md", f"ansible-playbook -i inventory.yml {playbook}")
+    command = manual.documented("ansible.md", f"ansible-playbook -i inventory.yml {playbook}")
     given = f"-e hadelect_package=/shared/{package.name} {options}"
     log = "/shared/ansible.log"
     script = f"cd /shared/ansible; {command} {given} -vvv --diff > {log} 2>&1; echo $? > {log}.code"
@@ -93,14 +93,14 @@ def play(cluster, playbook, package, options="", code=0):
     cluster.login.wait_for(f"test -s {log}.code", 900)
     printed = cluster.login.sh(f"cat {log}")
     assert int(cluster.login.sh(f"cat {log}.code")) == code, printed[-8000:]
-    cluster.controllers.never_two()
+    cluster.controllers.assert_no_overlap()
     return printed, sum(
         map(int, re.findall(r" changed=(\d+) ", printed.partition("PLAY RECAP")[2]))
     )
 
 
 @contextlib.contextmanager
-def unchanged(machines):
+def assert_unchanged(machines):
     before = on_all(machines, SNAPSHOT)
     yield
     assert on_all(machines, SNAPSHOT) == before
@@ -114,12 +114,12 @@ def assert_no_key_in(printed, members):
     on_all(members, "! ls -d /etc/hadelect/carry/* /run/hadelect-carried* | grep .")
 
 
-def test_it_passes_ansible_lint(cluster):
+def test_the_role_passes_ansible_lint(cluster):
     cluster.login.sh("cd /shared/ansible; ansible-lint --offline --profile production")
 
 
 def test_check_changes_nothing_on_a_fresh_site(cluster, package):
-    with unchanged(cluster.machines):
+    with assert_unchanged(cluster.machines):
         printed, changed = play(cluster, "setup.yml", package, f"{EDIT} --check")
         assert changed > 0
         assert LINE in printed
@@ -128,13 +128,13 @@ def test_check_changes_nothing_on_a_fresh_site(cluster, package):
 
 
 def test_a_new_pool_needs_root_and_all_its_members(cluster, package):
-    with unchanged(cluster.machines):
+    with assert_unchanged(cluster.machines):
         assert "add --become" in play(cluster, "setup.yml", package, code=2)[0]
         printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head,worker", code=2)
         assert "down or outside --limit" in printed
 
 
-def test_without_the_variable_it_only_shows_the_lines(cluster, package):
+def test_by_default_the_role_only_shows_the_lines_for_slurm_conf(cluster, package):
     pids = cluster.heads[0].pids_of("slurmctld")
     printed, _ = play(cluster, "setup.yml", package, "--become", code=2)
     assert LINE in printed
@@ -144,18 +144,18 @@ def test_without_the_variable_it_only_shows_the_lines(cluster, package):
     cluster.login.sh("grep 'HAD_LIST *= cm1:51450, cm2.example.org:51450' /etc/hadelect/*.conf")
 
 
-def test_it_edits_nothing_if_an_included_file_names_the_controller(cluster, package):
+def test_nothing_is_edited_if_an_included_file_names_the_controller(cluster, package):
     second = cluster.heads[1]
     second.write("/etc/slurm/hosts-pool.conf", "SlurmctldHost=cm1\n")
     included = ONE_CONTROLLER.replace("SlurmctldHost=cm1", "include hosts-%c.conf")
     second.write("/etc/slurm/slurm.conf", included)
-    with unchanged(cluster.machines):
+    with assert_unchanged(cluster.machines):
         printed, _ = play(cluster, "setup.yml", package, EDIT, code=2)
     assert "hosts-pool.conf:SlurmctldHost=cm1" in printed.partition("Move these lines")[2]
     second.write("/etc/slurm/slurm.conf", ONE_CONTROLLER)
 
 
-def test_it_stops_for_a_unit_that_requires_the_scheduler_before_it_edits(cluster, package):
+def test_nothing_is_edited_while_a_unit_requires_the_scheduler(cluster, package):
     first = cluster.heads[0]
     unit = "[Unit]\nRequires=slurmctld.service\n[Service]\nExecStart=/bin/sleep infinity\n"
     first.write("/etc/systemd/system/portal.service", unit)
@@ -166,8 +166,8 @@ def test_it_stops_for_a_unit_that_requires_the_scheduler_before_it_edits(cluster
     first.sh("\n".join(re.findall(r'^ *"((?:sed|systemctl) .*?)",?$', shown, re.MULTILINE)))
 
 
-def test_a_session_keeps_it_from_the_drill(cluster, package):
-    """A compute node is down from here on."""
+def test_the_drill_is_left_out_while_a_user_has_a_session(cluster, package):
+    """This story switches a compute node off, and the next stories rely on that."""
     first, second, login, node = cluster.machines
     first.sh("chown slurm /etc/slurm/slurm.conf; chmod 640 /etc/slurm/slurm.conf")
     second.sh("echo UnkillableStepTimeout=90 >> /etc/slurm/slurm.conf")
@@ -200,16 +200,16 @@ def test_limit_catches_the_compute_node_up(cluster, package):
     *members, node = cluster.machines
     node.boot()
     cluster.login.sh("hadelect handover --to cm2.example.org")
-    with unchanged(members):
+    with assert_unchanged(members):
         play(cluster, "setup.yml", package, f"{EDIT} --limit worker")
     node.sh(f"grep -Fx '{LINE}' /etc/slurm/slurm.conf; timeout 60 srun -w node true")
-    cluster.runs("job3")
+    cluster.assert_job_can_run("job3")
 
 
 def test_a_finished_site_stays_as_it_is(cluster, package):
     """An edit of the site's own restarts no slurmd."""
     on_all(cluster.machines, "echo '# A remark.' >> /etc/slurm/slurm.conf")
-    with unchanged(cluster.machines):
+    with assert_unchanged(cluster.machines):
         assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0
         assert play(cluster, "setup.yml", package, EDIT)[1] == 0
         for wrong in ("10.0.0.10", "10.0.0.1"):
@@ -233,7 +233,7 @@ def test_a_reinstalled_first_head_never_founds_a_second_pool(cluster, package):
     first.sh(f"cp {KEY} /shared/")
     reinstall(cluster, first)
     first.sh(ADMIN)
-    with unchanged([first]):
+    with assert_unchanged([first]):
         printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head", code=2)
         assert "has the key of the pool's authority" in printed
         on_all([second, login], "systemctl stop ssh")
@@ -260,17 +260,17 @@ def test_a_member_that_is_down_stops_the_upgrade_but_not_a_new_node(cluster, lat
     node.write("/etc/slurm/slurm.conf", ONE_CONTROLLER)
     node.sh("echo MessageTimeout=20 >> /etc/slurm/pool.conf")
     second.cut()
-    with unchanged([first, second, login]):
+    with assert_unchanged([first, second, login]):
         play(cluster, "upgrade.yml", later_package, "--become", code=UNREACHABLE)
         play(cluster, "setup.yml", later_package, f"{EDIT} -e hadelect_package=", code=UNREACHABLE)
     second.mend()
     node.sh("grep -Fx 'SlurmctldHost=cm1(10.0.0.100)' /etc/slurm/slurm.conf")
     node.sh("timeout 60 srun -w node true; ! grep MessageTimeout /etc/slurm/slurm.conf")
-    manual.all_ok(login)
+    manual.wait_for_status_ok(login)
 
 
 def test_check_shows_the_restarts_of_an_upgrade(cluster, later_package):
-    with unchanged(cluster.machines):
+    with assert_unchanged(cluster.machines):
         printed, _ = play(cluster, "upgrade.yml", later_package, "--become --check")
     assert stopped_in(printed) == ["new_head", "login", "old_head"]
 
@@ -280,7 +280,7 @@ def stopped_in(printed):
 
 
 def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
-    with judged(cluster, "upgrade by Ansible"):
+    with assert_jobs_survive(cluster, "upgrade by Ansible"):
         printed, _ = play(cluster, "upgrade.yml", later_package, "--become")
     assert stopped_in(printed) == ["new_head", "login", "old_head"]
     version = cluster.login.sh("hadelect --version").strip()
@@ -290,7 +290,7 @@ def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
 
 @pytest.mark.parametrize("is_ahead", [False, True], ids=["old", "the client has the new file"])
 def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package, is_ahead):
-    """With the inventory of the example, and as root."""
+    """Ansible uses the example's inventory, and logs in as root."""
     ours = ONE_CONTROLLER.replace("SlurmctldHost=cm1", f"{LINE}\nMessageTimeout=30")
     ours += "UnkillableStepTimeout=150\n"
     with running(root, tmp_path) as cluster:
@@ -298,7 +298,7 @@ def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package, is_
             cluster.login.write(name, text)
         if is_ahead:
             cluster.login.write("/etc/slurm/slurm.conf", ours)
-        option = manual.typed("ansible.md", "-e hadelect_slurm_conf_tasks=/srv/slurm-conf.yml")
+        option = manual.documented("ansible.md", "-e hadelect_slurm_conf_tasks=/srv/slurm-conf.yml")
         printed, _ = play(cluster, "setup.yml", package, option)
         assert_no_key_in(printed, cluster.machines)
         assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ours] * 3
@@ -310,9 +310,9 @@ def test_a_backup_controller_is_stopped_only_with_consent(root, tmp_path, packag
     with unwatched(root, tmp_path, OLD_CONF) as cluster:
         cluster.submit(3)
         before, edit = cluster.queue(), EDIT.removeprefix("--become ")
-        with unchanged(cluster.machines):
+        with assert_unchanged(cluster.machines):
             assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, edit, code=2)[0]
-        consent = manual.typed("ansible.md", "hadelect_stop_other_schedulers=true")
+        consent = manual.documented("ansible.md", "hadelect_stop_other_schedulers=true")
         # Here the shared directory is on no file server, so `init` cannot tell what it is.
         shared = '-e "{hadelect_init_options: [--state-is, shared]}"'
         play(cluster, "setup.yml", package, f"{edit} -e {consent} {shared}")

@@ -83,10 +83,10 @@ def test_units_that_start_in_another_way_raise_no_alarm(site):
     wants = "[Unit]\nWants=hadelect-replication.service"
     first.sh(f"echo '{wants}' | systemctl edit --stdin hadelect-had")
     login.sh("systemctl disable --now hadelect-had; systemd-run hadelect had")
-    manual.all_ok(first)
+    manual.wait_for_status_ok(first)
     time.sleep(1.5 * INTERVAL_SECONDS)
     assert not advice(first)
     second.reboot()
-    manual.all_ok(first)
+    manual.wait_for_status_ok(first)
     second.sh("systemctl disable site")
     wait_for_advice(first, {"cm2": "systemctl enable hadelect-had"})

@@ -8,7 +8,7 @@ import pytest
 from tests.real import firewall, get_htcondor, manual
 from tests.real.get_htcondor import Negotiator, Schedd
 from tests.real.machines import Site
-from tests.real.slurm import NAMES, Cluster
+from tests.real.slurm import NAMES, SlurmCluster
 
 PORTS = {"slurmctld": 6817, "condor_schedd": 9615}
 NOTICE_SECONDS = 60  # A member has reported a silent scheduler after this time.
@@ -19,8 +19,8 @@ def cluster(request, root, package, tmp_path_factory):
     site = Site(tmp_path_factory.mktemp(request.param), root, NAMES)
     with site.running():
         if request.param == "slurm":
-            cluster = Cluster(site)
-            firewall.allow(cluster.heads, firewall.named("slurm.md", "which is 6817"))
+            cluster = SlurmCluster(site)
+            firewall.allow(cluster.heads, firewall.documented_ports("slurm.md", "which is 6817"))
             firewall.allow_hadelect(cluster.heads, [])
             cluster.install(package)
             cluster.set_up()
@@ -54,7 +54,7 @@ def reopen(machine):
 
 
 def drill(cluster, code):
-    ran = cluster.login.tried(f"{cluster.hadelect} drill --yes --format json 2>/dev/null")
+    ran = cluster.login.try_sh(f"{cluster.hadelect} drill --yes --format json 2>/dev/null")
     print(ran.stdout)
     assert ran.returncode == code
     return json.loads(ran.stdout)

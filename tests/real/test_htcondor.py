@@ -10,51 +10,51 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual
-from tests.real.condor_had_pool import CONFIG, NAMES, Pool
+from tests.real.condor_had_pool import CONFIG, NAMES, CondorHadPool
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import all_ok
+from tests.real.manual import wait_for_status_ok
 from tests.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
-LATE = 8  # Seconds without a match: a cycle has matched nothing. The negotiator's log is shown.
-STALL = 15  # Seconds without a match. A wait for a dead collector takes 20 or more.
+LATE = 8  # After so many seconds without a match, the negotiator's log is printed.
+STALL = 15  # A longer gap fails a story. A wait for a dead collector takes 20 s or more.
 
 
-def typed(command: str) -> str:
-    return manual.typed("htcondor.md", command)
+def documented(command: str) -> str:
+    return manual.documented("htcondor.md", command)
 
 
 @pytest.fixture(scope="module")
-def pool(root, package, tmp_path_factory, quiet) -> Iterator[Pool]:
+def pool(root, package, tmp_path_factory, quiet) -> Iterator[CondorHadPool]:
     site = Site(tmp_path_factory.mktemp("htcondor"), root, NAMES)
-    pool = Pool(site)
+    pool = CondorHadPool(site)
     with quiet.busy(), site.running(), pool.running():
         manual.install(pool.managers, package)
         pool.fill_collectors()
-        pool.next_match(seconds=300)
+        pool.wait_for_match(seconds=300)
         yield pool
 
 
-def mark_priorities(pool: Pool) -> int:
+def mark_priorities(pool: CondorHadPool) -> int:
     factor = next(FACTORS)
     pool.set_factor(factor)
     return factor
 
 
 @contextlib.contextmanager
-def story(
-    pool: Pool, name: str, *, replaced_within: float = math.inf, longest_gap: float = STALL
+def assert_matches_go_on(
+    pool: CondorHadPool, name: str, *, replaced_within: float = math.inf, longest_gap: float = STALL
 ) -> Iterator[Machine]:
-    """From a healthy pool to a healthy pool with the same priorities. Gives the leader."""
-    factor, leader = mark_priorities(pool), pool.next_match()
+    """Yield the leader. Then assert that the matches went on, and that the priorities stayed."""
+    factor, leader = mark_priorities(pool), pool.wait_for_match()
     for machine in pool.managers:  # A power cut may lose a change that is still on its way.
         machine.wait_for(f"grep 'PriorityFactor {factor}[.]' /var/spool/condor/Accountantnew.log")
-    pool.next_match()
+    pool.wait_for_match()
     first, waited, began = len(pool.matches) - 1, pool.startd_waited(), time.monotonic()
     yield leader
     for _ in range(5):
-        pool.next_match()
+        pool.wait_for_match()
     if waited := pool.startd_waited() - waited:
         print(f"{name}: the startd has waited {waited} s for a dead collector")
     if elsewhere := [at for at, where in pool.matches[first:] if where is not leader]:
@@ -66,28 +66,28 @@ def story(
         print(pool.negotiators.leader().sh("tail -n 200 /var/log/condor/NegotiatorLog"))
     assert gap <= longest_gap + waited
     assert pool.factor() == factor
-    pool.negotiators.never_two()
+    pool.negotiators.assert_no_overlap()
 
 
-def end_cooldown(pool: Pool, old_leader: Machine) -> None:
-    """It has handed over because of its collector. Once that is full, `status` advises a retry."""
+def end_cooldown(pool: CondorHadPool, old_leader: Machine) -> None:
+    """Fill the collector that made the old leader hand over, and type the advised retry."""
     pool.fill_collectors()
     advice = "hadelect status | grep -o 'hadelect retry [^`]*'"
     old_leader.wait_for(advice)
     old_leader.sh(old_leader.sh(advice))
 
 
-def heal(pool: Pool) -> None:
+def heal(pool: CondorHadPool) -> None:
     for machine in pool.managers:
         machine.mend() if machine.init else machine.boot()
     pool.fill_collectors()
-    all_ok(pool.managers[0])
+    wait_for_status_ok(pool.managers[0])
 
 
-def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
-    """Only the last negotiator's machine has the newest priorities, and it is not the first."""
+def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
+    """Only the last negotiator's machine has the newest priorities, and it is not cm1."""
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
-    pool.next_match(besides=pool.managers[0], seconds=300)
+    pool.wait_for_match(besides=pool.managers[0], seconds=300)
     settled = [[one] for one in pool.managers[1:]]  # The old negotiator may still be ending.
     wait_until(
         lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run"
@@ -95,78 +95,78 @@ def test_moving_a_living_pool_to_hadelect(pool: Pool) -> None:
     last = pool.negotiators.leader()
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
     first, *rest = pool.managers
-    command = typed("hadelect init --scheduler htcondor")
+    command = documented("hadelect init --scheduler htcondor")
     manual.init(first, {one.full_name: one for one in rest}, command)
-    on_all(others, typed("hadelect activate"))
+    on_all(others, documented("hadelect activate"))
     assert pool.negotiators.running() == [last]
     pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
     began = time.monotonic()
-    print(last.sh(typed("hadelect activate --here")))
-    pool.next_match()
+    print(last.sh(documented("hadelect activate --here")))
+    pool.wait_for_match()
     print(f"the move: {time.monotonic() - began:.1f} s from the cut-over's start to a match")
     assert pool.factor() == factor
-    all_ok(pool.managers[0])
-    pool.negotiators.never_two()
+    wait_for_status_ok(pool.managers[0])
+    pool.negotiators.assert_no_overlap()
 
 
-def test_a_state_file_that_is_not_htcondors_is_refused(pool: Pool) -> None:
+def test_a_state_file_that_is_not_htcondors_is_refused(pool: CondorHadPool) -> None:
     printed = pool.managers[0].sh("hadelect check config --set STATE_FILE=/var/lib/other", code=2)
     assert "/var/spool/condor/Accountantnew.log" in printed
 
 
-def test_the_drill(pool: Pool) -> None:
-    with story(pool, "drill") as leader:
+def test_a_drill_returns_the_negotiator_to_its_leader(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "drill") as leader:
         print(leader.sh("hadelect drill --yes"))
-        assert pool.next_match() is leader
+        assert pool.wait_for_match() is leader
 
 
-def test_handover(pool: Pool) -> None:
-    with story(pool, "handover") as leader:
+def test_matches_go_on_after_a_handover(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "handover") as leader:
         leader.sh("hadelect handover --reason trial")
-        pool.next_match(besides=leader)
+        pool.wait_for_match(besides=leader)
 
 
-def test_the_accountants_log_is_replaced_under_the_negotiator(pool: Pool) -> None:
-    """A priority that was set afterwards comes back with the saved copy."""
-    leader = pool.next_match()
+def test_a_priority_written_to_a_replaced_log_can_be_restored(pool: CondorHadPool) -> None:
+    leader = pool.wait_for_match()
     leader.sh("sed -i s/nothing/nothing/ $(condor_config_val SPOOL)/Accountantnew.log")
     factor = mark_priorities(pool)
     print(leader.wait_for("hadelect status | grep 'was replaced while NEGOTIATOR had it open'"))
-    assert "--force" in leader.tried("hadelect handover 2>&1").stdout
+    assert "--force" in leader.try_sh("hadelect handover 2>&1").stdout
     for machine in sorted(pool.managers, key=lambda machine: machine is leader):
         machine.sh("systemctl stop hadelect-had")
     name = leader.sh("cd /var/lib/hadelect/replication/aside; echo *-written").strip()
     leader.sh(f"hadelect state restore {name} --reason sed && hadelect state forget {name}")
     on_all(pool.managers, "systemctl start hadelect-had")
-    pool.next_match()
+    pool.wait_for_match()
     assert pool.factor() == factor
     heal(pool)
 
 
-def test_the_leader_loses_power(pool: Pool) -> None:
-    with story(pool, "power off", replaced_within=LEASE + 2) as leader:
+def test_a_standby_matches_soon_after_the_leader_loses_power(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "power off", replaced_within=LEASE + 2) as leader:
         leader.power_off()
-        successor = pool.next_match(besides=leader, seconds=120)
+        successor = pool.wait_for_match(besides=leader, seconds=120)
     assert "3 of 4 machines answered" in successor.sh("hadelect check pool --within 30", code=None)
     heal(pool)
 
 
-def test_the_leader_is_cut_off(pool: Pool) -> None:
-    with story(pool, "cut", replaced_within=LEASE + 2) as leader:
+def test_a_standby_matches_soon_after_the_leader_is_cut_off(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "cut", replaced_within=LEASE + 2) as leader:
         leader.cut()
-        pool.next_match(besides=leader, seconds=120)
+        pool.wait_for_match(besides=leader, seconds=120)
     heal(pool)
 
 
-def test_the_leader_reboots(pool: Pool) -> None:
-    """At that boot the mount with the negotiator's program fails once."""
+def test_a_rebooted_leader_rejoins_although_its_program_is_mounted_late(
+    pool: CondorHadPool,
+) -> None:
     late = "/etc/hadelect/config.d/late.conf"
-    with story(pool, "reboot") as leader:
+    with assert_matches_go_on(pool, "reboot") as leader:
         leader.sh("echo 'none /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
         leader.sh("systemctl enable remote-fs.target")
         leader.write(late, "NEGOTIATOR = /mnt/condor_negotiator\n")
         leader.reboot()
-        pool.next_match(besides=leader)
+        pool.wait_for_match(besides=leader)
     leader.sh("systemctl is-failed mnt.mount; mount --bind /usr/sbin /mnt")
     leader.wait_for("systemctl is-active hadelect-had && systemctl is-active hadelect-replication")
     leader.sh(f"rm {late}; sync; hadelect reload")
@@ -174,46 +174,46 @@ def test_the_leader_reboots(pool: Pool) -> None:
     heal(pool)
 
 
-def test_the_primary_returns(pool: Pool) -> None:
-    """It takes its place back, but only when its collector is full."""
+def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHadPool) -> None:
     primary = pool.managers[0]
     pool.configure("HAD_USE_PRIMARY = true")
-    wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
-    with story(pool, "returning primary", replaced_within=LEASE + 2):
+    wait_until(lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead")
+    with assert_matches_go_on(pool, "returning primary", replaced_within=LEASE + 2):
         primary.power_off()
-        pool.next_match(besides=primary)
+        pool.wait_for_match(besides=primary)
         primary.boot()
         primary.wait_for("hadelect status | grep 'the collector on cm1'")
-        assert pool.next_match() is not primary
+        assert pool.wait_for_match() is not primary
         pool.fill_collectors()
-        wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
-    primary.sh(manual.typed("htcondor.md", "hadelect drain cm1"))
-    pool.next_match(besides=primary)
-    primary.sh(manual.typed("htcondor.md", "hadelect undrain cm1"))
-    wait_until(lambda: pool.next_match() is primary, 120, lambda: "the primary does not lead")
+        wait_until(
+            lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead"
+        )
+    primary.sh(manual.documented("htcondor.md", "hadelect drain cm1"))
+    pool.wait_for_match(besides=primary)
+    primary.sh(manual.documented("htcondor.md", "hadelect undrain cm1"))
+    wait_until(lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead")
     pool.configure("HAD_USE_PRIMARY = false")
     heal(pool)
 
 
-def test_the_negotiator_hangs(pool: Pool) -> None:
-    with story(pool, "hung negotiator", longest_gap=60) as leader:
+def test_a_hung_negotiator_is_restarted_on_the_same_head_node(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "hung negotiator", longest_gap=60) as leader:
         leader.sh("pkill -STOP condor_negotiat")
-        assert pool.next_match(seconds=150) is leader
+        assert pool.wait_for_match(seconds=150) is leader
     heal(pool)
 
 
-def test_the_leaders_collector_hangs(pool: Pool) -> None:
-    with story(pool, "hung collector of the leader", longest_gap=150) as leader:
+def test_the_negotiator_moves_when_the_leaders_collector_hangs(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "hung collector of the leader", longest_gap=150) as leader:
         leader.sh("pkill -STOP condor_collect")
-        pool.next_match(besides=leader, seconds=150)
+        pool.wait_for_match(besides=leader, seconds=150)
         leader.sh("pkill -CONT condor_collect")
     end_cooldown(pool, leader)
     heal(pool)
 
 
-def test_a_standbys_collector_hangs(pool: Pool) -> None:
-    """The negotiator stays, and `check pool` blames no other machine."""
-    with story(pool, "hung collector of a standby") as leader:
+def test_the_negotiator_stays_when_a_standbys_collector_hangs(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "hung collector of a standby") as leader:
         standby, pids = pool.negotiators.standbys()[0], leader.pids_of("condor_negotiator")
         standby.sh("pkill -STOP condor_collect")
         printed = leader.sh("hadelect check pool --within 30", code=None)
@@ -223,12 +223,16 @@ def test_a_standbys_collector_hangs(pool: Pool) -> None:
     heal(pool)
 
 
-def test_the_negotiator_has_the_limits_of_condor_service(pool: Pool) -> None:
+def test_the_negotiator_has_the_limits_of_condor_service(pool: CondorHadPool) -> None:
     leader = pool.negotiators.leader()
-    assert leader.open_files("condor_negotiator") == leader.open_files("condor_master") > 1024
+    assert (
+        leader.open_files_limit("condor_negotiator")
+        == leader.open_files_limit("condor_master")
+        > 1024
+    )
 
 
-def test_a_replaced_negotiator_is_named(pool: Pool) -> None:
+def test_check_pool_reports_a_replaced_program_until_its_restart(pool: CondorHadPool) -> None:
     leader = pool.negotiators.leader()
     leader.sh("cd /usr/sbin; cp condor_negotiator new; mv new condor_negotiator")
     assert "was replaced" in leader.sh("hadelect check pool --within 30", code=1)
@@ -236,25 +240,27 @@ def test_a_replaced_negotiator_is_named(pool: Pool) -> None:
     leader.wait_for("hadelect check pool --within 30")
 
 
-def test_htcondor_is_restarted_on_a_standby(pool: Pool) -> None:
-    with story(pool, "restart of a standby's HTCondor") as leader:
+def test_a_restart_of_htcondor_on_a_standby_moves_nothing(pool: CondorHadPool) -> None:
+    with assert_matches_go_on(pool, "restart of a standby's HTCondor") as leader:
         pool.negotiators.standbys()[0].sh("systemctl restart condor")
     assert pool.negotiators.leader() is leader
     heal(pool)
 
 
-def test_htcondor_is_restarted_on_the_leader(pool: Pool) -> None:
-    """Debian does that at each upgrade of HTCondor. Its collector is empty then."""
-    with story(pool, "restart of the leader's HTCondor") as leader:
+def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHadPool) -> None:
+    """Debian restarts HTCondor at each upgrade, which empties the collector."""
+    with assert_matches_go_on(pool, "restart of the leader's HTCondor") as leader:
         leader.sh("systemctl restart condor")
-        pool.next_match(besides=leader)
+        pool.wait_for_match(besides=leader)
     end_cooldown(pool, leader)
     heal(pool)
 
 
-def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
-    """It touches no member. A daemon that crashes afterwards starts again from its own build."""
-    with story(pool, "upgrade") as leader:
+def test_a_member_keeps_its_old_build_until_it_is_restarted(
+    pool: CondorHadPool, later_package: Path
+) -> None:
+    """That is true even for a daemon that crashes after the package was upgraded."""
+    with assert_matches_go_on(pool, "upgrade") as leader:
         standbys, pids = pool.negotiators.standbys(), leader.pids_of("condor_negotiator")
         old = leader.sh("hadelect --version").split()[1]
         for printed in manual.install(pool.managers, later_package):
@@ -264,26 +270,26 @@ def test_an_upgrade_of_the_package(pool: Pool, later_package: Path) -> None:
         crashed = standbys[0].sh("pgrep -f 'hadelect[.]daemon'").strip()
         standbys[0].sh(f"kill -9 {crashed}")
         standbys[0].wait_for(f"pgrep -f 'hadelect[.]daemon' | grep -vx {crashed}")
-        all_ok(standbys[0])
+        wait_for_status_ok(standbys[0])
         assert new not in standbys[0].sh("hadelect status --format json")
         assert leader.pids_of("condor_negotiator")[0] == pids[0]
         for machine in standbys:
             machine.sh(manual.restart())
-            all_ok(machine)
+            wait_for_status_ok(machine)
         assert old in leader.sh("hadelect status")
         leader.sh(manual.restart())
-        all_ok(leader)
+        wait_for_status_ok(leader)
         assert old not in leader.sh("hadelect status --format json")
 
 
-def test_back_to_condor_had(pool: Pool) -> None:
+def test_going_back_to_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
     factor, last = mark_priorities(pool), pool.negotiators.leader()
     standbys = pool.negotiators.standbys()
     for machine in (last, *standbys):
-        print(machine.sh(typed("hadelect deactivate")))
+        print(machine.sh(documented("hadelect deactivate")))
     assert pool.negotiators.running() == [last]
-    pool.negotiators.never_two()  # From here on, condor_had decides.
-    on_all(standbys, f"rm {typed(f'{CONFIG}/99-hadelect.config')}")
-    on_all(standbys, typed("condor_reconfig"))
-    pool.next_match(seconds=400)
+    pool.negotiators.assert_no_overlap()  # From here on, condor_had decides.
+    on_all(standbys, f"rm {documented(f'{CONFIG}/99-hadelect.config')}")
+    on_all(standbys, documented("condor_reconfig"))
+    pool.wait_for_match(seconds=400)
     assert pool.factor() == factor

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.real.disturbances import does_no_harm
-from tests.real.htcondor_disturbances import ROUNDS, is_healthy, users_of_a_pool
+from tests.real.disturbances import assert_no_harm
+from tests.real.htcondor_disturbances import ROUNDS, users_of_a_pool, wait_until_healthy
 
 
 @pytest.fixture(scope="module")
@@ -14,6 +14,6 @@ def users(root, package, tmp_path_factory, quiet):
 
 @pytest.mark.parametrize("name", ROUNDS)
 def test_no_harm_is_done(users, name):
-    is_healthy(users)
+    wait_until_healthy(users)
     with users.after_verdict:
-        does_no_harm(users, ROUNDS[name])
+        assert_no_harm(users, ROUNDS[name])

@@ -7,9 +7,9 @@ import time
 import pytest
 
 from tests.real import manual
-from tests.real.faults import is_degraded
+from tests.real.faults import wait_for_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
-from tests.real.htcondor_faults import FAULTS, again, judged_pool
+from tests.real.htcondor_faults import FAULTS, judged_pool, resubmit_command
 from tests.real.machines import DOMAIN, on_all
 from tests.waiting import wait_until
 
@@ -69,7 +69,7 @@ def test_a_job_that_ends_during_a_failover_is_finished_soon(judge, cluster):
     script = "touch /shared/last; until [ -e /shared/cut ]; do sleep 0.1; done; exit 43"
     job = cluster.login.sh(cluster.alice(submit("last", script, is_held=False))).split()[-1]
     cluster.login.wait_for("test -e /shared/last")
-    judge.serves(10)  # The standby knows that the job runs.
+    judge.wait_for_jobs(10)  # The standby knows that the job runs.
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     with judge.fault([], may_lose=True):
         leader.power_off()
@@ -85,7 +85,7 @@ def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
     outages = []
     with judge.fault(outages, may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
-        judge.serves(4)
+        judge.wait_for_jobs(4)
         leader.power_off()
         standby.wait_for("pgrep -x condor_schedd")
         leader.boot()
@@ -100,7 +100,7 @@ def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
-def test_users_are_served_again(judge, cluster, fault):
+def test_users_are_served_again_soon_after_the_fault(judge, cluster, fault):
     outages = []
     with judge.fault(outages, may_lose=fault.may_lose):
         fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
@@ -134,13 +134,13 @@ def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
     with judge.fault([], may_lose=False):
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
         cluster.login.sh("condor_status -direct $(hostname -f) -af State | grep ^Claimed")
-        is_degraded(judge, "slots_blocked")
+        wait_for_degraded(judge, "slots_blocked")
     cluster.login.sh("touch /shared/freed")
     cluster.login.wait_for(
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 45")
     )
     assert cluster.login.sh("cat /shared/neighbour") == "\n", "another slot was vacated, too"
-    cluster.node_works()
+    cluster.wait_for_working_node()
 
 
 SAVES = """
@@ -162,7 +162,7 @@ def test_no_advice_kills_a_removed_or_held_job_that_saves_its_work(judge, cluste
 
     def both_have_saved():
         judge.type_advice()
-        return login.tried("cat /shared/saved").stdout == "\n\n"
+        return login.try_sh("cat /shared/saved").stdout == "\n\n"
 
     wait_until(both_have_saved, 150, lambda: "a job was killed while it saved its work")
     login.sh(cluster.alice(f"condor_rm {held}"))
@@ -178,14 +178,14 @@ def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, clust
         standby.sh(f"nft -f - <<< '{CUT_OFF}'")
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
         login.wait_for(f"{SCHEDD} status | grep '^degraded.* {job}[ )].*jobs_stuck'")
-        (command,) = re.findall(r"`(\S+ condor_hold [^`]*)`", login.tried(STATUS).stdout)
+        (command,) = re.findall(r"`(\S+ condor_hold [^`]*)`", login.try_sh(STATUS).stdout)
         cluster.controllers.leader().sh(command)
         assert cluster.unfinished()[job].is_held
         standby.sh("nft delete table inet cut")
     login.wait_for(
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
-    cluster.node_works()
+    cluster.wait_for_working_node()
 
 
 def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later(judge, cluster):
@@ -200,7 +200,7 @@ def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later
         )
     )
     login.wait_for("test -e /shared/removed")
-    judge.serves(10)
+    judge.wait_for_jobs(10)
     with judge.fault([], may_lose=True):
         standby.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
         login.sh(cluster.alice(f"condor_hold {held}; condor_rm {waiting} {running}"))
@@ -215,7 +215,7 @@ def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later
     for job, state in ((running, "Removed"), (waiting, "Removed"), (held, "Held")):
         login.wait_for(f"{SCHEDD} lost | grep 'job {job}  state {state}'", 60)
     print(login.sh(f"{SCHEDD} lost"))
-    cluster.node_works()
+    cluster.wait_for_working_node()
     assert login.sh("cat /shared/removed") == "\n"
 
 
@@ -225,7 +225,7 @@ def test_lost_names_the_dag_of_a_lost_node(judge, cluster):
     nodes = {"cut-a": "until [ -e /shared/go ]; do sleep 0.2; done", "cut-b": "sleep 5"}
     login.sh(cluster.alice(submit_dag("cut", nodes)))
     login.wait_for(f"grep 'Job executing' {home}/cut.dag.nodes.log")
-    judge.serves(4)
+    judge.wait_for_jobs(4)
     with judge.fault([], may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd; touch /shared/go")
         login.wait_for(f"grep -c 'Job submitted' {home}/cut.dag.nodes.log | grep -x 2")
@@ -235,14 +235,14 @@ def test_lost_names_the_dag_of_a_lost_node(judge, cluster):
         login.wait_for(f"{SCHEDD} lost | grep 'DAG {home}/cut.dag '", 60)
     print(login.sh(f"{SCHEDD} lost | grep -B1 ' DAG /'"))
     login.wait_for(f"grep 'EXITING WITH STATUS 1' {home}/cut.dag.dagman.out")
-    login.sh(cluster.alice(again("cut")))
+    login.sh(cluster.alice(resubmit_command("cut")))
     login.wait_for(f"grep 'EXITING WITH STATUS 0' {home}/cut.dag.dagman.out")
-    cluster.node_works()
+    cluster.wait_for_working_node()
 
 
 def test_the_dags_have_succeeded(judge, cluster):
     judge.dags.submit()
-    judge.dags.finish()
+    judge.dags.wait_for_success()
 
 
 def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
@@ -256,8 +256,8 @@ def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
     file = f"{CONFIG}/99-restore.config"
     lines = "MAX_JOBS_RUNNING = 0\\nSTART_SCHEDULER_UNIVERSE = false\\nSTART_LOCAL_UNIVERSE = false"
     restore = f"{SCHEDD} state restore /root/old.tar --reason trial"
-    assert "DAGs that have ended" in leader.tried(f"{restore} 2>&1 </dev/null").stdout
-    on_all(cluster.heads, manual.typed("restore.md", f"printf '{lines}\\n' > {file}"))
+    assert "DAGs that have ended" in leader.try_sh(f"{restore} 2>&1 </dev/null").stdout
+    on_all(cluster.heads, manual.documented("restore.md", f"printf '{lines}\\n' > {file}"))
     with judge.fault([], may_lose=True):  # The backup lacks the jobs that were submitted since.
         print(leader.sh(f"{restore} --yes"))
         login.wait_for(cluster.alice(f"condor_q {dag} -af ClusterId | grep -x {dag}"))
@@ -273,14 +273,13 @@ def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
 
     def slots_are_free() -> bool:
         blocked = login.sh(f"condor_status -constraint '{is_old}' -af Name; sleep 1")
-        judge.recovers(may_lose=False)
+        judge.follow_advice_until_ok(may_lose=False)
         return not blocked
 
     wait_until(slots_are_free, 120, lambda: "`status` does not name the slots of the dropped jobs")
 
 
-def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):
-    """The witness has one, too."""
+def test_an_ordinary_schedd_on_a_head_node_raises_no_alarm(judge, cluster):
     (standby,) = cluster.controllers.standbys()
     cluster.controllers.machines = [cluster.controllers.leader()]  # Our watcher goes by the name.
     standby.write(f"{CONFIG}/99-z.config", "DAEMON_LIST = $(DAEMON_LIST) SCHEDD\n")
@@ -293,7 +292,7 @@ def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):
 
 def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, cluster):
     login = cluster.login
-    cluster.node_works()
+    cluster.wait_for_working_node()
     with judge.fault([], may_lose=False):
         for head in cluster.heads:
             head.sh("condor_reconfig")  # This is no restart, after which slots would be missed.
@@ -301,5 +300,5 @@ def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, clust
         login.wait_for("! condor_status -af Name | grep .")
         login.sh("sleep 12; hadelect status")
         login.sh(f"{NEW_KEY}\nsystemctl restart condor")
-        is_degraded(judge.matches, f"the collector refuses {login.address}")
+        wait_for_degraded(judge.matches, f"the collector refuses {login.address}")
         login.sh("cp -a /root/passwords.d /root/tokens.d /etc/condor/; systemctl restart condor")

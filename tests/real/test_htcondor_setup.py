@@ -68,7 +68,7 @@ def write_settings(machine: Machine, steps: list[dict]) -> None:
         ):
             file = place[1] or f"{CONFIG}/50-collectors.config"
             assert (
-                machine.tried(f"cat >> {file}", "\n".join([*step["commands"], ""])).returncode == 0
+                machine.try_sh(f"cat >> {file}", "\n".join([*step["commands"], ""])).returncode == 0
             )
 
 
@@ -92,7 +92,7 @@ def recover(site: Site) -> None:
         head.wait_for(f"hadelect status || {{ {advice}; sleep 3; false; }}", 180)
 
 
-def a_job_runs(site: Site, name: str) -> None:
+def assert_new_job_runs(site: Site, name: str) -> None:
     login = site.machines[2]
     login.sh(as_user("bob", submit(name, f"touch /shared/{name}", is_held=False)))
     login.wait_for(f"test -e /shared/{name}")
@@ -123,7 +123,7 @@ def test_a_schedd_starts_no_disabled_condor_service(site: Site) -> None:
     on_all(site.machines, f"rm -rf {remove}")
 
 
-def test_the_printed_settings_win(site: Site) -> None:
+def test_the_settings_that_init_prints_override_the_sites_own(site: Site) -> None:
     first, second, login = site.machines
     steps = init(site, INIT)
     assert LOCAL in first.sh("hadelect activate --dry-run", code=1)
@@ -140,9 +140,9 @@ def test_the_printed_settings_win(site: Site) -> None:
             printed = machine.sh("hadelect activate")
             print(printed)
             assert "grep" not in printed
-    schedulers.never_two()
+    schedulers.assert_no_overlap()
     recover(site)
-    a_job_runs(site, "activated")
+    assert_new_job_runs(site, "activated")
 
 
 def test_the_advice_after_condor_off_helps(site: Site) -> None:
@@ -155,11 +155,10 @@ def test_the_advice_after_condor_off_helps(site: Site) -> None:
         machine.wait_for("! pgrep -x 'condor_(collecto|startd|schedd).?'")
     on_all(site.machines, "condor_on")
     recover(site)
-    a_job_runs(site, "on-again")
+    assert_new_job_runs(site, "on-again")
 
 
-def test_a_cut_over_on_a_drained_head_node(site: Site) -> None:
-    """The other head node stays drained, and `status` says how to end that."""
+def test_a_cut_over_ends_the_drain_of_only_its_own_head_node(site: Site) -> None:
     first, second, login = site.machines
     first.sh(f"hadelect drain {second.full_name} --force")
     first.wait_for(f"hadelect leader | grep {first}")
@@ -173,15 +172,15 @@ def test_a_cut_over_on_a_drained_head_node(site: Site) -> None:
     assert "end the drain of cm1" in first.sh("hadelect activate --here")
     first.sh(re.findall("`(hadelect undrain [^`]*)`", first.sh("hadelect status", code=1))[0])
     recover(site)
-    a_job_runs(site, "undrained")
+    assert_new_job_runs(site, "undrained")
 
 
-def test_changing_over_from_condor_master(site: Site) -> None:
+def test_hadelect_takes_the_negotiator_over_from_condor_master(site: Site) -> None:
     first, second, login = site.machines
     conf, listed = "/etc/hadelect/hadelect.conf", f"{CONFIG}/99-hadelect.config"
     for machine in (second, first, login):
         machine.sh("systemctl stop hadelect-had")
-        assert machine.tried(f"cat >> {conf}", BY_THE_MASTER).returncode == 0
+        assert machine.try_sh(f"cat >> {conf}", BY_THE_MASTER).returncode == 0
     for head in (first, second):
         head.sh(f"mv {listed} /root/; condor_reconfig")
         head.wait_for("pgrep -x condor_negotiat")
@@ -189,15 +188,15 @@ def test_changing_over_from_condor_master(site: Site) -> None:
         head.wait_for("! pgrep -x condor_negotiat")
     on_all(site.machines, "systemctl start hadelect-had")
     first.wait_for("hadelect status | grep 'NEGOTIATOR running'")
-    a_job_runs(site, "by-the-master")
+    assert_new_job_runs(site, "by-the-master")
     # That recipe has let condor_master write to both copies, as the manual warns.
     forget = "hadelect status | grep -oP '`\\Khadelect state forget [^`]*' | sh"
     for head in (first, second):
         head.sh(forget, code=None)
-    manual.all_ok(first)
+    manual.wait_for_status_ok(first)
 
     (leader,) = negotiators(site.machines)
-    ours = manual.typed("external.md", f"{manual.DEPLOY}/htcondor/99-hadelect.config")
+    ours = manual.documented("external.md", f"{manual.DEPLOY}/htcondor/99-hadelect.config")
     lines = (
         "NEGOTIATOR = /usr/sbin/condor_negotiator\nNEGOTIATOR_ARGS = -f\nHAD_SCHEDULER = htcondor"
     )
@@ -212,9 +211,9 @@ def test_changing_over_from_condor_master(site: Site) -> None:
         member.sh(f"echo '{lines}' >> {conf}; hadelect check config")
         member.sh("systemctl daemon-reload; systemctl try-restart hadelect-replication")
         member.sh("systemctl start hadelect-had")
-        manual.all_ok(member)
+        manual.wait_for_status_ok(member)
     assert len(negotiators(site.machines)) == 1
-    a_job_runs(site, "changed-over")
+    assert_new_job_runs(site, "changed-over")
 
 
 def test_htcondors_own_failover_is_ended_as_printed(site: Site) -> None:
@@ -231,7 +230,7 @@ def test_htcondors_own_failover_is_ended_as_printed(site: Site) -> None:
     leader.sh(f"echo '{refusal.splitlines()[-1].strip()}' >> {LOCAL}")
     print(leader.sh("hadelect activate --here"))
     recover(site)
-    a_job_runs(site, "without-lock")
+    assert_new_job_runs(site, "without-lock")
 
 
 def test_a_schedd_is_set_up_and_removed(site: Site) -> None:
@@ -249,27 +248,27 @@ def test_a_schedd_is_set_up_and_removed(site: Site) -> None:
     recover(site)
     first.wait_for(f"{SCHEDD} status", 180)
 
-    listing = manual.typed("schedd.md", "condor_q -name ha-schedd@ -allusers")
+    listing = manual.documented("schedd.md", "condor_q -name ha-schedd@ -allusers")
     first.wait_for(f"{listing} | grep 'Total for query: 0 jobs'")
     for machine in (first, second, login):
-        print(machine.sh(manual.typed("schedd.md", f"{SCHEDD} deactivate")))
+        print(machine.sh(manual.documented("schedd.md", f"{SCHEDD} deactivate")))
     units = "hadelect-monitor@queue.timer hadelect-had@queue hadelect-replication@queue"
     files = "/etc/hadelect/pools/queue /var/lib/hadelect-pools/queue"
     remove = f"systemctl disable --now {units}\nrm -rf {files}"
     remove += " /etc/systemd/system/hadelect-had@queue.service.d"
-    on_all(site.machines, manual.typed("several-pools.md", remove).replace("queue", "schedd"))
+    on_all(site.machines, manual.documented("several-pools.md", remove).replace("queue", "schedd"))
     on_all([first, second], "rm -r /var/lib/condor/.ha-spool.hadelect")
     on_all(site.machines, f"rm -f /etc/condor/ha-schedd.ad {CONFIG}/60-hadelect-schedd.config")
     assert not any(head.pids_of("condor_schedd") for head in (first, second))
     left = "find /etc /var/lib -name '*schedd*' ! -path '*/dpkg/*' ! -path '*/ha-spool/*'"
     assert on_all(site.machines, left) == [""] * 3
     first.sh("test -s /var/lib/condor/ha-spool/history; ! ip address | grep 10.0.0.100")
-    a_job_runs(site, "removed")
+    assert_new_job_runs(site, "removed")
 
 
 @pytest.mark.parametrize("name", ["new", "old"])
-def test_a_program_of_the_site(site: Site, name: str) -> None:
-    """The old one runs under a unit that only the first head node has."""
+def test_the_printed_steps_set_up_a_program_of_the_site(site: Site, name: str) -> None:
+    """The program "old" already runs, under a unit that only the first head node has."""
     first = site.machines[0]
     for machine in site.machines:
         machine.write(PROGRAM + name, "#!/bin/sh\nwhile :; do sleep 1; done\n")
@@ -288,7 +287,7 @@ def test_a_program_of_the_site(site: Site, name: str) -> None:
         )
 
 
-def test_hadelect_is_removed(site: Site) -> None:
+def test_htcondor_runs_jobs_after_hadelect_is_purged(site: Site) -> None:
     (leader,) = negotiators(site.machines)
     for machine in sorted(site.machines, key=lambda machine: machine is not leader):
         print(machine.sh("hadelect deactivate"))
@@ -300,4 +299,4 @@ def test_hadelect_is_removed(site: Site) -> None:
         left = machine.sh("find /etc /var/spool /usr/local -name '*hadelect*'").split()
         assert set(left) <= {f"{CONFIG}/99-hadelect.config"}
     assert negotiators(site.machines) == [leader]
-    a_job_runs(site, "purged")
+    assert_new_job_runs(site, "purged")

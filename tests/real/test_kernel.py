@@ -46,7 +46,7 @@ find . -type f -exec md5sum {{}} +
 
 
 @dataclass
-class Pool:
+class GuestPool:
     guest: Guest
     standby: Machine
     machines: list[Machine]
@@ -64,10 +64,10 @@ class Pool:
 
     def move_to(self, machine: Machine) -> float:
         """Return a time since which the scheduler was seen on that machine."""
-        manual.all_ok(self.standby, SLOW_SECONDS)
+        manual.wait_for_status_ok(self.standby, SLOW_SECONDS)
         if not self.standby.sh("hadelect leader").startswith(machine.name):
             self.standby.sh(f"hadelect handover --to {machine}")
-        manual.all_ok(self.standby, SLOW_SECONDS)
+        manual.wait_for_status_ok(self.standby, SLOW_SECONDS)
         begin = time.time()
         self.wait_for_run_on(machine)
         return begin
@@ -82,13 +82,13 @@ class Pool:
         time.sleep(5)  # What is in use returns to memory.
         return self.move_to(self.guest)
 
-    def has_failed_over(self, begin: float) -> None:
+    def assert_failed_over(self, begin: float) -> None:
         for what, seen in (("scheduler", self.runs), ("address", self.holders)):
             assert seen.machines(begin) == ["cm1", "cm2"]
             print(f"without the {what}: {seen.gap(begin):.2f} s")
             assert seen.gap(begin) > 0, f"both had the {what}: {seen.since(begin)}"
 
-    def reports_one_split(self) -> None:
+    def assert_one_split_is_reported(self) -> None:
         self.standby.wait_for("hadelect status | grep split_brain_ended")
         moves = self.standby.sh("hadelect history --moves")
         print(self.standby.sh("hadelect status", code=None), moves, sep="\n")
@@ -108,7 +108,7 @@ class Pool:
 
 
 def files_on(machine: Machine) -> set[str]:
-    return set(machine.tried(FILES).stdout.splitlines())
+    return set(machine.try_sh(FILES).stdout.splitlines())
 
 
 def submit(machine: Machine, name: str, count: int) -> None:
@@ -120,7 +120,7 @@ def submit(machine: Machine, name: str, count: int) -> None:
 @pytest.fixture(scope="module")
 def pool(
     stable_root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Pool]:
+) -> Iterator[GuestPool]:
     site = Site(tmp_path_factory.mktemp("kernel"), stable_root, ("cm1", "cm2", "login"))
     guest = Guest(site, Path(f"{stable_root}-guest"), package)
     _, standby, login = site.machines
@@ -134,17 +134,17 @@ def pool(
         manual.activate([standby, guest, login])
         print(guest.sh("sync; uname -a"))
         lease = standby.sh("grep ^HAD_LEASE_DURATION /etc/hadelect/hadelect.conf").split("=")[1]
-        yield Pool(guest, standby, site.machines, runs, holders, float(lease))
+        yield GuestPool(guest, standby, site.machines, runs, holders, float(lease))
 
 
 @pytest.fixture(autouse=True)
-def mended(pool: Pool) -> Iterator[None]:
+def mended(pool: GuestPool) -> Iterator[None]:
     yield
     pool.guest.mend()
     print(f"load average: {os.getloadavg()[0]:.1f}")
 
 
-def test_a_stalled_disk_after_a_shortage_of_memory_moves_nothing(pool: Pool) -> None:
+def test_a_stalled_disk_after_a_shortage_of_memory_moves_nothing(pool: GuestPool) -> None:
     begin = pool.lead_after_a_shortage()
     with pool.guest.disk_stalled():
         time.sleep(2.5 * pool.lease)
@@ -155,16 +155,16 @@ def test_a_stalled_disk_after_a_shortage_of_memory_moves_nothing(pool: Pool) -> 
         assert seen.longest_silence(begin) < 2
 
 
-def test_a_leader_without_disk_and_network_loses_its_scheduler_in_time(pool: Pool) -> None:
+def test_a_leader_without_disk_and_network_loses_its_scheduler_in_time(pool: GuestPool) -> None:
     begin = pool.lead_after_a_shortage()
     with pool.guest.disk_stalled():
         pool.guest.cut()
         time.sleep(2.5 * pool.lease)
     time.sleep(5)
-    pool.has_failed_over(begin)
+    pool.assert_failed_over(begin)
 
 
-def test_the_scheduler_inherits_neither_locked_memory_nor_the_oom_score(pool: Pool) -> None:
+def test_the_scheduler_inherits_neither_locked_memory_nor_the_oom_score(pool: GuestPool) -> None:
     pool.move_to(pool.guest)
     lines = pool.guest.sh(MEMORY).splitlines()
     print(*lines, sep="\n")
@@ -180,8 +180,10 @@ def test_the_scheduler_inherits_neither_locked_memory_nor_the_oom_score(pool: Po
         assert own["oom_score"] < scheduler["oom_score"]
 
 
-def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(pool: Pool) -> None:
-    """It wakes up without its network, so it cannot hear of the new leader."""
+def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(
+    pool: GuestPool,
+) -> None:
+    """The machine wakes up without its network, so it cannot learn of the new leader."""
     pool.move_to(pool.guest)
     assert "split brain" not in pool.standby.sh("hadelect history --moves")
     with pool.guest.paused():
@@ -195,12 +197,12 @@ def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(pool
         print(f"two {what}: {both:.2f} s")
         assert both <= pool.lease
     pool.guest.mend()
-    pool.reports_one_split()
+    pool.assert_one_split_is_reported()
     pool.guest.sh("touch /shared/now; date --set @$(stat --format %.Y /shared/now)")  # As by NTP.
-    pool.reports_one_split()
+    pool.assert_one_split_is_reported()
 
 
-def test_both_head_nodes_have_the_same_files_after_a_reset_of_the_leader(pool: Pool) -> None:
+def test_both_head_nodes_have_the_same_files_after_a_reset_of_the_leader(pool: GuestPool) -> None:
     guest, standby = pool.guest, pool.standby
     begin = pool.move_to(guest)
     submit(guest, "copied", 100)
@@ -213,13 +215,13 @@ def test_both_head_nodes_have_the_same_files_after_a_reset_of_the_leader(pool: P
     wanted = files_on(standby)
     assert copied < wanted
     guest.wait_until_up()
-    manual.all_ok(standby, SLOW_SECONDS)
-    pool.has_failed_over(begin)
+    manual.wait_for_status_ok(standby, SLOW_SECONDS)
+    pool.assert_failed_over(begin)
     pool.move_to(guest)
     assert files_on(guest) == files_on(standby) == wanted
 
 
-def test_a_program_on_nfs_reads_its_newest_state_after_each_move(pool: Pool) -> None:
+def test_a_program_on_nfs_reads_its_newest_state_after_each_move(pool: GuestPool) -> None:
     guest = pool.guest
     pool.move_to(pool.standby)
     try:
@@ -232,10 +234,10 @@ def test_a_program_on_nfs_reads_its_newest_state_after_each_move(pool: Pool) -> 
         read = [line.split() for line in guest.sh("cat /root/counts").splitlines()]
         assert read == [[count] * 6 for count in "012"]
     finally:
-        guest.tried("systemctl stop count-a count-b")
+        guest.try_sh("systemctl stop count-a count-b")
 
 
-def test_more_jobs_than_inotify_can_watch_reach_the_standby(pool: Pool) -> None:
+def test_more_jobs_than_inotify_can_watch_reach_the_standby(pool: GuestPool) -> None:
     guest, standby = pool.guest, pool.standby
     begin = pool.move_to(guest)
     count = int(guest.sh("sysctl --values fs.inotify.max_user_watches")) + 100

@@ -67,10 +67,9 @@ def test_lintian_finds_errors_only_in_bundled_libraries(package: Path) -> None:
 
 
 @pytest.mark.parametrize("release", ON_REAL_MACHINES)
-def test_back_to_an_earlier_release_and_up_again(
+def test_an_upgrade_after_a_downgrade_restarts_nothing_and_keeps_the_shipped_files(
     site: Site, stable_root: Path, package: Path, release: str
 ) -> None:
-    """The upgrade restarts nothing, and keeps every file that users may have named."""
     (machine,) = site.machines
     shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"
     shutil.copy(packages.released(stable_root, release), site.shared / "earlier.deb")
@@ -102,7 +101,7 @@ def test_installing_again_repairs_and_restarts_nothing(site: Site, damage: str) 
     before = machine.sh(f"{DAEMONS}; {SCHEDULER}")
     machine.sh(f"cd /usr/lib/hadelect/current; {damage}")
     machine.sh("hadelect --version", code=70)
-    again = manual.typed("upgrade.md", "apt-get install --reinstall ./hadelect_*.deb")
+    again = manual.documented("upgrade.md", "apt-get install --reinstall ./hadelect_*.deb")
     printed = machine.sh(f"cd /shared; {again}")
     assert not machine.sh("hadelect --version > /dev/null; dpkg --verify hadelect")
     assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before
@@ -202,7 +201,7 @@ def test_purging_keeps_every_copy_and_none_of_the_records(site: Site) -> None:
     for name in copies:
         machine.write(f"{STATE_DIR}/{name}", "one job")
     machine.sh("hadelect monitor", code=None)
-    printed = machine.sh(manual.typed("install.md", "apt-get purge hadelect") + " -y")
+    printed = machine.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
     assert sorted(machine.sh(f"find {STATE_DIR} ! -type d -printf '%P\\n'").split()) == copies
     assert f"{STATE_DIR}/drill.tar" in printed
     machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)

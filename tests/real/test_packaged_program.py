@@ -48,7 +48,7 @@ def test_the_program_keeps_its_user_and_its_database(site: Site) -> None:
     activate_as_advised(second)
     activate_as_advised(first)
     first.wait_for("etcdctl put key2 after")
-    manual.all_ok(first)
+    manual.wait_for_status_ok(first)
     first.sh("hadelect handover")
     second.wait_for("etcdctl endpoint health")
     assert second.sh("etcdctl get --prefix key --print-value-only").split() == ["before", "after"]

@@ -9,7 +9,7 @@ from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.manual import printed_commands
 from tests.real.reinstall import allow_ssh, reinstall
-from tests.real.slurm import INIT, NAMES, OLD_CONF, ONE_CONTROLLER, Cluster, edit_slurm_conf
+from tests.real.slurm import INIT, NAMES, OLD_CONF, ONE_CONTROLLER, SlurmCluster, edit_slurm_conf
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
 TLS = "/etc/hadelect/tls"
@@ -31,7 +31,7 @@ def init(cluster, package, options=""):
 def cluster(root, package, tmp_path_factory):
     """The last machine is a spare."""
     site = Site(tmp_path_factory.mktemp("procedures"), root, (*NAMES, "cm3"))
-    cluster = Cluster(site, others=1)
+    cluster = SlurmCluster(site, others=1)
     cluster.controllers = Schedulers(site.machines, "slurmctld")
     with site.running(), repeated(cluster.controllers.look, LOOK_SECONDS * 5):
         cluster.start(ONE_CONTROLLER, controllers=1)
@@ -40,27 +40,27 @@ def cluster(root, package, tmp_path_factory):
         edit_slurm_conf(site.machines[:3], init(cluster, package))
         manual.activate(site.machines[:3])
         cluster.login.sh("systemctl restart slurmd")
-        manual.all_ok(cluster.login)
+        manual.wait_for_status_ok(cluster.login)
         yield cluster
 
 
 def reload(members):
     for machine in members:
-        machine.sh(manual.typed("members.md", "hadelect reload"))
+        machine.sh(manual.documented("members.md", "hadelect reload"))
 
 
 def trust(members, command):
-    on_all(members, "cd /shared; " + manual.typed("members.md", command))
+    on_all(members, "cd /shared; " + manual.documented("members.md", command))
     reload(members)
 
 
 def replace_authority(signer, members):
-    signer.sh(f"cd; {manual.typed('members.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
+    signer.sh(f"cd; {manual.documented('members.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
     trust(members, BOTH_AUTHORITIES)
-    signer.sh("cd; " + manual.typed("members.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
+    signer.sh("cd; " + manual.documented("members.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
     enter, *commands = printed_commands(signer.sh("hadelect certs renew"))
     for machine in set(members) - {signer}:
-        signer.sh(f"{enter}; {manual.among(commands, f'scp {machine}.json')}")
+        signer.sh(f"{enter}; {manual.command_starting_with(commands, f'scp {machine}.json')}")
     print(signer.sh("hadelect certs"))
     trust(members, ONLY_THE_NEW_ONE)
 
@@ -84,16 +84,16 @@ def change_members(cluster, desk, command):
     return names
 
 
-def serves_on(cluster, machine):
+def assert_handover_keeps_queue(cluster, machine):
     cluster.submit(1)
     before = cluster.queue()
-    manual.all_ok(machine)
+    manual.wait_for_status_ok(machine)
     machine.sh(f"hadelect member list; hadelect handover --to {machine}")
     assert cluster.controllers.leader() is machine
     assert cluster.queue() == before
     assert "job0" in before
-    manual.all_ok(machine)
-    cluster.controllers.never_two()
+    manual.wait_for_status_ok(machine)
+    cluster.controllers.assert_no_overlap()
 
 
 def test_the_authority_is_replaced_while_the_scheduler_runs(cluster):
@@ -106,7 +106,7 @@ def test_the_authority_is_replaced_while_the_scheduler_runs(cluster):
     assert "cm1:51450 leads" in login.sh(ask.format(TLS))
     assert "cm1:51450 did not answer" in login.sh(ask.format("/root/old"), code=None)
     second.sh(manual.restart())
-    serves_on(cluster, second)
+    assert_handover_keeps_queue(cluster, second)
 
 
 def test_the_head_node_with_the_key_is_replaced(cluster, package):
@@ -117,30 +117,30 @@ def test_the_head_node_with_the_key_is_replaced(cluster, package):
     second.sh(f"install -m 600 /shared/ca-key.pem {TLS}/ca-key.pem")
     print(second.sh("hadelect member list", code=None))
     bring_in(second, first)
-    serves_on(cluster, first)
+    assert_handover_keeps_queue(cluster, first)
 
 
-def test_without_a_backup_of_the_key_another_machine_takes_its_place(cluster, package):
+def test_a_head_node_is_replaced_although_the_authoritys_key_is_lost(cluster, package):
     first, second, login, third = cluster.machines
     second.power_off()
     manual.install([third], package)
     third.sh("systemctl enable --now munge")
     replace_authority(first, [first, login])
     bring_in(first, third)
-    replace = manual.typed("members.md", "hadelect member replace cm2:51450 cm3:51450")
+    replace = manual.documented("members.md", "hadelect member replace cm2:51450 cm3:51450")
     assert "cm3" in change_members(cluster, first, replace)
-    serves_on(cluster, third)
+    assert_handover_keeps_queue(cluster, third)
 
 
 def test_the_witness_becomes_a_head_node(cluster):
     first, _, login, _ = cluster.machines
     change_members(cluster, first, "hadelect member remove login:51450")
-    login.sh(manual.typed("members.md", "systemctl disable --now hadelect-had"))
+    login.sh(manual.documented("members.md", "systemctl disable --now hadelect-had"))
     bring_in(first, login, "--force")
     change_members(cluster, first, "hadelect member add login:51450")
-    manual.all_ok(first)
+    manual.wait_for_status_ok(first)
     first.sh("hadelect drill --yes")
-    serves_on(cluster, login)
+    assert_handover_keeps_queue(cluster, login)
 
 
 def test_the_pool_changes_to_the_certificates_of_the_site(cluster, tmp_path):
@@ -158,12 +158,12 @@ def test_the_pool_changes_to_the_certificates_of_the_site(cluster, tmp_path):
     trust(members, ONLY_THE_NEW_ONE)
     assert leader.pids_of("slurmctld") == pids
     third.sh(manual.restart())
-    serves_on(cluster, third)
+    assert_handover_keeps_queue(cluster, third)
 
 
 def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, package, tmp_path):
     site = Site(tmp_path, root, NAMES)
-    cluster = Cluster(site)
+    cluster = SlurmCluster(site)
     first, second, login = site.machines
     with site.running():
         cluster.start()
@@ -176,14 +176,14 @@ def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, pac
         for head in cluster.heads:
             head.write("/etc/slurm/slurm.conf", OLD_CONF)
         for member in (login, second):
-            print(member.sh(manual.typed("slurm.md", "hadelect deactivate")))
+            print(member.sh(manual.documented("slurm.md", "hadelect deactivate")))
         backup = "systemctl unmask slurmctld\nsystemctl enable --now slurmctld"
-        second.sh(manual.typed("slurm.md", backup))
+        second.sh(manual.documented("slurm.md", backup))
 
         assert first.pids_of("slurmctld") == pids
         second.reboot()
         on_all(site.machines, "! systemctl is-active hadelect-had hadelect-replication")
         first.wait_for("test $(scontrol ping | grep -c 'is UP') = 2")
         first.sh("scontrol takeover")
-        cluster.answers()
+        cluster.wait_for_answer()
         assert cluster.queue() == before

@@ -35,7 +35,7 @@ test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadele
 """
 
 
-def test_it_installs_runs_and_goes(tmp_path: Path) -> None:
+def test_the_rpm_can_be_installed_used_and_removed(tmp_path: Path) -> None:
     series = Path("/usr/bin/python3").resolve().name.removeprefix("python")
     run(CHECKOUT / "scripts/package/rpm", tmp_path, series)
     apart = ("unshare", "--mount", "--net", "--pid", "--fork")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.real import get_htcondor, manual
-from tests.real.faults import takes_over
+from tests.real.faults import wait_for_takeover
 from tests.real.get_htcondor import SCHEDD, Negotiator, Schedd
 from tests.real.judge import Judge
 from tests.real.machines import Site
@@ -24,16 +24,16 @@ def cluster(root, package, tmp_path_factory):
 
 
 @pytest.mark.parametrize("fault", ["handover", "crash", "power loss"])
-def test_nothing_is_lost(cluster, fault):
+def test_no_job_is_lost_on_a_shared_spool(cluster, fault):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     cluster.desk, outages = standby, []
     judge = Judge(cluster, runs_jobs=True)
     with judge.watching():
-        judge.serves()
+        judge.wait_for_jobs()
         with judge.fault(outages, may_lose=False):
             if fault == "power loss":
                 leader.power_off()
-                takes_over(judge, standby)
+                wait_for_takeover(judge, standby)
                 leader.boot()
             else:
                 leader.sh(f"{SCHEDD} handover" if fault == "handover" else "pkill -9 condor_schedd")

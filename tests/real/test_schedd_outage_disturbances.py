@@ -27,11 +27,11 @@ class ScheddQueue(Queue):
         self._losses = self.schedd.reported_losses()
 
     def submit(self, name: str, script: str, *, is_held: bool) -> str:
-        done = self.witness.tried(self.schedd.submission(name, script, is_held=is_held))
+        done = self.witness.try_sh(self.schedd.submission(name, script, is_held=is_held))
         return "" if done.returncode else done.stdout.split()[-1]
 
     def cancel(self, job_id: str) -> bool:
-        return not self.witness.tried(self.schedd.alice(f"condor_rm {job_id}")).returncode
+        return not self.witness.try_sh(self.schedd.alice(f"condor_rm {job_id}")).returncode
 
     def unfinished(self) -> set[str]:
         query = "condor_q -constraint '!member(JobStatus, {3, 4})' -af:j JobStatus"
@@ -47,17 +47,21 @@ class ScheddQueue(Queue):
         lives = defaultdict[str, str](str)
         for cluster, line in EVENT.findall(self.witness.sh(f"cat /shared/alice/{EVENTS}")):
             lives[f"{cluster}.0"] += line
-        return {job_id for job_id, life in lives.items() if UNHEARD_END.search(life)}
+        return {
+            job_id
+            for job_id, process_identity in lives.items()
+            if UNHEARD_END.search(process_identity)
+        }
 
     def repair(self) -> None:
         """`status` may be OK for a minute before it names the slot of a lost job."""
-        self.witness.tried(self.schedd.alice("condor_rm alice"))
-        Judge(self.negotiator).recovers(may_lose=False)
+        self.witness.try_sh(self.schedd.alice("condor_rm alice"))
+        Judge(self.negotiator).follow_advice_until_ok(may_lose=False)
         states = f"sleep 1; condor_status -direct {self.witness.full_name} -af State"
 
         def slots_are_free() -> bool:
             is_claimed = "Claimed" in self.witness.sh(states)
-            Judge(self.schedd).recovers(may_lose=True)
+            Judge(self.schedd).follow_advice_until_ok(may_lose=True)
             return not is_claimed
 
         wait_until(

@@ -30,7 +30,7 @@ rm -rf /etc/systemd/system/hadelect-had.service.d
 
 
 @dataclass(frozen=True)
-class Pool:
+class ProgramPool:
     hadelect: str
     instance: str  # What ends the names of its units.
     state: str
@@ -43,7 +43,7 @@ class Pool:
             f" --witness login --state {self.state} --address {self.address}/24"
         )
 
-    def all_ok(self, site: Site) -> None:
+    def wait_for_status_ok(self, site: Site) -> None:
         for machine in site.machines:
             machine.wait_for(f"{self.hadelect} status")
 
@@ -55,22 +55,22 @@ class Pool:
         return found
 
 
-PLAIN = Pool("hadelect", "", "/var/lib/plain", "10.0.0.100")
-QUEUE = Pool("hadelect --pool-name queue", "@queue", "/var/lib/queue", "10.0.0.101")
+PLAIN = ProgramPool("hadelect", "", "/var/lib/plain", "10.0.0.100")
+QUEUE = ProgramPool("hadelect --pool-name queue", "@queue", "/var/lib/queue", "10.0.0.101")
 POOLS = (PLAIN, QUEUE)
 
 
-def set_up(site: Site, pool: Pool) -> None:
-    """By the steps that `init` prints."""
+def set_up(site: Site, pool: ProgramPool) -> None:
+    """Set the pool up by the steps that `init` prints."""
     first, second, login = site.machines
     first.sh(f"mkdir -p {pool.state}; echo it ran here before > {pool.state}/jobs")
     steps = manual.init(first, {"cm2": second, "login": login}, pool.init)
     activate, drill = steps[first][-2:]
     assert steps[login] == [activate] == [f"{pool.hadelect} activate"]
     manual.activate(site.machines, hadelect=pool.hadelect)
-    pool.all_ok(site)
+    pool.wait_for_status_ok(site)
     first.sh(f"{drill} --yes")
-    pool.all_ok(site)
+    pool.wait_for_status_ok(site)
 
 
 @pytest.fixture(scope="module")
@@ -98,13 +98,15 @@ def test_a_second_pool_is_added_while_the_first_runs(site: Site) -> None:
 
 
 @pytest.mark.parametrize(("moved", "other"), [POOLS, POOLS[::-1]], ids=["plain", "queue"])
-def test_a_handover_of_one_leaves_the_other_alone(site: Site, moved: Pool, other: Pool) -> None:
+def test_a_handover_of_one_leaves_the_other_alone(
+    site: Site, moved: ProgramPool, other: ProgramPool
+) -> None:
     (leader, _), before = moved.program(site), other.program(site)
     site.machines[2].sh(f"{moved.hadelect} handover")
-    moved.all_ok(site)
+    moved.wait_for_status_ok(site)
     assert moved.program(site)[0] is not leader
     assert other.program(site) == before
-    other.all_ok(site)
+    other.wait_for_status_ok(site)
 
 
 def test_pasted_advice_acts_on_the_right_pool(site: Site) -> None:
@@ -117,7 +119,7 @@ def test_pasted_advice_acts_on_the_right_pool(site: Site) -> None:
     assert reason in said
     login.sh("hadelect status")
     login.sh(re.findall(r"`(hadelect [^`]*undrain[^`]*)`", said)[0])
-    QUEUE.all_ok(site)
+    QUEUE.wait_for_status_ok(site)
 
     standby.sh("systemctl stop hadelect-had@queue")
     login.wait_for(f"{QUEUE.hadelect} status | grep -q systemctl")
@@ -125,7 +127,7 @@ def test_pasted_advice_acts_on_the_right_pool(site: Site) -> None:
     assert "inactive (dead)" in standby.sh(re.findall("`(systemctl [^`]*)`", said)[0], code=3)
     login.sh("hadelect status")
     standby.sh("systemctl start hadelect-had@queue")
-    QUEUE.all_ok(site)
+    QUEUE.wait_for_status_ok(site)
 
 
 def test_a_hook_and_a_reload_find_their_own_pool(site: Site) -> None:
@@ -135,9 +137,11 @@ def test_a_hook_and_a_reload_find_their_own_pool(site: Site) -> None:
     leader.write("/etc/hadelect/pools/queue/config.d/hook.conf", f"HAD_POST_START = {hook}\n")
     leader.sh(f"chmod +x {hook}; systemctl reload hadelect-had@queue; {QUEUE.hadelect} restart")
     leader.wait_for("grep 'pool queue' /run/seen")
-    assert "HAD_POST_START" in leader.sh(manual.typed(PAGE, "journalctl -u hadelect-had@queue"))
+    assert "HAD_POST_START" in leader.sh(
+        manual.documented(PAGE, "journalctl -u hadelect-had@queue")
+    )
     assert "HAD_POST_START" not in leader.sh("journalctl -u hadelect-had")
-    QUEUE.all_ok(site)
+    QUEUE.wait_for_status_ok(site)
 
 
 def test_the_monitor_tells_of_its_own_pool(site: Site) -> None:
@@ -152,14 +156,14 @@ def test_the_monitor_tells_of_its_own_pool(site: Site) -> None:
     (advice,) = re.findall("^  (hadelect .*)", login.sh("cat /run/queue"), re.MULTILINE)
     assert "SIGKILL" in login.sh(advice)
     login.sh(re.findall("`([^`]* retry [^`]*)`", login.sh(f"{QUEUE.hadelect} status", code=1))[0])
-    QUEUE.all_ok(site)
+    QUEUE.wait_for_status_ok(site)
 
 
-def test_a_reboot_brings_both_back(site: Site) -> None:
+def test_both_pools_start_after_a_reboot(site: Site) -> None:
     leader, _ = QUEUE.program(site)
     leader.reboot()
     for pool in POOLS:
-        pool.all_ok(site)
+        pool.wait_for_status_ok(site)
         leader.sh(f"systemctl is-active hadelect-had{pool.instance}")
         leader.sh(f"systemctl is-active hadelect-replication{pool.instance}")
         leader.sh(f"{pool.hadelect} handover --to {leader}")
@@ -170,31 +174,30 @@ def test_the_pool_without_a_name_is_removed_and_the_other_stays(site: Site) -> N
     *heads, login = site.machines
     (leader, _), before = PLAIN.program(site), QUEUE.program(site)
     for machine in (leader, *set(heads) - {leader}, login):
-        machine.sh(manual.typed("operate.md", "systemctl stop hadelect-had"))
-    on_all(site.machines, manual.typed(PAGE, REMOVE_PLAIN))
+        machine.sh(manual.documented("operate.md", "systemctl stop hadelect-had"))
+    on_all(site.machines, manual.documented(PAGE, REMOVE_PLAIN))
     on_all(heads, "rm -r /var/lib/.plain.hadelect")
     on_all(heads, f"grep before {PLAIN.state}/jobs; ! pgrep -f 'queue[d] {PLAIN.state}'")
     login.reboot()
     login.sh("systemctl is-active hadelect-had", code=3)
-    QUEUE.all_ok(site)
+    QUEUE.wait_for_status_ok(site)
     assert QUEUE.program(site) == before
 
 
 def test_a_pool_starts_without_activate(site: Site) -> None:
     """The right files are on the second head node, and the first one has old files."""
     first, second, login = site.machines
-    typed = partial(manual.typed, "by-hand.md")
+    documented = partial(manual.documented, "by-hand.md")
     second.sh(f"echo the newest job >> {PLAIN.state}/jobs")
     manual.init(first, {"cm2": second, "login": login}, PLAIN.init)
-    on_all([first, second], typed("systemctl enable --now hadelect-replication"))
-    second.sh(typed("hadelect state adopt --reason 'first start'"))
-    on_all(site.machines, typed("systemctl enable --now hadelect-had"))
-    PLAIN.all_ok(site)
+    on_all([first, second], documented("systemctl enable --now hadelect-replication"))
+    second.sh(documented("hadelect state adopt --reason 'first start'"))
+    on_all(site.machines, documented("systemctl enable --now hadelect-had"))
+    PLAIN.wait_for_status_ok(site)
     PLAIN.program(site)[0].sh(f"grep newest {PLAIN.state}/jobs")
 
 
-def test_an_upgrade_names_the_restart_of_each_pool(site: Site, later_package: Path) -> None:
-    """It names no pool that was stopped."""
+def test_an_upgrade_advises_a_restart_of_each_running_pool(site: Site, later_package: Path) -> None:
     _, second, login = site.machines
     login.sh("systemctl stop hadelect-had")
     printed = manual.install([second, login], later_package)
@@ -204,20 +207,20 @@ def test_an_upgrade_names_the_restart_of_each_pool(site: Site, later_package: Pa
     login.sh("systemctl start hadelect-had")
     for machine, commands in zip((second, login), steps, strict=True):
         for pool in POOLS:
-            pool.all_ok(site)
+            pool.wait_for_status_ok(site)
         machine.sh("\n".join(commands))
         builds = machine.sh(f"{DAEMONS} -a | grep -o '/usr/lib/hadelect/builds/[^/]*' | sort -u")
         assert builds == machine.sh("readlink /usr/lib/hadelect/current")
     for pool in POOLS:
-        pool.all_ok(site)
+        pool.wait_for_status_ok(site)
 
 
-def test_removing_the_package_stops_both(site: Site) -> None:
+def test_removing_the_package_stops_both_pools(site: Site) -> None:
     first, second, _ = site.machines
     for pool in POOLS:
         if pool.program(site)[0] is not first:
             first.sh(f"{pool.hadelect} handover --to {first}")
-        pool.all_ok(site)
+        pool.wait_for_status_ok(site)
     saved = "/var/lib/hadelect-pools/queue/replication/aside/7.42"
     first.sh(f"rm -rf /var/lib/hadelect*/{{.,queue}}/replication/aside/*; mkdir -p {saved}")
     first.sh(f"touch {saved}/jobs; systemctl enable --now hadelect-monitor@queue.timer")
@@ -227,7 +230,7 @@ def test_removing_the_package_stops_both(site: Site) -> None:
     for pool in POOLS:
         second.wait_for(f"tail -1 {pool.state}/starts | grep cm2")
         assert pool.program(site)[0] is second
-    first.sh(manual.typed("install.md", "apt-get purge hadelect") + " -y")
+    first.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
     assert first.sh("find /var/lib/hadelect* ! -type d").split() == [f"{saved}/jobs"]
 
 
@@ -235,14 +238,16 @@ def test_one_pool_is_removed_and_the_other_stays(site: Site) -> None:
     _, second, login = site.machines
     before = PLAIN.program(site)
     units = "hadelect-monitor@queue.timer hadelect-had@queue hadelect-replication@queue"
-    on_all([second, login], manual.typed(PAGE, f"systemctl disable --now {units}"))
+    on_all([second, login], manual.documented(PAGE, f"systemctl disable --now {units}"))
     delete = "rm -rf /etc/hadelect/pools/queue /var/lib/hadelect-pools/queue"
-    on_all([second, login], manual.typed(PAGE, delete))
+    on_all([second, login], manual.documented(PAGE, delete))
     second.sh(f"pgrep -f 'queue[d] {QUEUE.state}'", code=1)
     assert PLAIN.program(site) == before
 
 
-def test_from_git_to_the_package(site: Site, later_package: Path) -> None:
+def test_the_printed_steps_move_a_named_pool_from_git_to_the_package(
+    site: Site, later_package: Path
+) -> None:
     """Templates that were copied by hand hide those of the package, as plain units do."""
     login = site.machines[2]
     template = "/etc/systemd/system/hadelect-had@.service"

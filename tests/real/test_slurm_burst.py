@@ -11,8 +11,8 @@ import pytest
 
 from tests.real.burst import Arrivals, Burst, cpu_seconds, peak_mb, pid_of_replication, script_on
 from tests.real.machines import Machine, Site, journals_shown, on_all
-from tests.real.manual import all_ok
-from tests.real.slurm import NAMES, POOL_CONF, SAVE_SECONDS, Cluster
+from tests.real.manual import wait_for_status_ok
+from tests.real.slurm import NAMES, POOL_CONF, SAVE_SECONDS, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
 from tests.waiting import wait_until
 
@@ -28,25 +28,25 @@ seq $(($(df --output=iavail /var | tail -1) - {})) | xargs touch
 
 
 @contextlib.contextmanager
-def pool(home: Path, root: Path, package: Path, settings: str = "") -> Iterator[Cluster]:
+def pool(home: Path, root: Path, package: Path, settings: str = "") -> Iterator[SlurmCluster]:
     site = Site(home, root, NAMES, gigabytes=max(2, JOBS // 12_500))
-    cluster = Cluster(site)
+    cluster = SlurmCluster(site)
     with site.running(), journals_shown(site.machines):
         cluster.install(package, POOL_CONF.replace("Count=20000", "Count=200000") + settings)
         cluster.set_up()
-        all_ok(cluster.login)
+        wait_for_status_ok(cluster.login)
         with repeated(cluster.controllers.look, 10 * LOOK_SECONDS):
             yield cluster
-        cluster.controllers.never_two()
+        cluster.controllers.assert_no_overlap()
 
 
-def waiting(cluster: Cluster) -> set[int]:
+def waiting(cluster: SlurmCluster) -> set[int]:
     return set(map(int, cluster.login.sh("squeue -h -t pending -o %i").split()))
 
 
 @pytest.mark.timeout(3600, method="signal")
-def test_the_standby_keeps_up(root, package, tmp_path, quiet):
-    """Every job arrives. The figures are printed for docs/reference/tested.md."""
+def test_every_job_of_a_burst_reaches_the_standby(root, package, tmp_path, quiet):
+    """The figures are printed for docs/reference/tested.md."""
     assert int(WATCHES.read_text()) > 4.2 * JOBS, f"both head nodes share the host's {WATCHES}"
     with pool(tmp_path, root, package) as cluster, quiet.alone():
         leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
@@ -68,7 +68,7 @@ def test_the_standby_keeps_up(root, package, tmp_path, quiet):
             print(f"{name}: {sum(used):.1f} s of CPU ({each} ms a job), {peak_mb(pid)} MB")
         assert len(accepted) >= JOBS
         leader.sh("hadelect handover --reason trial")
-        cluster.answers()
+        cluster.wait_for_answer()
         assert waiting(cluster) == set(accepted)
 
 
@@ -79,7 +79,7 @@ def stated_lag(machine: Machine, standby: Machine) -> float:
     )
 
 
-def cut_power_in_a_burst(cluster: Cluster, survivors: set[int]) -> None:
+def cut_power_in_a_burst(cluster: SlurmCluster, survivors: set[int]) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     wait_until(lambda: stated_lag(cluster.login, standby) < 1, 300, lambda: "it does not catch up")
     burst = Burst(cluster.login, JOBS, with_short_jobs=True)
@@ -107,7 +107,7 @@ def cut_power_in_a_burst(cluster: Cluster, survivors: set[int]) -> None:
     assert not waiting(cluster).intersection(without)
     assert not standby.sh("grep 'Script for .* lost' /var/log/slurm/slurmctld.log", code=None)
     leader.boot()
-    all_ok(cluster.login, 300)
+    wait_for_status_ok(cluster.login, 300)
 
 
 def has_script(head: Machine, number: int) -> bool:
@@ -116,7 +116,7 @@ def has_script(head: Machine, number: int) -> bool:
     return False
 
 
-def test_the_leader_loses_power_in_a_burst(root, package, tmp_path):
+def test_a_power_cut_in_a_burst_loses_only_the_lag_and_the_unsaved_jobs(root, package, tmp_path):
     """Short jobs run beside the burst, and are purged."""
     with pool(tmp_path, root, package, "MinJobAge=10\n") as cluster:
         survivors = set[int]()
@@ -124,7 +124,7 @@ def test_the_leader_loses_power_in_a_burst(root, package, tmp_path):
             cut_power_in_a_burst(cluster, survivors)
 
 
-def test_the_inodes_are_enough_for_the_jobs_but_not_for_a_second_copy(root, package, tmp_path):
+def test_a_lack_of_inodes_for_the_second_copy_harms_no_job(root, package, tmp_path):
     with pool(tmp_path, root, package) as cluster:
         leader = cluster.controllers.leader()
         pids = leader.pids_of("slurmctld")
@@ -135,7 +135,7 @@ def test_the_inodes_are_enough_for_the_jobs_but_not_for_a_second_copy(root, pack
         print(cluster.login.sh("hadelect status", code=1))
         assert (leader.pids_of("slurmctld"), waiting(cluster)) == (pids, set(accepted))
         on_all(cluster.heads, "rm -r /var/others")
-        all_ok(cluster.login)
+        wait_for_status_ok(cluster.login)
         leader.power_off()
-        cluster.answers()
+        cluster.wait_for_answer()
         assert waiting(cluster) == set(accepted)

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.real import slurm_site
-from tests.real.disturbances import HAS_HADELECT, does_no_harm
+from tests.real.disturbances import HAS_HADELECT, assert_no_harm
 from tests.real.slurm_disturbances import (
     ROUNDS,
     SETTINGS,
@@ -25,7 +25,7 @@ class TestOnOneSite:
 
     @pytest.mark.parametrize("name", ROUNDS)
     def test_no_harm_is_done(self, users, name):
-        does_no_harm(users, ROUNDS[name])
+        assert_no_harm(users, ROUNDS[name])
 
 
 @pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
@@ -38,4 +38,4 @@ class TestWithTwoReleases:
 
     def test_slurm_is_not_upgraded_unasked(self, users):
         users.desk = users.cluster.node
-        does_no_harm(users, [standby_and_witness_get_a_newer_slurm])
+        assert_no_harm(users, [standby_and_witness_get_a_newer_slurm])

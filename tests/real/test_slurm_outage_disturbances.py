@@ -21,12 +21,12 @@ class SlurmQueue(Queue):
 
     def submit(self, name: str, script: str, *, is_held: bool) -> str:
         command = self.cluster.plain(name, script, "--hold" * is_held)
-        done = self.cluster.login.tried(as_user("alice", command))
+        done = self.cluster.login.try_sh(as_user("alice", command))
         return "" if done.returncode else done.stdout.split()[-1]
 
     def cancel(self, job_id: str) -> bool:
         """`scancel` exits with 0 after some errors."""
-        done = self.cluster.login.tried(as_user("alice", f"scancel {job_id}"))
+        done = self.cluster.login.try_sh(as_user("alice", f"scancel {job_id}"))
         return not (done.returncode or done.stdout)
 
     def unfinished(self) -> set[str]:
@@ -36,8 +36,8 @@ class SlurmQueue(Queue):
         return self.cluster.login.sh("sinfo -h --list-reasons -t drain").splitlines()
 
     def repair(self) -> None:
-        self.cluster.login.tried("scancel -u alice; scontrol update NodeName=node State=UNDRAIN")
-        Judge(self.cluster).recovers(may_lose=True)
+        self.cluster.login.try_sh("scancel -u alice; scontrol update NodeName=node State=UNDRAIN")
+        Judge(self.cluster).follow_advice_until_ok(may_lose=True)
 
 
 class TestOutages(OutageStories):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.faults import is_degraded
+from tests.real.faults import wait_for_degraded
 from tests.real.slurm_faults import FAULTS, judged_pool, locked_database
 from tests.real.slurm_site import as_user
 
@@ -24,7 +24,7 @@ def cluster(judge):
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
-def test_users_are_served_again(judge, cluster, fault):
+def test_users_are_served_again_soon_after_the_fault(judge, cluster, fault):
     outages = []
     for _ in range(TRIALS.get(fault.name, 1)):
         with judge.fault(outages, may_lose=fault.may_lose):
@@ -37,7 +37,7 @@ def test_page_metrics_and_check_pool_agree_with_status(judge, cluster):
     (standby,), login = cluster.controllers.standbys(), cluster.login
     with judge.fault([], may_lose=False):
         standby.sh("systemctl stop munge")
-        is_degraded(judge, "munge does not work")
+        wait_for_degraded(judge, "munge does not work")
         assert "munge does not work" in login.sh("hadelect check pool", code=1)
         assert "munge does not work" in login.sh(f"{FETCH}/status.json")
         login.wait_for(f"{FETCH}/metrics | grep '^hadelect_pool_status.* 1'", 10)
@@ -109,11 +109,11 @@ def test_lost_names_the_jobs_whose_records_have_waited_for_the_database(judge, c
     with judge.fault([], may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication")
         with locked_database(judge):
-            judge.serves(10)
+            judge.wait_for_jobs(10)
             leader.power_off()
             standby.wait_for("hadelect status | grep 'users are not served.*slurmdbd hangs'", 90)
-        judge.is_served_again()
-        assert any(judge.report.agrees_with_sacct().values()), "sacct knows no lost job"
+        judge.wait_until_served()
+        assert any(judge.report.check_against_sacct().values()), "sacct knows no lost job"
         leader.boot()
 
 
@@ -146,4 +146,4 @@ def test_the_advice_frees_jobs_that_wait_for_a_chain_an_array_or_a_failure(judge
 
 
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):
-    cluster.node_works()
+    cluster.wait_for_working_node()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual, packages, slurm_site
-from tests.real.faults import is_degraded
+from tests.real.faults import wait_for_degraded
 from tests.real.judge import Judge
 from tests.real.machines import on_all
 from tests.real.slurm import STATE
@@ -36,7 +36,7 @@ def judge(cluster):
     """Slurmdbd is upgraded first. In the end, no job is lost, and slurmdbd knows each one."""
     judge, outages = Judge(cluster, runs_jobs=True), []
     with judge.watching():
-        judge.serves(20)
+        judge.wait_for_jobs(20)
         with judge.fault(outages, may_lose=False):
             upgrade_slurmdbd(cluster)
             yield judge
@@ -44,7 +44,7 @@ def judge(cluster):
     assert "no loss" in cluster.desk.sh("hadelect lost")
     old, new = (one.sh("squeue --version") for one in (cluster.node, cluster.controllers.leader()))
     assert old != new
-    cluster.node_works()
+    cluster.wait_for_working_node()
     ids = ",".join(str(job.id) for job in judge.jobs)
     known = f"sacct -a -X -nP -o JobID -j {ids} | cut -d_ -f1 | sort -u | wc -l"
     cluster.db.wait_for(f"[ $({known}) = {len(judge.jobs)} ]")
@@ -55,57 +55,57 @@ def upgrade_slurmdbd(cluster):
     cluster.db.wait_for("sacctmgr show cluster")
 
 
-def moves_forward_only(judge, old, new):
-    is_degraded(judge, f"{new}.*cannot be undone.*hadelect handover")
+def assert_moves_forward_only(judge, old, new):
+    wait_for_degraded(judge, f"{new}.*cannot be undone.*hadelect handover")
     assert judge.cluster.controllers.leader() is old
     assert "cannot be undone" in old.sh(f"hadelect drain {old}", code=1)
-    old.sh(manual.typed("slurm.md", "hadelect handover"))
-    judge.is_served_again()
+    old.sh(manual.documented("slurm.md", "hadelect handover"))
+    judge.wait_until_served()
     assert judge.cluster.controllers.leader() is new
-    cannot_move_back(judge, old, new)
+    assert_cannot_move_back(judge, old, new)
 
 
-def cannot_move_back(judge, old, new):
-    is_degraded(judge, f"{old}.*cannot read the state")
+def assert_cannot_move_back(judge, old, new):
+    wait_for_degraded(judge, f"{old}.*cannot read the state")
     assert "cannot read the state" in new.sh("hadelect handover", code=1)
 
 
 def upgrade_by_the_manual(standby):
-    standby.sh(f"{manual.typed('slurm.md', 'hadelect drain cm2')[:-3]}{standby}")
+    standby.sh(f"{manual.documented('slurm.md', 'hadelect drain cm2')[:-3]}{standby}")
     standby.sh(UPGRADE)
-    standby.sh(f"{manual.typed('slurm.md', 'hadelect undrain cm2')[:-3]}{standby}")
+    standby.sh(f"{manual.documented('slurm.md', 'hadelect undrain cm2')[:-3]}{standby}")
 
 
-def test_by_the_manual(judge, cluster):
+def test_an_upgrade_by_the_manual_loses_no_job(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     upgrade_by_the_manual(standby)
-    moves_forward_only(judge, leader, standby)
+    assert_moves_forward_only(judge, leader, standby)
     upgrade_by_the_manual(leader)
-    manual.all_ok(leader)
+    manual.wait_for_status_ok(leader)
     leader.sh("hadelect handover")
     cluster.desk.sh(UPGRADE)
 
 
-def test_the_standby_and_the_witness_get_it_without_a_drain(judge, cluster):
+def test_an_upgrade_of_standby_and_witness_moves_nothing_until_a_handover(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     on_all([standby, cluster.desk], UPGRADE)
-    judge.serves(200)  # Longer than hadelect waits before it blames a leader.
-    moves_forward_only(judge, leader, standby)
+    judge.wait_for_jobs(200)  # Longer than hadelect waits before it blames a leader.
+    assert_moves_forward_only(judge, leader, standby)
     leader.sh(UPGRADE)
 
 
-def test_the_leader_gets_it_first_and_is_reconfigured(judge, cluster):
+def test_an_upgraded_leader_refuses_a_handover_to_the_older_slurm(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     leader.sh(UPGRADE)
-    judge.serves(20)
+    judge.wait_for_jobs(20)
     cluster.node.sh("scontrol reconfigure")
-    judge.is_served_again()
-    cannot_move_back(judge, standby, leader)
+    judge.wait_until_served()
+    assert_cannot_move_back(judge, standby, leader)
     standby.sh(UPGRADE)
 
 
-def test_going_back_to_the_old_release(cluster, stable_root):
-    """Slurmdbd keeps its new release. The queue is that of the backup, and no id comes twice."""
+def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster, stable_root):
+    """Only the head nodes go back; slurmdbd keeps its new release."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     older = packages.downloaded(stable_root, "--reinstall", *NAMES, *REPLACED)
     shutil.copytree(older, leader.site.shared / "older")
@@ -122,12 +122,12 @@ def test_going_back_to_the_old_release(cluster, stable_root):
 
     on_all(cluster.heads, f"cd /shared/older; {INSTALL} --allow-downgrades ./*.deb")
     print(leader.sh("hadelect state restore /root/state.tar --reason 'going back' --yes"))
-    cluster.answers()
+    cluster.wait_for_answer()
     assert cluster.queue() == before
     release = cluster.node.sh("squeue --version").split()[-1]
     assert release in cluster.node.sh("scontrol show config | grep SLURM_VERSION")
-    cluster.runs("job0")
+    cluster.assert_job_can_run("job0")
     cluster.submit(1)
     assert cluster.queue()["job4"] > last_id
-    manual.all_ok(leader)
+    manual.wait_for_status_ok(leader)
     leader.sh("hadelect drill --yes")

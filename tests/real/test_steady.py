@@ -18,6 +18,6 @@ def test_a_healthy_pool_under_a_stream_of_jobs_stays_ok(root, package, tmp_path)
         while time.monotonic() < end:
             members[looks % len(members)].sh("hadelect status; code=$?; sleep 1; exit $code")
             looks += 1
-            judge.thin_out()
-        assert not judge.verdict()
+            judge.cancel_old_jobs()
+        assert not judge.check_promises()
     print(f"`status` was OK {looks} times, during {len(judge.jobs)} jobs")

@@ -11,7 +11,13 @@ import pytest
 from tests.real import manual
 from tests.real.machines import on_all
 from tests.real.torque import HOME, INSTALLATION, NOT_INSTALLED
-from tests.real.torque_faults import FAULTS, LOCK, REPLICATED, judged_pool, no_loss_is_reported
+from tests.real.torque_faults import (
+    FAULTS,
+    LOCK,
+    REPLICATED,
+    assert_no_loss_is_reported,
+    judged_pool,
+)
 
 pytestmark = pytest.mark.skipif(not INSTALLATION, reason=NOT_INSTALLED)
 
@@ -44,10 +50,14 @@ class Stories:
     def cluster(self, judge):
         """A story that fails shows the journals of these machines."""
         yield judge.cluster
-        judge.thin_out()
+        judge.cancel_old_jobs()
 
-    def test_a_drill(self, judge, cluster):
-        with judge.fault([], may_lose=False), cluster.a_job_runs_on(), no_loss_is_reported(judge):
+    def test_a_running_job_survives_a_drill(self, judge, cluster):
+        with (
+            judge.fault([], may_lose=False),
+            cluster.assert_running_job_survives(),
+            assert_no_loss_is_reported(judge),
+        ):
             print(cluster.heads[0].sh("hadelect drill --yes"))
 
 
@@ -69,9 +79,9 @@ class TestLock(Stories):
             assert (outage.unserved <= LOCK_WITHIN[name], outage.lost) == (True, [])
 
     def test_no_job_stays_running(self, cluster):
-        cluster.all_jobs_end()
+        cluster.wait_until_all_jobs_end()
 
-    def test_the_wrapper_goes_on_running_until_the_line_is_added(self, judge, cluster):
+    def test_the_wrapper_of_earlier_releases_still_works_and_can_be_dropped(self, judge, cluster):
         conf = "/etc/hadelect/hadelect.conf"
 
         def restart():
@@ -93,14 +103,14 @@ class TestReplicated(Stories):
     command = REPLICATED
 
     @pytest.mark.parametrize("fault", FAULTS, ids=NAMED)
-    def test_users_are_served_again(self, judge, cluster, fault):
+    def test_users_are_served_again_soon_after_the_fault(self, judge, cluster, fault):
         outages = strike(judge, fault, TRIALS.get(fault.name, 1))
         assert max(outage.unserved for outage in outages) <= fault.within
 
     def test_the_old_leader_names_a_job_whose_deletion_was_lost(self, judge, cluster):
         leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
         job = int(cluster.submit("true", "-h").partition(".")[0])
-        judge.serves(20)
+        judge.wait_for_jobs(20)
         with judge.fault([], may_lose=True):
             standby.sh("systemctl kill --signal=STOP hadelect-replication")
             assert cluster.order("cancel", job)
@@ -112,17 +122,17 @@ class TestReplicated(Stories):
         standby.wait_for(f"hadelect lost | grep 'job {job}  state Deleted'", 60)
 
     def test_no_job_stays_running(self, cluster):
-        cluster.all_jobs_end()
+        cluster.wait_until_all_jobs_end()
 
-    def test_the_way_back(self, judge, cluster):
+    def test_a_running_job_survives_deactivate(self, judge, cluster):
         leader = cluster.controllers.leader()
-        with cluster.a_job_runs_on():
+        with cluster.assert_running_job_survives():
             leader.sh(re.findall(" {4}(echo .*)", leader.sh("hadelect deactivate", code=1))[0])
             printed = leader.sh("hadelect deactivate")
             print(printed)
             others = [machine for machine in cluster.machines if machine is not leader]
             on_all(others, "\n".join(re.findall("^ {7}(.*)", printed, re.MULTILINE)))
-            judge.is_served_again()
+            judge.wait_until_served()
         leader.sh("systemctl is-active pbs_server")
         assert cluster.controllers.running() == [leader]
-        cluster.controllers.never_two()
+        cluster.controllers.assert_no_overlap()

@@ -12,11 +12,11 @@ import pytest
 
 from tests.e2e.releases import ON_REAL_MACHINES
 from tests.real import manual, packages
-from tests.real.faults import takes_over
-from tests.real.judge import judged
+from tests.real.faults import wait_for_takeover
+from tests.real.judge import assert_jobs_survive
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import INIT, NAMES, Cluster
+from tests.real.manual import DEPLOY, wait_for_status_ok
+from tests.real.slurm import INIT, NAMES, SlurmCluster
 
 MAY_LOSE_SECONDS = 30
 
@@ -34,9 +34,9 @@ def earlier(stable_root: Path, release: str) -> Path:
 @pytest.fixture(scope="module")
 def cluster(
     root: Path, earlier: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Cluster]:
+) -> Iterator[SlurmCluster]:
     site = Site(tmp_path_factory.mktemp("upgrade"), root, NAMES)
-    cluster = Cluster(site)
+    cluster = SlurmCluster(site)
     (first, second), login = cluster.heads, cluster.login
     with site.running():
         cluster.start()
@@ -47,50 +47,58 @@ def cluster(
         first.sh("grep '^HAD_SCHEDULER *= slurm' /etc/hadelect/hadelect.conf")
         manual.activate(site.machines, "--here")
         login.sh("systemctl restart slurmd")
-        cluster.answers()
-        all_ok(first)
+        cluster.wait_for_answer()
+        wait_for_status_ok(first)
         yield cluster
 
 
-def restart(machine: Machine, cluster: Cluster) -> None:
+def restart(machine: Machine, cluster: SlurmCluster) -> None:
     machine.sh(f"sync\n{manual.restart()}")
     for member in cluster.machines:
-        all_ok(member)
+        wait_for_status_ok(member)
 
 
-def test_a_standby_is_upgraded(cluster: Cluster, package: Path) -> None:
+def test_an_upgrade_of_the_standby_leaves_the_scheduler_running(
+    cluster: SlurmCluster, package: Path
+) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     pid = leader.sh("pgrep -ox slurmctld")
-    with judged(cluster, "upgrade of the standby"):
+    with assert_jobs_survive(cluster, "upgrade of the standby"):
         manual.install([standby], package)
         restart(standby, cluster)
     assert leader.sh("pgrep -ox slurmctld") == pid
 
 
 @pytest.mark.parametrize("lost", ["the earlier release", "this release"])
-def test_the_leader_loses_power(cluster: Cluster, release: str, lost: str) -> None:
-    """The other release takes over. It gives no id twice, and names the lost jobs."""
+def test_the_other_release_takes_over_after_a_power_cut(
+    cluster: SlurmCluster, release: str, lost: str
+) -> None:
+    """The judge checks that no id is given twice, and that the lost jobs are named."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     assert (release[:7] in leader.sh("hadelect --version")) == (lost != "this release")
-    with judged(cluster, f"{lost} loses power", may_lose_seconds=MAY_LOSE_SECONDS) as judge:
+    with assert_jobs_survive(
+        cluster, f"{lost} loses power", may_lose_seconds=MAY_LOSE_SECONDS
+    ) as judge:
         leader.power_off()
-        takes_over(judge, standby)
+        wait_for_takeover(judge, standby)
         leader.boot()
 
 
-def test_the_others_are_upgraded(cluster: Cluster, release: str, package: Path) -> None:
+def test_an_upgrade_of_the_witness_and_the_leader_loses_no_job(
+    cluster: SlurmCluster, release: str, package: Path
+) -> None:
     others = (cluster.login, cluster.controllers.leader())
-    with judged(cluster, "upgrade of the witness and the leader"):
+    with assert_jobs_survive(cluster, "upgrade of the witness and the leader"):
         manual.install(others, package)
         for machine in others:
             restart(machine, cluster)
     assert release[:7] not in cluster.login.sh("hadelect status --format json")
 
 
-def test_all_go_back(cluster: Cluster, earlier: Path) -> None:
+def test_a_downgrade_of_all_members_loses_no_job(cluster: SlurmCluster, earlier: Path) -> None:
     controllers = cluster.controllers
     shutil.copy(earlier, cluster.login.site.shared / "earlier.deb")
-    with judged(cluster, "the way back"):
+    with assert_jobs_survive(cluster, "the way back"):
         on_all(cluster.machines, "apt-get install -y --allow-downgrades /shared/earlier.deb")
         for machine in (*controllers.standbys(), cluster.login, controllers.leader()):
             restart(machine, cluster)

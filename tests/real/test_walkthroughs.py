@@ -38,8 +38,8 @@ def give_root_ssh(machines: list[Machine]) -> None:
         machine.write("/root/.ssh/authorized_keys", first.sh("cat /root/.ssh/id_ed25519.pub"))
 
 
-class Reader:
-    """A Reader follows one page. It goes on after a fault, so that one run shows all faults."""
+class TranscriptReader:
+    """Types one page. It goes on after a difference, so that one run shows all of them."""
 
     def __init__(self, site: Site) -> None:
         self._machines = {machine.name: machine for machine in site.machines}
@@ -89,7 +89,7 @@ class Reader:
 
 def follow(page: Path, site: Site, look: Callable[[], None]) -> None:
     """Type the page, and call `look` all the while."""
-    text, reader = page.read_text(), Reader(site)
+    text, reader = page.read_text(), TranscriptReader(site)
     with journals_shown(site.machines):
         try:
             with repeated(look, LOOK_SECONDS * 5):
@@ -115,7 +115,7 @@ def follow_transcript(name: str, site: Site, package: Path, scheduler: str) -> N
     try:
         follow(CHECKOUT / f"tests/real/transcripts/{name}.md", site, look)
     finally:
-        schedulers.never_two()
+        schedulers.assert_no_overlap()
     assert len(long_jobs) == 1
     assert long_jobs == set(login.pids_of("sleep"))
 
@@ -136,15 +136,15 @@ def leaders_by_prometheus(machine: Machine) -> str:
     return machine.sh(f"{ask} 'hadelect_is_leader == 1'")
 
 
-def test_readme(root: Path, package: Path, tmp_path: Path) -> None:
+def test_the_readme_works_as_shown(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, ("cm1", "cm2", "cm3"))
     with site.running():
-        (had,) = firewall.named(IN_README, "port 51450, by TCP and by UDP")
-        http = firewall.named(IN_README, "TCP port 9460")
+        (had,) = firewall.documented_ports(IN_README, "port 51450, by TCP and by UDP")
+        http = firewall.documented_ports(IN_README, "TCP port 9460")
         firewall.allow(site.machines, [had, had.replace("tcp", "udp"), *http, "tcp dport 22"])
         for machine in site.machines:
             shutil.copy(package, machine.path("/root"))
-        install = manual.typed(IN_README, "apt-get install ./hadelect_*.deb")
+        install = manual.documented(IN_README, "apt-get install ./hadelect_*.deb")
         on_all(site.machines, f"cd /root; {install}")
         give_root_ssh(site.machines)
         programs = Schedulers(site.machines, "sleep")
@@ -152,21 +152,21 @@ def test_readme(root: Path, package: Path, tmp_path: Path) -> None:
             follow(README, site, programs.look)
             follow(CHECKOUT / "tests/real/transcripts/after-readme.md", site, programs.look)
         finally:
-            programs.never_two()
+            programs.assert_no_overlap()
         assert programs.running() == site.machines[:1]
         leaders = leaders_by_prometheus(site.machines[2])
         assert re.findall('instance="(.*?)"', leaders) == ["cm1:9460"]
 
 
-def test_slurm(root: Path, package: Path, tmp_path: Path) -> None:
+def test_the_slurm_transcript_works_as_shown(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, slurm.NAMES)
     with site.running():
         on_all(site.machines, "useradd --create-home --uid 2000 alice")
-        slurm.Cluster(site).start(slurm.ONE_CONTROLLER, controllers=1)
+        slurm.SlurmCluster(site).start(slurm.ONE_CONTROLLER, controllers=1)
         follow_transcript("slurm", site, package, "slurmctld")
 
 
-def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
+def test_the_htcondor_transcript_works_as_shown(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, get_htcondor.NAMES)
     with site.running():
         get_htcondor.start(site.machines)
@@ -175,8 +175,8 @@ def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not torque.INSTALLATION, reason=torque.NOT_INSTALLED)
-def test_torque(root: Path, package: Path, tmp_path: Path) -> None:
+def test_the_torque_transcript_works_as_shown(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, torque.NAMES)
     with site.running():
-        torque.Cluster(site).start(shares_state=False)
+        torque.TorqueCluster(site).start(shares_state=False)
         follow_transcript("torque", site, package, "pbs_server")

@@ -56,7 +56,7 @@ def installation() -> Path:
     return directory
 
 
-class Cluster(BatchWithOrders):
+class TorqueCluster(BatchWithOrders):
     question = "timeout 5 qstat -B"
 
     def __init__(self, site: Site) -> None:
@@ -69,7 +69,7 @@ class Cluster(BatchWithOrders):
 
     def jobs(self) -> dict[str, tuple[str, str]]:
         """Return the id and the state of each job, by its name."""
-        self.answers()
+        self.wait_for_answer()
         rows = map(str.split, self.login.sh("qstat -t 2>/dev/null").splitlines()[2:])
         return {name: (number, state) for number, name, _, _, state, _ in rows}
 
@@ -79,7 +79,7 @@ class Cluster(BatchWithOrders):
         }
 
     def cancel(self, ids: Sequence[int]) -> None:
-        self.login.tried(f"{AS_USER} qdel {' '.join(map(str, ids))}")
+        self.login.try_sh(f"{AS_USER} qdel {' '.join(map(str, ids))}")
 
     def long_job(self, name: str, *, runs: bool) -> str:
         later = "" if runs else "-a $(date -d tomorrow +%Y%m%d%H%M)"
@@ -87,12 +87,12 @@ class Cluster(BatchWithOrders):
 
     def order(self, verb: str, job_id: int) -> bool:
         command = {"cancel": "qdel", "hold": "qhold"}[verb]
-        done = self.login.tried(f"{AS_USER} timeout {QSUB_SECONDS} {command} {job_id}")
+        done = self.login.try_sh(f"{AS_USER} timeout {QSUB_SECONDS} {command} {job_id}")
         return done.returncode == 0
 
     def unfinished(self) -> dict[str, Queued]:
         """A deleted job is shown as running until pbs_mom reports its end."""
-        self.answers()
+        self.wait_for_answer()
         found = {}
         for text in self.login.sh("qstat -f -1 -t 2>/dev/null").split("Job Id: ")[1:]:
             key, job = text.split()[0], dict(re.findall(r"^ +(\w+) = (.*)", text, re.MULTILINE))
@@ -104,13 +104,13 @@ class Cluster(BatchWithOrders):
 
     def _is_alive(self, job: str) -> bool:
         """The pause lets a signal of `qdel` take effect."""
-        return not self.login.tried(
+        return not self.login.try_sh(
             f"sleep 1; grep -qszFx PBS_JOBID={job} /proc/*/environ"
         ).returncode
 
-    def node_works(self) -> None:
+    def wait_for_working_node(self) -> None:
         """The next fault need not wait for pbs_mom. A job that stays is found at a later call."""
-        self.runs_a_job()
+        self.assert_new_job_runs()
         now, before = time.monotonic(), self._active_since
         self._active_since = {name: before.get(name, now) for name in self._active()}
         assert not [
@@ -122,10 +122,10 @@ class Cluster(BatchWithOrders):
         active = (name for name, (_, state) in self.jobs().items() if state in "QRE")
         return [name for name in active if not name.startswith("long")]
 
-    def all_jobs_end(self) -> None:
+    def wait_until_all_jobs_end(self) -> None:
         """Every job that waits or runs now must end."""
         names = ["none", *self._active()]
-        self.runs_a_job()
+        self.assert_new_job_runs()
         self.login.write("/root/active", "".join(f" {name} \n" for name in names))
         left = "grep -Ff /root/active /root/queue | grep ' [QRE] '"
         self.login.wait_for(f"qstat -t > /root/queue && ! {left}", GHOST_SECONDS)
@@ -148,9 +148,9 @@ class Cluster(BatchWithOrders):
         first.sh("systemctl enable --now pbs_server pbs_sched")
         login.write(f"{HOME}/mom_priv/config", "$pbsserver head1\n")
         login.sh("chmod 1777 /shared; systemctl enable --now pbs_mom")
-        self.answers()
+        self.wait_for_answer()
 
-    def answers(self) -> None:
+    def wait_for_answer(self) -> None:
         self.login.wait_for(self.question)
 
     def submit(self, script: str, options: str = "") -> str:
@@ -159,13 +159,13 @@ class Cluster(BatchWithOrders):
         command = self.submission(name, script, is_held=False)
         return self.login.sh(f"{command} {options}").split()[-1]
 
-    def runs_a_job(self) -> None:
+    def assert_new_job_runs(self) -> None:
         mark = f"/shared/done-{next(self.numbers)}"
         self.submit(f"touch {mark}")
         self.login.wait_for(f"test -e {mark}", GHOST_SECONDS)
 
     @contextlib.contextmanager
-    def a_job_runs_on(self) -> Iterator[None]:
+    def assert_running_job_survives(self) -> Iterator[None]:
         """A job runs once, through the whole block, and its exit code arrives afterwards."""
         mark = f"/shared/long-{next(self.numbers)}"
         job = self.submit(f"echo >> {mark}; until [ -e {mark}.end ]; do sleep 1; done; exit 42")

@@ -15,7 +15,7 @@ RECORD = struct.Struct("48x16s")  # A struct acct_v3, of which we need only the 
 
 @contextlib.contextmanager
 def repeated(work: Callable[[], object], seconds: float) -> Iterator[None]:
-    """In the background. If it raises, pytest fails the story."""
+    """Call `work` in a thread during the block, with pauses. An exception fails the story."""
     over = threading.Event()
 
     def loop() -> None:
@@ -60,12 +60,13 @@ class Schedulers:
         return [machine for machine in self.machines if machine.pids_of(self.program)]
 
     def look(self) -> None:
-        """One may end and the next begin while we look: so the first must still be there."""
+        """Note an overlap. The first machine is checked again, because a move may be under way."""
         found = self.running()
         if len(found) > 1 and found[0].pids_of(self.program):
             self.overlaps.append(f"{time.strftime('%X')}: {' and '.join(map(str, found))}")
 
     def leader(self, seconds: float = 120) -> Machine:
+        """Wait until the scheduler runs, and return its machine."""
         return wait_until(self.running, seconds, lambda: f"no {self.program} runs")[0]
 
     def standbys(self) -> list[Machine]:
@@ -74,7 +75,7 @@ class Schedulers:
 
     @contextlib.contextmanager
     def gap_of_move(self, gaps: list[float]) -> Iterator[None]:
-        """Appends the seconds from the last sight of this leader's to the first of another's."""
+        """Append to `gaps` for how many seconds no scheduler ran during the block's move."""
         old = self.leader()
         seen: list[tuple[float, bool]] = []
 
@@ -87,5 +88,5 @@ class Schedulers:
         began = min(at for at, is_old in seen if not is_old)
         gaps.append(began - max(at for at, is_old in seen if is_old))
 
-    def never_two(self) -> None:
+    def assert_no_overlap(self) -> None:
         assert not self.overlaps, f"two {self.program}: {self.overlaps}"
