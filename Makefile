@@ -29,8 +29,8 @@ SELECTION := not release
 NEW_INPUTS := --hypothesis-seed=$(shell date +%s)
 
 DEBIAN := btrfs-progs e2fsprogs git iproute2 nftables openssl procps rsync util-linux
-# File systems and clocks that only `make test-all` tries; an NFS server, and what mounts it.
-MORE := faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
+# Only `make test-all` needs these: a false clock, XFS, and an NFS server with its client.
+FOR_SLOW_TESTS := faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
 COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 CLIENTS := curl jq protobuf-compiler  # For the examples in docs/reference/api.md.
@@ -38,7 +38,7 @@ SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler,
 MACHINES := debootstrap gdb lintian rpm systemd-container
 GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
 CONTAINERS := debootstrap git podman runc
-PEERS := keepalived  # What the benches compare with.
+COMPETITORS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
 .PHONY: prepare-machines prepare-guest soak soak-real sim sim-compiled explore bench performance clean
@@ -62,7 +62,7 @@ test: $(STAMP).testable  ## Run the quick tests. They need no root.
 deb:  ## Build the package for this release of Debian or Ubuntu, in dist/.
 	scripts/package/deb dist
 
-# The package uses their python3.12, unless you add RPM_PYTHON=3.11.
+# The package uses RHEL's python3.12, unless you add RPM_PYTHON=3.11.
 rpm:  ## Build the package for RHEL, Alma and Rocky 9, in dist/.
 	scripts/package/rpm dist $(RPM_PYTHON)
 
@@ -106,7 +106,7 @@ test-ci: check  ## Run what every change must pass: check, test, and some slower
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
 
 test-all: check  ## Run the slow tests and every end-to-end story, too. Needs root.
-	scripts/debian-packages $(DEBIAN) $(MORE) $(SLURM) $(BROWSER) $(CLIENTS)
+	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS)
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) tests/core --cov --cov-report= $(PYTEST)
@@ -130,7 +130,7 @@ prepare-guest: prepare-machines
 # The machines' root file system is kept in ROOT between runs.
 # PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
 # no package exists: DIR is the DESTDIR of its `make install`.
-# PART=disturbances runs those of all schedulers, and WITHOUT=1 runs them without hadelect.
+# PART=disturbances runs the disturbances of all schedulers, and WITHOUT=1 runs them without hadelect.
 # NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
 test-real: dev prepare-machines $(if $(filter %$(PART),kernel),prepare-guest)  ## Test the package with real systemd, HTCondor and Slurm. Needs root.
 	scripts/debian-unpacked $(VENV)/debian prometheus
@@ -161,12 +161,12 @@ explore: install  ## Try every order of events in a small pool, for ten minutes.
 	$(BIN)/python -m tests.simulator.explore --minutes 10
 
 bench: dev  ## Measure failovers and replication; BENCH=--help lists the options. Needs root.
-	scripts/debian-packages $(DEBIAN) $(PEERS)
+	scripts/debian-packages $(DEBIAN) $(COMPETITORS)
 	$(BIN)/python -m tests.bench $(BENCH)
 
 # The bench prints which goals it has missed; only a run that cannot measure fails.
 performance: dev  ## Measure everything, and write docs/developer/performance.md. Needs root.
-	scripts/debian-packages $(DEBIAN) $(PEERS)
+	scripts/debian-packages $(DEBIAN) $(COMPETITORS)
 	mkdir -p build
 	$(BIN)/python -m tests.bench --json build/bench.json $(BENCH) || [ $$? = 1 ]
 	$(BIN)/python -m tests.bench.report build/bench.json docs/developer

@@ -1,6 +1,6 @@
 """`python scripts/sim_compiled.py [OPTIONS]`: `python -m tests.simulator [OPTIONS]`, but compiled.
 
-Copies core and simulator to build/sim, compiles the copy with mypyc, checks that it lives some days
+Copies core and simulator to build/sim, compiles the copy with mypyc, checks that it runs some days
 exactly as the interpreter does, and runs it. An unchanged copy is not compiled or checked again.
 
 mypyc is fast only with classes of its own. So in the copy each frozen value is a plain class with
@@ -19,7 +19,7 @@ ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "sim"
 OPTIMISATION = os.environ.get("MYPYC_OPT_LEVEL", "1")
 CFLAGS = "-fwrapv -DNDEBUG"  # In place of Python's: with -Wall, gcc 12 takes ten minutes longer.
-# The second one: in the copy, `replace` and `asdict` are given values that are no dataclasses.
+# type-var is off, because the copy passes plain classes to `replace` and `asdict`.
 MYPY_OPTIONS = ("--config-file=", "--disable-error-code=type-var", "--follow-imports=silent")
 
 LIST_FILES = """
@@ -91,7 +91,7 @@ def __reduce__(self) -> tuple[object, ...]: return {name}, _frozen.values_of(sel
 
 
 def make_plain(kind: ast.ClassDef, known: dict[str, Fields], changes: set[tuple[str, ...]]) -> None:
-    """If `kind` is a frozen value, make it a plain class. `known`: those before it in its file."""
+    """Turn a frozen struct into a plain class. `known` has the earlier structs of its file."""
     base = ast.unparse(kind.bases[0]) if kind.bases else ""
     is_marked = any("frozen" in ast.unparse(mark) for mark in kind.decorator_list)
     if not (is_marked or base == "Frozen" or base in known):
@@ -132,7 +132,7 @@ def {name}(self) -> {returns}:
 
 
 def is_compiled(file: Path) -> bool:
-    """Not what the simulated operator needs of the daemon, to read `status`."""
+    """Only the core and the simulator are compiled, and not the code behind `status`."""
     is_hot = file.is_relative_to("hadelect/core") or file.is_relative_to("tests")
     return is_hot and file.name not in INTERPRETED
 
@@ -175,7 +175,9 @@ def build(texts: dict[Path, str]) -> None:
     if subprocess.run(command, cwd=BUILD, env=os.environ | settings, check=False).returncode:
         sys.exit("mypyc failed; it needs a C compiler, and a simulator without type errors")
     if output_of(LIST_HASHES, BUILD) != output_of(LIST_HASHES, ROOT):
-        sys.exit("the compiled copy lives other days than the interpreter: its log hashes differ")
+        sys.exit(
+            "the compiled copy behaves differently from the interpreter: its log hashes differ"
+        )
     print("the log hashes equal the interpreter's", flush=True)
 
 

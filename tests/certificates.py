@@ -28,8 +28,9 @@ P_256 = "ec -pkeyopt ec_paramgen_curve:prime256v1"  # A kind of key, as `openssl
 
 
 def certify(home: Path, name: str, days: int = 2, first: int = 0, key: str = P_256) -> TlsSpec:
-    """A certificate for `name` (as openssl writes it: IP:127.0.0.1), of one CA per directory, from
-    the `first` day on, for `days` days from now.
+    """Issue a certificate for `name`, such as IP:127.0.0.1. Each `home` has its own authority.
+
+    The certificate is valid from `first` days after now until `days` days after now.
     """
     if not (home / "ca.pem").exists():
         authority(home, "ca")
@@ -51,7 +52,7 @@ def certify(home: Path, name: str, days: int = 2, first: int = 0, key: str = P_2
 
 
 def authority(home: Path, stem: str, days: int = 99) -> Path:
-    """The certificate of an authority, for `days` days from now."""
+    """Make the certificate of an authority, and return its path."""
     signed = f"-x509 -days {days} -subj /CN=test-{stem} -keyout {stem}.key -out {stem}.pem"
     openssl(home, f"req -newkey {P_256} -nodes {signed}")
     return home / f"{stem}.pem"

@@ -8,7 +8,7 @@ from hadelect.core.frozen import replace
 
 
 def config_in(state: Path, me: Address, members: tuple[Address, ...]) -> Config:
-    """A fast member with that state directory: heartbeat 0.1 s, lease 0.6 s."""
+    """Return the configuration of a member with a short lease and this HAD_STATE_DIR."""
     return Config(
         pool="test",
         me=me,
@@ -38,7 +38,7 @@ def config_in(state: Path, me: Address, members: tuple[Address, ...]) -> Config:
 
 
 def replicating(config: Config, **changes: Any) -> Config:
-    """The same member, whose state is replicated to all others."""
+    """Return `config` with replication to all members. `changes` apply to the ReplicationSpec."""
     spec = ReplicationSpec(
         daemons=config.members,
         me=config.me,

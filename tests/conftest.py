@@ -1,4 +1,4 @@
-"""What holds for every test."""
+"""Settings and fixtures for all tests."""
 
 import gc
 import os
@@ -46,7 +46,7 @@ def pytest_collection() -> Iterator[None]:
 
 @pytest.fixture
 def named_pool() -> Iterator[None]:
-    """This process serves the pool with the name b."""
+    """Let this process act for the pool with the name b."""
     pool_name.choose("b")
     yield
     pool_name.choose("")

@@ -4,15 +4,13 @@ import os
 
 from hadelect.demo import pool
 
-WORKERS = 16  # At most; one that replaces another has a number of its own.
+WORKERS = 16  # An upper limit. A worker that replaces a crashed one gets a new number.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % WORKERS
 _given: set[int] = set()
 
 
 def free_ports(count: int) -> list[int]:
-    """As the demo's, but no other worker of pytest takes one between its choice and its use, and
-    none is given twice.
-    """
+    """Return free ports that were not returned before, and that no other worker can choose."""
     ports: list[int] = []
     while len(ports) < count:
         (port,) = pool.free_ports(1)

@@ -1,6 +1,6 @@
 """Lets plain `pytest` run only the quick tests, as `make test` does.
 
-Who names a file or a folder below tests/ gets all of its tests. The option -m chooses by marks.
+If you name a file or a folder below tests/, all its tests run. The option -m chooses by marks.
 """
 
 from pathlib import Path

@@ -15,12 +15,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo) -> Generator:
     report = yield
     is_excused = call.excinfo and hasattr(call.excinfo.value, "is_excused")
-    return report if is_excused or hasattr(report, "wasxfail") else _judged(report, item.config)
+    return (
+        report
+        if is_excused or hasattr(report, "wasxfail")
+        else _fail_if_skipped(report, item.config)
+    )
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator:
-    return _judged((yield), collector.config)
+    return _fail_if_skipped((yield), collector.config)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -30,7 +34,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.line(f"{count:3} skipped: {reason}")
 
 
-def _judged(report, config: pytest.Config):
+def _fail_if_skipped(report, config: pytest.Config):
     if report.skipped and config.option.fail_on_skip:
         _, _, reason = report.longrepr
         report.outcome = "failed"

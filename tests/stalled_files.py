@@ -11,7 +11,7 @@ from tests import needs
 
 @contextlib.contextmanager
 def stalled(path: Path) -> Iterator[Callable[[], bool]]:
-    """Hold up each use of the file by a lease. The result tells whether somebody waits now."""
+    """Block each use of the file. Yield a function that tells whether a process waits for it."""
     with path.open("rb") as file:
         fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # The default, SIGIO, would end us.
         try:

@@ -1,4 +1,8 @@
-"""Three real HADs on loopback, as a user starts and asks them. This needs no rights at all."""
+"""Three real HADs on loopback, which need no rights at all.
+
+Unlike docs/test_trial_pool.py, this checks that no two schedulers overlap, and that the metrics of
+all members agree with the scheduler's journal.
+"""
 
 import http.client
 from contextlib import closing

@@ -49,7 +49,7 @@ def test_every_module_can_be_imported_in_fips_mode() -> None:
 
 
 def test_no_source_changes_the_interpreter_or_uses_a_hash_that_fips_forbids() -> None:
-    """One file has BLAKE2, with a way of its own for FIPS mode."""
+    """The exception is blake2.py, which has a fallback for FIPS mode."""
     trick = re.compile(r"sys\.(modules|meta_path)|hashlib\.(?!sha256\b)\w|from hashlib ")
     found = [path.name for path in ROOT.glob("hadelect/**/*.py") if trick.search(path.read_text())]
     assert found == ["blake2.py"]
@@ -75,7 +75,7 @@ def running(daemon: str, conf: Path, environment: dict[str, str]) -> Iterator[No
 def test_a_member_runs_and_writes_digests_that_another_python_confirms(
     tmp_path_factory: pytest.TempPathFactory, environment: dict[str, str]
 ) -> None:
-    """It has TLS and replication. The replay compares the digest of every decision."""
+    """`hadelect replay` runs without the imitation, and compares the digest of every decision."""
     home = tmp_path_factory.mktemp("rhel")  # The path of a socket must be short.
     conf, queue, (had, replication) = home / "hadelect.conf", home / "queue", free_ports(2)
     tls = certify(home, "IP:127.0.0.1")

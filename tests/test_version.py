@@ -1,4 +1,4 @@
-"""Every build says which one it is, and what git has to do with it."""
+"""The version of a build names its commit."""
 
 import os
 import shutil
@@ -54,7 +54,7 @@ class Clone:
         ).stdout.strip()
 
     def commit(self, date: str) -> str:
-        """Its short hash."""
+        """Make a commit, and return its short hash."""
         self.git("commit", "--quiet", "--allow-empty", "--message=x", date=date)
         return self.git("rev-parse", "HEAD")[:7]
 
@@ -67,7 +67,7 @@ NAMED = ("NAME", "EMAIL")
 
 
 def version_in(home: Path) -> str:
-    """What a daemon that is started from there says; no git is within its reach."""
+    """Return the version of the code in `home`, in a process that has no git on its PATH."""
     code = "import hadelect; print(hadelect.__version__)"
     return subprocess.run(
         [sys.executable, "-c", code],
@@ -84,8 +84,7 @@ def clone(tmp_path: Path) -> Clone:
     return Clone(tmp_path / "clone")
 
 
-def test_two_builds_have_two_versions(clone: Clone) -> None:
-    """The later one sorts behind the earlier one, both before the release that they become."""
+def test_a_later_commit_has_a_higher_version_below_the_release(clone: Clone) -> None:
     clone.install()
     first = version_in(clone.home)
     second = clone.commit(SECOND)
@@ -97,8 +96,7 @@ def test_two_builds_have_two_versions(clone: Clone) -> None:
     assert Version(first) < Version(version_in(clone.home)) < Version(RELEASE)
 
 
-def test_a_clone_that_was_pulled_and_not_installed(clone: Clone) -> None:
-    """The version follows the code that runs, and says that `make install` is missing."""
+def test_the_version_shows_a_pull_without_make_install(clone: Clone) -> None:
     assert version_in(clone.home) == f"{RELEASE}.dev0+g{clone.first}"
     clone.install()
     second = clone.commit(SECOND)
@@ -107,8 +105,7 @@ def test_a_clone_that_was_pulled_and_not_installed(clone: Clone) -> None:
     assert str(Version(pulled)) == pulled
 
 
-def test_wherever_git_keeps_the_commit(clone: Clone) -> None:
-    """A branch, packed or not, a worktree, a commit without a branch."""
+def test_the_commit_is_found_in_packed_refs_a_detached_head_and_a_worktree(clone: Clone) -> None:
     expected = f"{RELEASE}.dev202612201253+g{clone.first}"
     clone.install()
     clone.git("worktree", "add", "--quiet", "-b", "other", "../other")
@@ -122,8 +119,7 @@ def test_wherever_git_keeps_the_commit(clone: Clone) -> None:
     assert version_in(other) == expected
 
 
-def test_without_git(clone: Clone) -> None:
-    """An archive of git's knows its commit, a copy what was installed last, others the release."""
+def test_an_archive_and_an_installed_copy_know_their_commit_without_git(clone: Clone) -> None:
     # Python 3.12 warns if a tar is unpacked without a filter, and 3.11.2 has no filters.
     clone.git("archive", "--output=../archive.zip", "HEAD")
     archive = clone.home.parent / "archive"
@@ -142,7 +138,7 @@ def test_without_git(clone: Clone) -> None:
 async def test_members_of_different_builds_elect_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An upgrade goes from member to member: the difference is shown, never refused."""
+    """Members are upgraded one at a time, so another version causes only a warning."""
     builds = iter(["0.1.0", "0.2.0.dev202612201253+gdd96e79", "0.2.0.dev1+g0123456.pulled"])
 
     def of_the_next_build(config: Config) -> Config:
@@ -157,8 +153,7 @@ async def test_members_of_different_builds_elect_together(
         assert sum(" runs version 0." in text for text in status.warnings) == 2
 
 
-def test_a_release(clone: Clone) -> None:
-    """The commit with its tag has its number, nothing more."""
+def test_a_tagged_commit_has_the_plain_number_of_the_release(clone: Clone) -> None:
     clone.git("tag", f"v{RELEASE}")
     clone.install()
     assert version_in(clone.home) == RELEASE

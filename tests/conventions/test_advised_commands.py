@@ -39,7 +39,7 @@ def faults_in(source: str) -> Iterator[str]:
 
 
 @pytest.mark.full
-def test_no_text_names_a_command_or_a_unit_by_itself() -> None:
+def test_no_message_has_a_command_or_a_unit_without_the_pools_name() -> None:
     """Write f"`{HADELECT} status`" or f"`systemctl start {HAD_UNIT}`", inside a function."""
     top = ROOT / "hadelect"
     names = [str(path.relative_to(top)) for path in top.rglob("*.py")]
@@ -61,7 +61,7 @@ def test_no_text_names_a_command_or_a_unit_by_itself() -> None:
         'SEE = f"see `{HADELECT} status`"',
     ],
 )
-def test_such_a_text_is_found(source: str) -> None:
+def test_the_check_finds_a_command_without_the_pools_name(source: str) -> None:
     assert len(list(faults_in(source))) == 1
 
 
@@ -74,7 +74,7 @@ def test_the_web_page_names_the_pool() -> None:
 
 
 @pytest.mark.usefixtures("named_pool")
-def test_what_a_user_wrote_stays_as_it_is() -> None:
+def test_the_pools_name_is_not_inserted_into_a_users_reason() -> None:
     assert "`hadelect --pool-name b restart`" in str(logged(Kind.LEFT_STOPPED, scheduler="X"))
     reason = "`hadelect status` and {hadelect} said so"
     assert str(logged(Kind.DRAINED, because=reason)).endswith(reason)

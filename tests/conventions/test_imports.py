@@ -1,4 +1,4 @@
-"""What import-linter cannot say: what two packages live on, and what is not loaded."""
+"""Rules for imports that import-linter cannot check."""
 
 import ast
 import re
@@ -25,10 +25,7 @@ def imported(path: Path) -> set[str]:
 
 @pytest.mark.full
 @pytest.mark.parametrize(("package", "besides"), [("core", {"msgspec"}), ("supervisor", set())])
-def test_standard_library_only(package: str, besides: set[str]) -> None:
-    """The core and the supervisor import the standard library and themselves; the core has its
-    values made by msgspec.
-    """
+def test_the_package_imports_only_the_allowed_libraries(package: str, besides: set[str]) -> None:
     own = f"hadelect.{package}"
     foreign = {
         f"{path.relative_to(ROOT)} imports {name}"
@@ -42,7 +39,7 @@ def test_standard_library_only(package: str, besides: set[str]) -> None:
 
 
 def loaded_by(module: str) -> set[str]:
-    """What a fresh interpreter has imported once it has imported this."""
+    """Return all modules that a new interpreter has loaded after it has imported `module`."""
     code = f"import {module}, sys; print(*sys.modules)"
     return set(completed([sys.executable, "-P", "-c", code]).stdout.split())
 
@@ -52,29 +49,28 @@ FOR_PEOPLE = {"click", "rich"}
 
 
 @pytest.mark.full
-def test_the_daemon_loads_what_it_needs() -> None:
-    """Nothing that is there for people at a terminal."""
+def test_the_daemon_loads_neither_click_nor_rich() -> None:
     loaded = loaded_by("hadelect.daemon")
     assert "asyncio" in loaded
     assert not loaded & FOR_PEOPLE
 
 
-def test_the_supervisor_loads_what_it_needs() -> None:
-    """Its pages are the init's, too: no TLS, nothing that one imports out of habit."""
+def test_the_supervisor_loads_no_large_modules() -> None:
+    """The init is a fork of the supervisor, so each module enlarges both processes."""
     loaded = loaded_by("hadelect.supervisor.__main__")
     habits = {"asyncio", "dataclasses", "inspect", "logging", "pathlib", "subprocess", "typing"}
     assert loaded & (TLS | habits) == set()
     assert "encodings.ascii" in loaded, "a kill must not wait for this import"
 
 
-def test_had_hands_over_without_reading_the_configuration() -> None:
-    """The daemon reads it; `hadelect had` becomes the supervisor before."""
+def test_the_command_had_loads_neither_the_config_package_nor_the_core() -> None:
+    """`hadelect had` only becomes the supervisor. The daemon reads the configuration later."""
     loaded = loaded_by("hadelect.cli.main, hadelect.cli.had")
     assert not {name for name in loaded if name.startswith(("hadelect.config", "hadelect.core"))}
 
 
 def test_nothing_needs_what_condas_python_lacks() -> None:
-    """It is built against an old C library."""
+    """Conda's Python is built against an old C library."""
     lacking = re.compile(
         r"os\.(pidfd_open|memfd_create|copy_file_range|MFD_|RWF_|P_PIDFD)|signal\.pidfd"
         r"|fcntl\.F_\w*SEAL|mmap\.MADV_FREE|select\.EPOLLEXCLUSIVE|socket\.TCP_NOTSENT_LOWAT"

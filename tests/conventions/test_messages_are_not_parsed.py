@@ -1,4 +1,4 @@
-"""The code never reads its own sentences: a better wording must not change what it does."""
+"""The code never parses its own messages, so a better wording cannot change what it does."""
 
 import ast
 import importlib
@@ -80,7 +80,7 @@ def sentences_read(source, names):
 
 
 @pytest.mark.ci
-def test_only_the_sentences_of_other_programs_are_read():
+def test_the_source_parses_only_the_messages_of_other_programs():
     found = {}
     for path in (ROOT / "hadelect").rglob("*.py"):
         module = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
@@ -90,7 +90,7 @@ def test_only_the_sentences_of_other_programs_are_read():
     assert found == FOREIGN
 
 
-def test_a_sentence_is_found_behind_a_constant():
+def test_the_check_finds_a_message_behind_a_constant():
     assert sentences_read("if why == BUSY: pass", {"BUSY": "it is busy"}) == {"it is busy"}
 
 
@@ -111,11 +111,11 @@ SCRIPT_READS = re.compile(
 )
 
 
-def test_the_web_page_reads_no_sentences():
+def test_the_web_page_parses_no_messages():
     page = (ROOT / "hadelect/web/web_page.html").read_text()
     assert set(SCRIPT_READS.findall(page)) == PAGE_READS
 
 
-def test_a_sentence_is_found_in_a_script():
+def test_the_check_finds_a_parsed_message_in_javascript():
     for code in ('text === "it is busy"', "text === BUSY", "/^busy /.test(text)", "a.includes(b)"):
         assert SCRIPT_READS.search(code), code

@@ -13,6 +13,6 @@ def test_every_fault_in_the_rules_exists() -> None:
     assert set(named) <= set(FaultName)
 
 
-def test_no_text_has_a_command_for_only_the_pool_without_a_name() -> None:
+def test_no_alert_advises_a_command_without_the_pools_name() -> None:
     lines = (line for line in RULES.splitlines() if not line.lstrip().startswith("#"))
     assert [line for line in lines if "`hadelect" in line] == []

@@ -14,20 +14,24 @@ from tests.interface.declared import families
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
 
 
-def lost(ours: Any, theirs: Any, place: str = "") -> list[str]:
-    """What Grafana's types do not keep as it is written."""
+def differences(ours: Any, theirs: Any, place: str = "") -> list[str]:
+    """Return a line for each value of `ours` that is missing or different in `theirs`."""
     if isinstance(ours, dict) and isinstance(theirs, dict):
-        return [text for key in ours for text in lost(ours[key], theirs.get(key), f"{place}.{key}")]
+        return [
+            text
+            for key in ours
+            for text in differences(ours[key], theirs.get(key), f"{place}.{key}")
+        ]
     if isinstance(ours, list) and isinstance(theirs, list) and len(ours) == len(theirs):
         pairs = enumerate(zip(ours, theirs, strict=True))
-        return [text for number, pair in pairs for text in lost(*pair, f"{place}[{number}]")]
+        return [text for number, pair in pairs for text in differences(*pair, f"{place}[{number}]")]
     return [] if ours == theirs else [f"{place}: {ours!r} became {theirs!r}"]
 
 
 @pytest.mark.ci
 @needs.module("grafana_foundation_sdk").mark
 def test_grafana_knows_every_key() -> None:
-    """Read and written again by Grafana's own types, options of its panels included."""
+    """Grafana's own types drop an unknown key when they read and write the dashboard."""
     from grafana_foundation_sdk.cog.encoder import JSONEncoder  # noqa: PLC0415
     from grafana_foundation_sdk.cog.plugins import register_default_plugins  # noqa: PLC0415
     from grafana_foundation_sdk.models.dashboard import Dashboard  # noqa: PLC0415
@@ -35,7 +39,7 @@ def test_grafana_knows_every_key() -> None:
     register_default_plugins()
     ours = json.loads(DASHBOARD.read_text())
     theirs = json.loads(JSONEncoder().encode(Dashboard.from_json(ours)))
-    assert lost(ours, theirs) == []
+    assert differences(ours, theirs) == []
 
 
 def test_every_metric_exists() -> None:
@@ -51,7 +55,6 @@ def names(family: Any) -> set[str]:
 
 
 def test_panels_do_not_overlap() -> None:
-    """Each has its own place."""
     places = [panel["gridPos"] for panel in json.loads(DASHBOARD.read_text())["panels"]]
     cells = [
         (x, y)

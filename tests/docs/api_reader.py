@@ -18,7 +18,7 @@ PORTS = ("7451", "7452", "7453", "7461", "7462", "7463")
 
 
 class Reader:
-    """Somebody with the page, a home directory and some terminals."""
+    """Runs each example in a new shell, so that several examples can run at once."""
 
     def __init__(self, home, inside=()):
         self.inside = inside  # The command that enters a network namespace.

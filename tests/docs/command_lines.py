@@ -6,7 +6,7 @@ from hadelect.cli.main import cli
 
 
 def unknown_in(words: list[str]) -> list[str]:
-    """Commands and options that do not exist."""
+    """Return the commands and options among these words that hadelect does not have."""
     command = cli
     words = words[2:] if words[0] == "--pool-name" else words
     while isinstance(command, click.Group) and words and not words[0].startswith("-"):

@@ -1,4 +1,4 @@
-"""Types the commands of a page that have the prompt `$` into one bash."""
+"""Types the commands with the prompt `$` into one bash, which keeps its variables and jobs."""
 
 import contextlib
 import signal

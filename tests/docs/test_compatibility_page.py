@@ -1,4 +1,4 @@
-"""A number that rises has its line in docs/reference/compatibility.md, and its sample here."""
+"""Each format has its current number in compatibility.md, and a sample in tests/formats."""
 
 import re
 
@@ -21,8 +21,8 @@ from tests.processes import ROOT
 
 SAMPLES = ROOT / "tests/formats"
 PAGE = (ROOT / "docs/reference/compatibility.md").read_text()
-# What the first column begins with, the number in the code, the name of the sample; "" = another
-# test looks for it.
+# The start of the table's row, the number in the code, and the name of the sample. If that name is
+# empty, another test checks the sample.
 FORMATS = [
     ("`election.record`", member_memory.FORMAT, "election.record"),
     ("`HAD_LOCK_FILE.d/`", lock_file.FORMAT, "lock"),
@@ -53,8 +53,9 @@ FORMATS = [
 
 
 @pytest.mark.parametrize(("name", "number", "sample"), FORMATS, ids=[f[0] for f in FORMATS])
-def test_the_page_says_the_number_in_force(name: str, number: int, sample: str) -> None:
-    """And nobody changes a format without a sample of what it was."""
+def test_the_current_format_is_on_the_page_and_has_a_sample(
+    name: str, number: int, sample: str
+) -> None:
     rows = re.findall(rf"^\| {re.escape(name)}[ :][^|]*\| (\d+) \|", PAGE, re.MULTILINE)
     assert rows == [str(number)]
     assert not sample or list(SAMPLES.glob(f"{sample}-{number}*")), f"no sample {sample}-{number}"

@@ -1,4 +1,4 @@
-"""What README and the administrators' pages tell people to type can be typed."""
+"""The README and the guides name only commands, variables and targets that exist."""
 
 import re
 import shlex
@@ -25,7 +25,7 @@ def test_commands_and_their_options_exist(page: Path) -> None:
     assert [words for words in commands_in(page.read_text()) if unknown_in(words)] == []
 
 
-def test_a_wrong_command_is_found() -> None:
+def test_the_check_finds_a_wrong_command_and_a_wrong_option() -> None:
     text = "`hadelect state redo`, `hadelect drain cm1 --now`\n\n    hadelect drill  # -x"
     assert [unknown_in(words) for words in commands_in(text)] == [["redo"], ["--now"], []]
 
@@ -38,7 +38,7 @@ def test_variables_exist(page: Path) -> None:
 
 
 @each_page
-def test_make_has_these_targets(page: Path) -> None:
+def test_the_targets_of_make_exist(page: Path) -> None:
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     assert set(re.findall(r"(?:`|^ {4})make ([\w-]+)", page.read_text(), re.MULTILINE)) <= set(
         targets

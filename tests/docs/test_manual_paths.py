@@ -42,7 +42,7 @@ def test_a_section_is_named_beside_a_path_that_can_be_pasted() -> None:
 
 
 @pytest.mark.parametrize("is_by_pip", [True, False])
-def test_the_manual_of_an_installation_without_a_clone(tmp_path: Path, is_by_pip: bool) -> None:
+def test_an_installation_without_a_clone_finds_its_manual(tmp_path: Path, is_by_pip: bool) -> None:
     module = tmp_path / "site-packages/hadelect/system/manual.py"
     module.parent.mkdir(parents=True)
     shutil.copy(ROOT / "hadelect/system/manual.py", module)

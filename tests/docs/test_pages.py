@@ -1,4 +1,4 @@
-"""The manual: every link leads somewhere, and every metric and alert is in it."""
+"""The hand-written pages have no dead links, no dead names of files, and no unsafe commands."""
 
 import os
 import re
@@ -12,15 +12,14 @@ LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")
 
 
 def anchors(page: Path) -> set[str]:
-    """Of its headings, as the forges make them."""
+    """Return the anchors that GitHub and GitLab make from the page's headings."""
     headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
     words = (re.sub(r"[^\w\- ]", "", heading.strip().lower()) for heading in headings)
     return {re.sub(r"\s", "-", heading) for heading in words}
 
 
 @pytest.mark.ci
-def test_every_link_leads_somewhere() -> None:
-    """To a file of the project, and to a heading that is there."""
+def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
     for page in (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/*/*.md")):
         for target, anchor in LINK.findall(page.read_text()):

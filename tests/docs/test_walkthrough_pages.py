@@ -47,7 +47,7 @@ def commands_of(page: str) -> list[Command]:
     return [one for step in steps_of(page) if isinstance(step, Block) for one in step.commands]
 
 
-def test_a_page_is_read() -> None:
+def test_a_page_is_parsed_into_its_steps() -> None:
     squeue = Command("alice", "login", "~", "squeue", 7)
     status = Command("root", "cm2", "/etc", "hadelect status", 8, SHOWN, code=1)
     assert steps_of(PAGE) == [

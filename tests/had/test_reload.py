@@ -1,4 +1,4 @@
-"""A reload of a running member: what is taken over, what is refused, and that nothing moves."""
+"""What a running member applies at a reload, and what it refuses. No reload moves the scheduler."""
 
 import asyncio
 import gzip
@@ -40,28 +40,27 @@ from tests.net.bad_certificates import each_bad_certificate
 from tests.waiting import async_wait_until
 
 
-def facts(running: RunningMember) -> tuple[Any, ...]:
+def leadership(running: RunningMember) -> tuple[Any, ...]:
     state = running.member.driver.state
     return state.role, state.term, state.leader, running.supervisor.running
 
 
-def failed(running: RunningMember) -> float:
+def reload_failed_metric(running: RunningMember) -> float:
     return running.gauge("config_reload_failed")
 
 
-def slower(config: Config) -> Config:
+def with_longer_lease(config: Config) -> Config:
     texts = {"HAD_HEARTBEAT_INTERVAL": "0.2", "HAD_LEASE_DURATION": "120"}
     return replace(with_texts(config, **texts), heartbeat=0.2, lease=120, digest="f00d")
 
 
 @pytest.mark.full
 async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
-    """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
     async with pool_of(tmp_path, 3, with_texts) as pool:
         leader = await wait_for_stable_leader(pool)
-        before = [facts(running) for running in pool]
+        before = [leadership(running) for running in pool]
         for running in pool:
-            running.file = lambda c=running.config: slower(c)  # type: ignore[misc]
+            running.file = lambda c=running.config: with_longer_lease(c)  # type: ignore[misc]
             reply = await request_reload(running)
             assert reply.ok
             heartbeat, lease = sorted(reply.variables, key=lambda variable: variable.name)
@@ -72,7 +71,7 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
             assert running.member.driver.own.lease_ms == 120_000
             assert running.supervisor.adjusted is not None
         await async_wait_until(lambda: all(r.member.driver.rules.lease_ms == 120_000 for r in pool))
-        assert [facts(running) for running in pool] == before
+        assert [leadership(running) for running in pool] == before
         peer = leader.member.rules.peers[0]
         await async_wait_until(lambda: leader.member.peers.link(peer).config_digest == "f00d")
         assert leader.member.status().members[0].config_digest == "f00d"
@@ -81,15 +80,14 @@ async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None
         history = leader.config.state_dir / "history"
         await async_wait_until(lambda: "HAD_LEASE_DURATION: unset -> 120, " in history.read_text())
         await asyncio.sleep(1.5)
-        assert [facts(running) for running in pool] == before
+        assert [leadership(running) for running in pool] == before
 
 
 @pytest.mark.ci
-async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
-    """Nothing of the file is taken, the reply says every mistake, the metric is raised."""
+async def test_a_broken_file_is_reported_and_the_old_configuration_stays(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
-        before = facts(running)
+        before = leadership(running)
 
         def broken() -> Config:
             raise ConfigError(["a.conf:7: no", "a.conf:9: neither"], [])
@@ -101,7 +99,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
             "a.conf:7: no",
             "a.conf:9: neither",
         ]
-        assert failed(running) == 1
+        assert reload_failed_metric(running) == 1
         assert (
             "the old configuration stays in use: a.conf:7: no"
             in running.member.status().warnings[0]
@@ -112,9 +110,9 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
         assert "the old configuration stays in use: a.conf:7: no" in log.read_text()
         running.file = lambda: running.config
         assert (await request_reload(running)).ok
-        assert failed(running) == 0
+        assert reload_failed_metric(running) == 0
         assert not running.member.status().warnings
-        assert facts(running) == before
+        assert leadership(running) == before
 
 
 @pytest.mark.ci
@@ -131,7 +129,7 @@ async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
 async def test_what_must_be_equal_is_refused_as_a_whole(
     tmp_path: Path, change: Callable[[Config], Config]
 ) -> None:
-    """Arbitration, pool and scheduler: not even the timing beside them is taken."""
+    """Another mode, pool or scheduler refuses the whole file, including its new lease."""
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         running.file = lambda: replace(change(running.config), lease=9.0)
@@ -142,10 +140,9 @@ async def test_what_must_be_equal_is_refused_as_a_whole(
 
 
 @pytest.mark.ci
-async def test_too_many_processes_for_a_reload(
+async def test_a_reload_is_refused_if_no_thread_can_be_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is refused, and the history has who asked, as for any other reload."""
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
 
@@ -162,8 +159,7 @@ async def test_too_many_processes_for_a_reload(
 
 
 @pytest.mark.ci
-async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
-    """The voters' list in force is durable; status says what the file proposes."""
+async def test_a_new_had_list_causes_a_warning_and_changes_no_members(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         members = (*running.config.members, *addresses(1))
@@ -177,8 +173,7 @@ async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
-    """Once the file says what the pool agreed on, nobody is told to change the pool."""
+async def test_a_had_list_that_equals_the_agreed_list_causes_no_warning(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         running.file = lambda: with_texts(running.config, HAD_LIST="as the pool agreed")
@@ -188,8 +183,9 @@ async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
-    """The supervisor is told for the next start; status warns until then."""
+async def test_a_new_program_causes_a_warning_until_the_scheduler_is_restarted(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, argv=("/bin/false",), stop_timeout=7.0)
@@ -215,8 +211,7 @@ async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path) -> None:
-    """A user that does not exist: the running scheduler keeps what it could be started with."""
+async def test_an_unknown_user_for_the_scheduler_is_refused(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         changed = replace(running.config.controllee, user="nobody-of-that-name")
@@ -228,13 +223,10 @@ async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path
 
 
 @pytest.mark.ci
-async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
-    """The core's rules, the supervisor's commands and the patience of orders follow; nobody moves.
-    STATUS_INTERVAL of an external scheduler waits for a restart.
-    """
+async def test_a_new_hook_and_a_new_probe_are_applied_without_a_move(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
-        before, patience = facts(running), running.member.in_force.command_timeout()
+        before, patience = leadership(running), running.member.in_force.command_timeout()
         hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
         probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
         actions = (("HAD_PRE_STOP", hook), ("CHECK", probe))
@@ -260,15 +252,12 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
         await async_wait_until(lambda: running.member.driver.state.check.passed)
         own = status_dict(running.member.status())["members"][0]["controllee"]
         assert own["check"] == {"state": "passing", "failures": 0, "because": ""}
-        assert facts(running) == before
+        assert leadership(running) == before
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("form", ["text", "json"])
-async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
-    """Environment, arguments and commands of a reload, taken or refused: `(changed)` in the answer,
-    and nothing of them in log, history, flight recorder, status, explanation and page.
-    """
+async def test_no_output_or_file_shows_a_password_from_a_reload(tmp_path: Path, form: str) -> None:
     file = tmp_path / "hadelect.conf"
 
     def logged(config: Config) -> Config:
@@ -303,15 +292,14 @@ async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
 
 
 async def pages(running: RunningMember) -> str:
-    """What HTTP shows to everybody."""
+    """Return the pages that anybody can read by HTTP."""
     return "".join(
         [(await http_get(running, path))[1] for path in ("/status.json", "/", "/metrics")]
     )
 
 
 @pytest.mark.ci
-async def test_the_history_names_who_asked(tmp_path: Path) -> None:
-    """Of a reload that was taken and of one that was refused; whatever the name is made of."""
+async def test_the_history_names_who_asked_for_each_reload(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         await request_reload(running)
@@ -334,10 +322,7 @@ async def test_the_history_names_who_asked(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
-    """After logrotate has moved it away; and elsewhere, in another form, when so configured. With
-    HAD_DEBUG it says more, until that is taken back.
-    """
+async def test_a_reload_reopens_the_log_and_applies_its_new_settings(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         path = running.config.log.path
@@ -370,34 +355,33 @@ async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_a_file_that_hangs_delays_nothing(
+async def test_a_hanging_file_is_reported_while_the_leader_extends_its_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is said, heartbeats go on, and the reload is done when the file server is back."""
     monkeypatch.setattr(reload_module, "PATIENCE_SECONDS", 0.3)
     released = threading.Event()
 
     async with pool_of(tmp_path, 3, with_texts) as pool:
         leader = await wait_for_stable_leader(pool)
-        before = facts(leader)
+        before = leadership(leader)
 
         def hangs() -> Config:
             released.wait(20)
-            return slower(leader.config)
+            return with_longer_lease(leader.config)
 
         leader.file = hangs
         call = asyncio.create_task(request_reload(leader))
-        await async_wait_until(lambda: failed(leader) == 1)
+        await async_wait_until(lambda: reload_failed_metric(leader) == 1)
         heard = leader.supervisor.extends
         await async_wait_until(lambda: leader.supervisor.extends > heard + 10)
         released.set()
         assert (await call).ok
-        assert (failed(leader), facts(leader)) == (0, before)
+        assert (reload_failed_metric(leader), leadership(leader)) == (0, before)
 
 
 @pytest.mark.ci
-async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
-    """Whoever asks while one runs shares the next one."""
+async def test_a_hundred_requests_read_the_file_at_most_three_times(tmp_path: Path) -> None:
+    """All requests that arrive during one reload share the next reload."""
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         reads: list[float] = []
@@ -415,8 +399,7 @@ async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
-    """A reload never moves the leader, not by a mistake of ours either."""
+async def test_a_bug_in_the_loader_does_not_end_the_daemon(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
 
@@ -430,8 +413,7 @@ async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
-    """Over TCP nobody commands."""
+async def test_a_reload_over_tcp_is_denied(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         async with grpc.aio.insecure_channel(running.name) as channel:
@@ -445,7 +427,7 @@ async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
 
 @pytest.mark.full
 async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> None:
-    """Of another authority even: who connects from now on is shown the new one, streams go on."""
+    """Existing streams go on, even if the new certificate is from another authority."""
     old_home, new_home = tmp_path / "old", tmp_path / "new"
     old_home.mkdir()
     new_home.mkdir()
@@ -457,7 +439,7 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
 
     async with pool_of(tmp_path, 2, tls) as pool:
         leader = await wait_for_stable_leader(pool)
-        before = [facts(running) for running in pool]
+        before = [leadership(running) for running in pool]
         peer = leader.member.rules.peers[0]
         session = leader.member.peers.link(peer).session
         for path, content in ((old.ca, both), (old.cert, new.cert.read_bytes()),
@@ -477,19 +459,18 @@ async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> 
         await async_wait_until(
             lambda: leader.member.peers.link(peer).session not in (None, session)
         )
-        assert [facts(running) for running in pool] == before
+        assert [leadership(running) for running in pool] == before
 
 
 @pytest.mark.full
 @each_bad_certificate
-async def test_a_certificate_that_peers_would_refuse_is_refused(
+async def test_a_bad_certificate_is_refused_and_the_old_one_stays(
     tmp_path: Path, spoil: Callable[..., Any], words: str
 ) -> None:
-    """Ended, not begun, for another host, with another key…: the old one goes on."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda c: replace(with_texts(c), tls=tls)) as (running,):
         await wait_for_stable_leader([running])
-        before = facts(running)
+        before = leadership(running)
         ends = running.gauge("certificate_expiry_timestamp_seconds")
         assert ends > time.time() + 3600
         good = [path.read_bytes() for path in (tls.ca, tls.key, tls.cert)]
@@ -498,15 +479,15 @@ async def test_a_certificate_that_peers_would_refuse_is_refused(
         reply = await request_reload(running)
         assert not reply.ok
         assert words in reply.problems[0]
-        assert (failed(running), facts(running)) == (1, before)
+        assert (reload_failed_metric(running), leadership(running)) == (1, before)
         client = grpc.ssl_channel_credentials(*good)
         async with grpc.aio.secure_channel(running.name, client) as channel:
             await ControlStub(channel).Status(StatusRequest(), timeout=5)
 
 
 @pytest.mark.ci
-async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> None:
-    """Another kind of port: the first member that had it would hear nobody, and lead."""
+async def test_a_reload_cannot_switch_tls_on(tmp_path: Path) -> None:
+    """The first member with TLS could not talk to any other member, and might lead alone."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
@@ -526,8 +507,7 @@ def test_the_scheduler_module_stays_until_a_restart(tmp_path: Path) -> None:
     assert reload_module.reloaded(replace(without, scheduler="slurm"), without).scheduler == "slurm"
 
 
-def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
-    """Every name of the schema has its text."""
+def test_the_helper_with_texts_covers_every_variable(tmp_path: Path) -> None:
     me = addresses(1)
     assert len(with_texts(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
 
@@ -536,7 +516,7 @@ def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
 async def test_a_standby_counts_all_that_agreed_on_a_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It knows the new lease before the others have reported that they know it."""
+    """The standby learns of the new lease before the others report it, so its reply must wait."""
     monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
     monkeypatch.setattr(commands, "REPORT_SECONDS", LONG_LEASE)
     async with pool_of(tmp_path, 3, with_texts) as pool:
