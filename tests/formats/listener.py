@@ -1,9 +1,9 @@
-"""Hears words on stdin as the release that PYTHONPATH names; fails on the first it does not take.
+"""Decodes the messages on stdin with the release on PYTHONPATH, and fails if it refuses one.
 
-Not imported by tests: test_stream_samples.py runs it with the code of an earlier release.
-The imports below name the modules of that release.
+test_stream_samples.py runs this file with the code of an earlier release, so the imports name the
+modules of that release.
 """
-# ruff: noqa: I001 - Some of them are not there any more.
+# ruff: noqa: I001 - Some of these modules do not exist today.
 
 import json
 import sys

@@ -219,7 +219,7 @@ def replication() -> dict[str, str]:
 
 
 def note() -> dict[str, object]:
-    """With every part of the lag record."""
+    """Return a note that has every part of the lag record."""
     match = Match(B, Term(1), Millis(-1500), TermEnd(Term(64), 6, 9), Millis(-2000))
     lag = LagRecord(Confirmation(Millis(-500), Term(64)), matches=(match,))
     return put_note(Note(VERSION, Millis(500), Term(65), lag, TermEnd(Term(64), 7, 9)))
@@ -246,7 +246,7 @@ def catalog(into: Path, scratch: Path) -> None:
 
 
 def pool(into: Path, scratch: Path) -> None:
-    """What a member keeps that led, handed over and was stopped, and its backup."""
+    """Copy the files and a backup of a member that has led, handed over and stopped."""
     failing = (("HAD_POST_START", "/bin/false"),)  # So `monitor` has a failure to remember.
     lab = Lab(scratch / "lab", PoolSpec("majority", more=failing))
     try:
@@ -274,7 +274,7 @@ def pool(into: Path, scratch: Path) -> None:
 
 
 def election_record(into: Path, scratch: Path) -> None:
-    """With every optional part."""
+    """Write a record that has every optional part."""
     settings = replace(MARKED.config.now, machines=((VOTERS.witnesses[0], "c0ffee"),))
     record = replace(MARKED, config=replace(MARKED.config, now=settings))
     made = record_file.RecordFile(scratch, VOTERS)
@@ -308,7 +308,7 @@ async def loss(into: Path) -> None:
 
 
 def carried_files(into: Path) -> None:
-    """They have words in place of a key and certificates."""
+    """Write the files with plain words in place of a key and certificates."""
     identity = certificates.Identity(b"cert", b"key", b"ca")
     conf, purpose = "HAD_LIST = cm1:51450, cm2:51450\n", carried_file.Purpose.FOUNDER
     carried = carried_file.CarriedFile("cm2", purpose, conf, identity, "schedd")

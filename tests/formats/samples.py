@@ -63,7 +63,7 @@ MARK = StateMark(Term(64), 1, "0123456789abcdef")
 MARKED = replace(TIMED, mode="majority", mark=MARK, planned_end=Term(64))
 
 
-def opened(directory: Path) -> RecordFile:
+def read_record_file(directory: Path) -> RecordFile:
     found = RecordFile(directory, Voters((Name("another:1"),)))
     found.close(60)
     return found
@@ -74,7 +74,7 @@ IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 
 
 def contains(new: Any, old: Any) -> bool:
-    """All that was said before is said now, besides what may have come since."""
+    """Return whether `new` has every key and value of `old`, at any depth."""
     if isinstance(old, dict):
         return isinstance(new, dict) and all(
             name in new and contains(new[name], value) for name, value in old.items()
@@ -96,7 +96,7 @@ def set_catalog_column(member: Path, column: str, value: object) -> None:
         db.execute(f"UPDATE state SET {column} = ?", (value,))
 
 
-def typed(*words: str) -> tuple[int, str, str]:
+def run_replay(*words: str) -> tuple[int, str, str]:
     done = CliRunner().invoke(cli, ["replay", *words])
     assert done.exception is None or isinstance(done.exception, SystemExit)
     return done.exit_code, done.stdout, done.stderr

@@ -1,4 +1,4 @@
-"""Histories of an earlier release are read whole; a newer one keeps nobody from writing to it."""
+"""An earlier release's history is read whole, and a newer history can still be appended to."""
 
 import json
 from pathlib import Path
@@ -14,7 +14,6 @@ NEWER = json.dumps({"format": 2, "when": 5, "what": ["another", "way", "to", "sa
 
 
 def test_a_sample_is_read_whole() -> None:
-    """Every line, as it was written."""
     found = excerpt(SAMPLE)
     assert list(found.lines) == SAMPLE.read_text().splitlines()
     assert found.damaged == 0
@@ -34,7 +33,7 @@ def test_the_evidence_about_old_schedulers_is_understood() -> None:
 
 
 def test_a_newer_history_is_appended_to(tmp_path: Path) -> None:
-    """A member that went back to an earlier release goes on in the same file."""
+    """A member finds such a history after a downgrade."""
     path = tmp_path / "history"
     path.write_text(NEWER + "\n")
     entry = json.loads(SAMPLE.read_text().splitlines()[0])
@@ -47,8 +46,6 @@ def test_a_newer_history_is_appended_to(tmp_path: Path) -> None:
 
 
 async def test_a_member_starts_on_a_newer_history(tmp_path: Path) -> None:
-    """And leads, and writes on."""
-
     def newer(config: Config) -> Config:
         (config.state_dir / "history").write_text(NEWER + "\n")
         return config
@@ -60,9 +57,7 @@ async def test_a_member_starts_on_a_newer_history(tmp_path: Path) -> None:
     assert json.loads(lines[1])["because"] == "HAD starts"
 
 
-class Told(HistorySource):
-    """One piece, given by hand."""
-
+class FixedSource(HistorySource):
     def __init__(self, found: Excerpt) -> None:
         super().__init__("cm1")
         self.found = found
@@ -71,12 +66,11 @@ class Told(HistorySource):
         return self.found
 
 
-async def test_lines_of_a_newer_release_are_named(tmp_path: Path) -> None:
-    """They are skipped, and who reads learns how to see them; one that looks like ours is, too."""
+async def test_lines_of_a_newer_release_are_skipped_with_a_warning(tmp_path: Path) -> None:
     ours = json.loads(SAMPLE.read_text().splitlines()[0])
     path = tmp_path / "history"
     path.write_text(f"{NEWER}\n{json.dumps({**ours, 'format': 2})}\n{json.dumps(ours)}\n")
-    source = Told(excerpt(path))
+    source = FixedSource(excerpt(path))
     assert len(await source.new_lines("")) == 1
     (said,) = source.new_warnings()
     assert "2 damaged lines skipped" in said

@@ -11,7 +11,7 @@ SAMPLE = json.loads(Path(__file__).with_name("replication.open-1").read_text())
 RUN, ROOTS = SchedulerRun(4711, 12345), [Path("/var/spool/state")]
 
 
-def test_it_counts_only_for_its_boot_and_its_run(tmp_path: Path) -> None:
+def test_the_file_is_valid_only_for_its_boot_and_its_scheduler_process(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text(json.dumps(SAMPLE))
     assert OriginsFile(tmp_path, RUN, ROOTS).read() == {}
     (tmp_path / FILE).write_text(json.dumps({**SAMPLE, "boot": boot_id()}))

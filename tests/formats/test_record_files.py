@@ -26,7 +26,7 @@ from tests.formats.samples import (
     NEWEST,
     TIMED,
     VOTERS,
-    opened,
+    read_record_file,
 )
 
 REMEDY = r"was written by a newer hadelect \(format 99\): install the release that wrote it"
@@ -39,8 +39,8 @@ def body_of(path: Path) -> Any:
     return json.loads(newest.content)
 
 
-def changed(sample: str, path: Path, *, without: str = "", **fields: object) -> bytes:
-    """The sample with other fields at `path`; what the file holds."""
+def write_changed_sample(sample: str, path: Path, *, without: str = "", **fields: object) -> bytes:
+    """Write the sample to `path` with other fields, and return the file's bytes."""
     body = body_of(HERE / sample) | fields
     body.pop(without, None)
     double_slot_file.create(str(path), json.dumps(body).encode())
@@ -51,41 +51,39 @@ def changed(sample: str, path: Path, *, without: str = "", **fields: object) -> 
 
 
 def test_a_sample_of_the_record_opens_whole(tmp_path: Path) -> None:
-    """Every promise in it, and the voters' list."""
     shutil.copy(HERE / "election.record-1", tmp_path / record_file.FILE)
-    found = opened(tmp_path)
+    found = read_record_file(tmp_path)
     assert found.found == Memory(VOTERS, BOOT, NEWEST)
     assert (found.voters, found.warnings) == (VOTERS, ())
 
 
 @pytest.mark.parametrize("key", sorted(body_of(HERE / "election.record-1")["record"]))
 def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
-    """It has no default: what is missing may have been a promise."""
+    """No key has a default, because the missing value may have been a promise."""
     record = body_of(HERE / "election.record-1")["record"]
     del record[key]
-    changed("election.record-1", tmp_path / record_file.FILE, record=record)
+    write_changed_sample("election.record-1", tmp_path / record_file.FILE, record=record)
     with pytest.raises(StateDirError, match=f"is damaged .*{key} is missing"):
-        opened(tmp_path)
+        read_record_file(tmp_path)
 
 
-def test_the_machine_that_counts_for_a_name_is_stored(tmp_path: Path) -> None:
-    """The key is optional. It names a voter by its place in the lists."""
+def test_the_machine_id_of_a_voter_is_read_and_written_again(tmp_path: Path) -> None:
+    """The key is optional. It names a voter by its position in the lists."""
     agreed = body_of(HERE / "election.record-5")["agreed"] | {"machines": [[2, "c0ffee"]]}
-    changed("election.record-5", tmp_path / record_file.FILE, agreed=agreed)
-    found = opened(tmp_path).found
+    write_changed_sample("election.record-5", tmp_path / record_file.FILE, agreed=agreed)
+    found = read_record_file(tmp_path).found
     assert found.record.config.now.machines == (("w:51450", "c0ffee"),)
     assert json.loads(encode(found))["agreed"] == agreed
 
 
-def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
-    """With the remedy; unless it says that ours can read it."""
+def test_a_newer_record_is_refused_unless_it_says_that_we_can_read_it(tmp_path: Path) -> None:
     path = tmp_path / record_file.FILE
-    content = changed("election.record-1", path, format=99, record={"new": "words"})
+    content = write_changed_sample("election.record-1", path, format=99, record={"new": "words"})
     with pytest.raises(StateDirError, match=REMEDY):
-        opened(tmp_path)
+        read_record_file(tmp_path)
     assert path.read_bytes() == content
-    changed("election.record-5", path, format=99, readable_by=3, new="word")
-    assert opened(tmp_path).found.record == MARKED
+    write_changed_sample("election.record-5", path, format=99, readable_by=3, new="word")
+    assert read_record_file(tmp_path).found.record == MARKED
 
 
 @pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
@@ -93,35 +91,35 @@ def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, rec
     """A change of the members was under way, and a pause began."""
     sample = HERE / f"election.record-{number}"
     shutil.copy(sample, tmp_path / record_file.FILE)
-    assert opened(tmp_path).found == Memory(VOTERS, BOOT, record)
+    assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, record)
     assert body_of(sample)["readable_by"] == number
 
 
 def test_a_sample_with_the_mode_opens_whole(tmp_path):
-    """0.2.0 can read it, too."""
+    """Release 0.2.0 must be able to read it, too."""
     shutil.copy(HERE / "election.record-4", tmp_path / record_file.FILE)
-    assert opened(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
+    assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
     assert body_of(HERE / "election.record-4")["readable_by"] == 3
 
 
 def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
-    """0.2.0 and 0.3.0 can read it, too."""
+    """Releases 0.2.0 and 0.3.0 must be able to read it, too."""
     shutil.copy(HERE / "election.record-5", tmp_path / record_file.FILE)
-    assert opened(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
+    assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
     assert body_of(HERE / "election.record-5")["readable_by"] == 3
 
 
 @pytest.mark.parametrize("mark", [[64, 0], [-1, 0, ""], [64, 0, "../x"], "64"])
 def test_a_record_with_a_wrong_mark_is_damaged(tmp_path, mark):
     record = body_of(HERE / "election.record-5")["record"] | {"mark": mark}
-    changed("election.record-5", tmp_path / record_file.FILE, record=record)
+    write_changed_sample("election.record-5", tmp_path / record_file.FILE, record=record)
     with pytest.raises(StateDirError, match=r"is damaged .*mark is"):
-        opened(tmp_path)
+        read_record_file(tmp_path)
 
 
-def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:
-    """It skips keys that it does not know; all that it does know must be there, in its way."""
-    opened(tmp_path)
+def test_our_record_has_all_keys_of_format_1_unchanged(tmp_path: Path) -> None:
+    """An older release skips unknown keys, but needs all keys that it knows."""
+    read_record_file(tmp_path)
     shutil.copy(HERE / "election.record-1", tmp_path / record_file.FILE)
     again = RecordFile(tmp_path, VOTERS)
     agreed = replace(CHANGING, number=1, before=None)
@@ -137,10 +135,9 @@ def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("sample", ["tree.json-1", "tree.json-1-external"])
-def test_a_sample_of_the_tree_is_understood(
+def test_a_sample_of_the_tree_file_names_the_leftovers_of_its_own_boot_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sample: str
 ) -> None:
-    """What it names is looked for, in the boot that it names; what another manager runs, too."""
     shutil.copy(HERE / sample, tmp_path / previous_run.FILE)
     assert previous_run.recorded_leftover(str(tmp_path), Mock()) is None, "of another boot"
     monkeypatch.setattr(previous_run, "boot_id", lambda: BOOT)
@@ -154,27 +151,25 @@ def test_a_sample_of_the_tree_is_understood(
 
 @pytest.mark.parametrize("key", sorted(body_of(HERE / "tree.json-1")))
 def test_a_tree_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
-    """Something may run that it does not name."""
-    changed("tree.json-1", tmp_path / previous_run.FILE, without=key)
+    """A scheduler may still run that the incomplete file does not identify."""
+    write_changed_sample("tree.json-1", tmp_path / previous_run.FILE, without=key)
     with pytest.raises(ConfigurationError, match=f"cannot be read .*{key}"):
         previous_run.recorded_leftover(str(tmp_path), Mock())
 
 
-def test_a_newer_tree_is_refused_and_left_alone(tmp_path: Path) -> None:
-    """With the remedy; unless it says that ours can read it."""
+def test_a_newer_tree_file_is_refused_unless_it_says_that_we_can_read_it(tmp_path: Path) -> None:
     path = tmp_path / previous_run.FILE
-    content = changed("tree.json-1", path, format=99)
+    content = write_changed_sample("tree.json-1", path, format=99)
     with pytest.raises(ConfigurationError, match=REMEDY):
         previous_run.recorded_leftover(str(tmp_path), Mock())
     assert path.read_bytes() == content
-    changed("tree.json-1", path, format=99, readable_by=1, new="word")
+    write_changed_sample("tree.json-1", path, format=99, readable_by=1, new="word")
     assert previous_run.recorded_leftover(str(tmp_path), Mock()) is None
 
 
-def test_the_last_release_can_read_our_tree(
+def test_our_tree_file_has_all_keys_of_format_1_unchanged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As with the record."""
     monkeypatch.setattr(previous_run, "boot_id", lambda: BOOT)
     monkeypatch.setattr(previous_run, "start_time", lambda _: 4711)
     previous_run.record(str(tmp_path), "namespace", 1234, "", None)

@@ -35,8 +35,8 @@ from tests.formats.samples import (
     A,
     B,
     contains,
-    opened,
-    typed,
+    read_record_file,
+    run_replay,
     unpack_catalog,
 )
 from tests.replication.stores import Member
@@ -53,36 +53,36 @@ def state_dir(tmp_path: Path) -> Path:
     return shutil.copytree(SAMPLES, tmp_path / "state")
 
 
-def test_the_election_record(state_dir: Path) -> None:
+def test_the_election_record_opens_whole(state_dir: Path) -> None:
     settings = replace(MARKED.config.now, machines=(("w:51450", "c0ffee"),))
     record = replace(MARKED, config=replace(MARKED.config, now=settings))
-    assert opened(state_dir).found == Memory(VOTERS, BOOT, record)
+    assert read_record_file(state_dir).found == Memory(VOTERS, BOOT, record)
 
 
-def test_the_stage_of_activation(state_dir: Path) -> None:
+def test_the_stage_of_activation_is_read(state_dir: Path) -> None:
     waiting = activation.Activation(activation.Stage.WAITING, B, 1_798_503_611)
     assert activation.read(state_dir) == waiting
 
 
-def test_the_job_ids(state_dir: Path) -> None:
+def test_the_job_ids_are_read(state_dir: Path) -> None:
     ids = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)
     assert Ledger(state_dir, pytest.fail).newest == ids
 
 
-def test_an_unfinished_restore(state_dir: Path) -> None:
+def test_an_unfinished_restore_is_read(state_dir: Path) -> None:
     restore = unfinished_restore.UnfinishedRestore("7.42-files", B, has_paused=True)
     assert unfinished_restore.read(state_dir) == restore
 
 
-def test_the_open_files(state_dir: Path) -> None:
+def test_the_former_paths_of_open_files_are_read(state_dir: Path) -> None:
     in_this_boot = stored("replication.open") | {"boot": boot_id()}
     (state_dir / "replication.open").write_text(json.dumps(in_this_boot))
     origins = OriginsFile(state_dir, SchedulerRun(4711, 12345), [Path("/var/spool/state")]).read()
     assert origins == {("fd/7", (65024, 12)): FormerPath(0, "journal", 1_798_376_400.0)}
 
 
-def test_the_note(state_dir: Path) -> None:
-    """Only its times have moved since it was written."""
+def test_the_replication_note_is_read(state_dir: Path) -> None:
+    """The times are not compared, because reading adjusts them to the present."""
     written = stored("replication.note")
     (state_dir / "replication.note").write_text(json.dumps(written | {"at_ms": 0, "boot": ""}))
     with closing(NoteFile(state_dir, pytest.fail)) as notes:
@@ -93,7 +93,7 @@ def test_the_note(state_dir: Path) -> None:
         assert contains(now, {key: then[key] for key in ("name", "led", "holds")})
 
 
-def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
+def test_the_catalog_opens_and_its_saved_copy_can_be_restored(tmp_path: Path) -> None:
     member, why = Member(unpack_catalog("0.4.0/catalog.tar.gz", tmp_path)), stored("why.json")
     with closing(member.store) as store:
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
@@ -104,13 +104,13 @@ def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
         assert member.queue.read_text() == "job 1\n"
 
 
-def test_the_history() -> None:
+def test_every_line_of_the_history_is_understood() -> None:
     lines = history_file.excerpt(SAMPLES / "history").lines
     assert list(lines) == (SAMPLES / "history").read_text().splitlines()
     assert all(event_of(json.loads(line))[0] for line in lines)
 
 
-def test_a_loss_in_the_history(state_dir: Path) -> None:
+def test_a_loss_in_the_history_is_still_shown_to_operators(state_dir: Path) -> None:
     """HAD's start moves the job's owner to the private file, from which operators read it."""
     path = (state_dir / "history-loss").replace(state_dir / "history")
     history_file.History(path, 0).close()
@@ -122,13 +122,13 @@ def test_a_loss_in_the_history(state_dir: Path) -> None:
     assert contains(loss["jobs"][0], job)
 
 
-def test_the_flight_record() -> None:
-    code, out, err = typed(str(SAMPLES / "flight.jsonl.gz"))
+def test_the_flight_record_can_be_replayed() -> None:
+    code, out, err = run_replay(str(SAMPLES / "flight.jsonl.gz"))
     assert code == 0, err
     assert "a sample is made" in out
 
 
-def test_the_memory_of_monitor(state_dir: Path) -> None:
+def test_the_memory_of_monitor_opens_whole(state_dir: Path) -> None:
     again = json.loads(msgspec.json.encode(monitor_memory.load(state_dir / "monitor.json")))
     written = stored("monitor.json")
     for key in ("events", "known"):
@@ -142,7 +142,9 @@ def test_the_memory_of_monitor(state_dir: Path) -> None:
     ("sample", "pool_name"),
     [("carry-old-format.json", ""), ("../carry-2-whole.json", "schedd"), ("carry.json", "schedd")],
 )
-def test_a_carried_file(monkeypatch: pytest.MonkeyPatch, sample: str, pool_name: str) -> None:
+def test_a_carried_file_is_read(
+    monkeypatch: pytest.MonkeyPatch, sample: str, pool_name: str
+) -> None:
     """The samples have words in place of a key and certificates."""
     monkeypatch.setattr(Identity, "is_whole_for", lambda *_: True)
     conf, identity = "HAD_LIST = cm1:51450, cm2:51450\n", Identity(b"cert", b"key", b"ca")
@@ -151,7 +153,7 @@ def test_a_carried_file(monkeypatch: pytest.MonkeyPatch, sample: str, pool_name:
 
 
 @pytest.mark.parametrize("kind", stored("election-stream.json"))
-def test_a_message_of_the_election(kind: str) -> None:
+def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
     heard = bytes.fromhex(stored("election-stream.json")[kind])
     message = Wire(B, IDENTITY, "c0ffee").decode(heard).message
     said = Wire(A, IDENTITY, "c0ffee").encode(message)

@@ -23,7 +23,7 @@ from hadelect.replication.store.backup_file import Backup
 from hadelect.replication.store.named_copy import Tally
 from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.state_dir.ledger import Ledger
-from tests.formats.samples import IDENTITY, A, B, contains, typed, unpack_catalog
+from tests.formats.samples import IDENTITY, A, B, contains, run_replay, unpack_catalog
 from tests.replication.stores import Member
 
 SAMPLES = Path(__file__).with_name("0.5.0")
@@ -42,12 +42,12 @@ def state_dir(tmp_path: Path) -> Path:
     return shutil.copytree(SAMPLES, tmp_path / "state")
 
 
-def test_the_job_ids(state_dir: Path) -> None:
+def test_the_job_ids_are_read(state_dir: Path) -> None:
     ids = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1, is_misread=True)
     assert Ledger(state_dir, pytest.fail).newest == ids
 
 
-def test_a_backup() -> None:
+def test_a_backup_is_read_and_matches_its_manifest() -> None:
     with gzip.open(SAMPLES / "backup.tar.gz") as file:
         backup, tally = Backup(file.read), Tally()
         items = list(backup.items())
@@ -58,7 +58,7 @@ def test_a_backup() -> None:
     assert items[1].startswith(b"103 0.0 JobStatus 1\n")
 
 
-def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
+def test_the_catalog_opens_and_its_saved_copy_can_be_restored(tmp_path: Path) -> None:
     member = Member(unpack_catalog("0.5.0/catalog.tar.gz", tmp_path))
     with closing(member.store) as store:
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
@@ -69,7 +69,7 @@ def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
         assert member.queue.read_text() == "job 1\n"
 
 
-def test_the_history() -> None:
+def test_every_line_of_the_history_is_understood() -> None:
     lines = history_file.excerpt(SAMPLES / "history").lines
     assert list(lines) == (SAMPLES / "history").read_text().splitlines()
     assert all(event_of(json.loads(line))[0] for line in lines)
@@ -85,13 +85,13 @@ def test_only_operators_see_the_owner_of_a_lost_job(state_dir: Path) -> None:
     assert contains(loss["jobs"][0], job)
 
 
-def test_the_flight_record() -> None:
-    code, out, err = typed(str(SAMPLES / "flight.jsonl.gz"))
+def test_the_flight_record_can_be_replayed() -> None:
+    code, out, err = run_replay(str(SAMPLES / "flight.jsonl.gz"))
     assert code == 0, err
     assert "a sample is made" in out
 
 
-def test_the_memory_of_monitor(state_dir: Path) -> None:
+def test_the_memory_of_monitor_opens_whole(state_dir: Path) -> None:
     again = json.loads(msgspec.json.encode(monitor_memory.load(state_dir / "monitor.json")))
     written = stored("monitor.json")
     for key in ("events", "known"):
@@ -101,20 +101,20 @@ def test_the_memory_of_monitor(state_dir: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", stored("election-stream.json"))
-def test_a_message_of_the_election(kind: str) -> None:
+def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
     heard = bytes.fromhex(stored("election-stream.json")[kind])
     message = Wire(B, IDENTITY, "c0ffee").decode(heard).message
     said = Wire(A, IDENTITY, "c0ffee").encode(message)
     assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))
 
 
-def test_the_order_of_the_paths_in_a_greeting() -> None:
+def test_the_order_of_the_paths_in_a_greeting_is_read() -> None:
     greeting = wire.take_greeting(replication_payload("greeting of the dialler"))
     roots = Path("/var/spool/state"), Path("/var/lib/journal")
     assert greeting.root_paths == root_order.path_digests(roots)
     assert greeting.root_names == root_order.name_digests(roots)
 
 
-def test_a_restore_in_an_advert() -> None:
+def test_a_restore_in_an_advert_is_read() -> None:
     restore = Restoration(Version(64, 7, "ab" * 32), "1.3", Position("1 9 -", 3, 5))
     assert wire.take_restorations(replication_payload("advert of the dialler")) == [restore]

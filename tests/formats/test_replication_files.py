@@ -1,4 +1,4 @@
-"""What replication keeps on disk opens whole in every later release; what is newer is refused."""
+"""Replication's files open whole in every later release, and newer files are refused."""
 
 import json
 import os
@@ -34,16 +34,13 @@ REMEDY = "was written by a newer hadelect .*: install the release that wrote it"
 
 
 @pytest.fixture
-def kept(tmp_path: Path) -> Path:
-    """The directory of a member, as the released catalog 3 left it. The paths of STATE_FILE stand
-    in it: they are made those of this test.
-    """
+def member_dir(tmp_path: Path) -> Path:
+    """A member's directory from the sample of catalog format 3, with the paths of this test."""
     return unpack_catalog("catalog-3.tar.gz", tmp_path)
 
 
-def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
-    """Its versions, what each of them held, and the line that was kept aside."""
-    member = Member(kept)
+def test_a_sample_of_the_catalog_opens_whole(member_dir: Path) -> None:
+    member = Member(member_dir)
     store = member.store
     try:
         assert str(store.held and store.held.version) == "1.3"
@@ -65,14 +62,13 @@ def test_a_sample_of_the_catalog_opens_whole(kept: Path) -> None:
 
 
 @pytest.mark.parametrize("value", [None, "x", 7])
-def test_a_damaged_catalog_names_its_remedy(kept: Path, value: object) -> None:
-    """A value that no release writes stops the start with a sentence, not with a traceback."""
-    set_catalog_column(kept, "live", value)
+def test_a_damaged_catalog_names_its_remedy(member_dir: Path, value: object) -> None:
+    set_catalog_column(member_dir, "live", value)
     with pytest.raises(
         StoreError,
         match="its field `live` has the invalid value .* remove .*/replication: this member",
     ):
-        Member(kept)
+        Member(member_dir)
 
 
 @pytest.mark.parametrize("damaged", ["catalog.sqlite", "packs", "aside"])
@@ -85,43 +81,42 @@ def test_a_store_that_cannot_be_opened_leaves_nothing_open(tmp_path: Path, damag
     assert [path for path in opened if path.is_relative_to(tmp_path)] == [], refusal
 
 
-def test_the_number_rises_with_the_catalog(tmp_path: Path) -> None:
-    """Today's tables are those of the newest sample with its number. If this fails: give FORMAT
-    the next number, migrate from the last, and add a sample (README.md).
-    """
+def test_the_tables_of_the_catalog_match_the_sample_of_its_format(tmp_path: Path) -> None:
+    """If this fails, raise FORMAT, migrate from the last format, and add a sample (README.md)."""
     Catalog(tmp_path / "new.sqlite", []).close()
-    kept = unpack_catalog("catalog-3-origin.tar.gz", tmp_path)
+    member_dir = unpack_catalog("catalog-3-origin.tar.gz", tmp_path)
 
     def tables(path: Path) -> tuple[int, set[str]]:
         with closing(sqlite3.connect(path)) as db:
             found = {str(sql) for (sql,) in db.execute("SELECT sql FROM sqlite_master") if sql}
             return int(db.execute("SELECT format FROM state").fetchone()[0]), found
 
-    assert tables(tmp_path / "new.sqlite") == tables(kept / "replication/catalog.sqlite")
+    assert tables(tmp_path / "new.sqlite") == tables(member_dir / "replication/catalog.sqlite")
     assert (HERE / f"catalog-{FORMAT}.tar.gz").exists()
 
 
-def test_a_newer_catalog_is_refused_and_left_alone(kept: Path) -> None:
-    """In words, whatever else has changed in it."""
-    set_catalog_column(kept, "format", FORMAT + 1)
-    catalog = kept / "replication/catalog.sqlite"
+def test_a_newer_catalog_is_refused_and_left_alone(member_dir: Path) -> None:
+    set_catalog_column(member_dir, "format", FORMAT + 1)
+    catalog = member_dir / "replication/catalog.sqlite"
     with closing(sqlite3.connect(catalog)) as db, db:
         db.execute("ALTER TABLE state DROP COLUMN roots")
         db.execute("DROP TABLE versions")
     before = catalog.read_bytes()
     with pytest.raises(StoreError, match=REMEDY):
-        Member(kept)
+        Member(member_dir)
     assert catalog.read_bytes() == before
 
 
 @pytest.mark.parametrize("newer", ["catalog", "note", "provenance"])
-def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
-    """As an administrator meets it who went back to an older release: 78, no traceback."""
+def test_the_daemon_exits_with_78_and_the_remedy_if_a_file_is_newer(
+    member_dir: Path, newer: str
+) -> None:
+    """An administrator meets this after a downgrade."""
     if newer == "catalog":
-        set_catalog_column(kept, "format", FORMAT + 1)
-    state = kept / "state"
+        set_catalog_column(member_dir, "format", FORMAT + 1)
+    state = member_dir / "state"
     state.mkdir()
-    (kept / "replication").rename(state / "replication")
+    (member_dir / "replication").rename(state / "replication")
     if newer == "note":
         (state / "replication.note").write_text('{"format": 2}')
     if newer == "provenance":
@@ -133,10 +128,10 @@ def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
         "HAD_USE_REPLICATION": "true",
         "REPLICATION_LIST": port,
         "REPLICATION_ARGS": f"-p {port.partition(':')[2]}",
-        "STATE_FILE": f"{kept / 'job_queue'}, {kept / 'spool'}",
+        "STATE_FILE": f"{member_dir / 'job_queue'}, {member_dir / 'spool'}",
         "NEGOTIATOR": "/bin/true",
     }
-    file = kept / "hadelect.conf"
+    file = member_dir / "hadelect.conf"
     configure(file, settings)
     command = [sys.executable, "-P", "-m", "hadelect.replication", "--config", str(file)]
     done = completed(command, within=120)
@@ -146,32 +141,32 @@ def test_the_daemon_ends_in_words(kept: Path, newer: str) -> None:
 
 
 @pytest.mark.parametrize("value", [None, "three", 2])
-def test_a_number_that_no_release_gave_is_refused_in_words(kept: Path, value: object) -> None:
-    """No traceback, and the way out."""
-    set_catalog_column(kept, "format", value)
+def test_an_invalid_format_number_is_refused_with_the_remedy(
+    member_dir: Path, value: object
+) -> None:
+    set_catalog_column(member_dir, "format", value)
     with pytest.raises(StoreError, match="remove"):
-        Member(kept)
+        Member(member_dir)
 
 
-def test_roots_that_cannot_be_read_are_refused_in_words(kept: Path) -> None:
-    """As any other damage."""
-    set_catalog_column(kept, "roots", "junk")
+def test_damaged_roots_are_refused_with_the_remedy(member_dir: Path) -> None:
+    set_catalog_column(member_dir, "roots", "junk")
     with pytest.raises(StoreError, match="if the file is damaged, remove"):
-        Member(kept)
+        Member(member_dir)
 
 
-def copied(name: str, into: Path) -> Path:
+def copy_sample(name: str, into: Path) -> Path:
     shutil.copy(HERE / f"{name}-1", into / name)
     return into / name
 
 
-def no_trouble(text: str) -> None:
+def fail_on_warning(text: str) -> None:
     pytest.fail(text)
 
 
 def test_a_sample_of_the_note_is_read(tmp_path: Path) -> None:
-    copied("replication.note", tmp_path)
-    notes = NoteFile(tmp_path, no_trouble)
+    copy_sample("replication.note", tmp_path)
+    notes = NoteFile(tmp_path, fail_on_warning)
     note = notes.read()
     notes.close()
     written = json.loads((HERE / "replication.note-1").read_text())
@@ -182,10 +177,10 @@ def test_a_sample_of_the_note_is_read(tmp_path: Path) -> None:
 
 
 def test_a_sample_of_the_note_with_the_lag_is_read(tmp_path: Path) -> None:
-    """Its times are moved together, by the time since it was written."""
+    """Reading moves all times by the same amount, so only their difference is compared."""
     written = json.loads((HERE / "replication.note-1-lag").read_text())
     (tmp_path / "replication.note").write_text(json.dumps({**written, "at_ms": 0, "boot": ""}))
-    with closing(NoteFile(tmp_path, no_trouble)) as notes:
+    with closing(NoteFile(tmp_path, fail_on_warning)) as notes:
         note = notes.read()
     assert note.lag is not None
     assert (note.lag_of, note.lag.confirmed.term) == (TermEnd(Term(64), 7, 9), 64)
@@ -197,16 +192,16 @@ def test_a_sample_of_the_note_with_the_lag_is_read(tmp_path: Path) -> None:
 def test_a_sample_of_the_note_after_a_planned_stop_is_read(tmp_path: Path) -> None:
     written = json.loads((HERE / "replication.note-1-final").read_text())
     (tmp_path / "replication.note").write_text(json.dumps({**written, "at_ms": 0, "boot": ""}))
-    with closing(NoteFile(tmp_path, no_trouble)) as notes:
+    with closing(NoteFile(tmp_path, fail_on_warning)) as notes:
         note = notes.read()
     assert note.unflushed == 2
     assert (note.planned_end, note.lag.left.term, note.lag.left.is_final) == (1, 64, True)
 
 
 def test_a_sample_of_the_provenance_is_read(tmp_path: Path) -> None:
-    """The directory that it names is not on this machine."""
+    """The directory that the sample names does not exist on this machine."""
     (tmp_path / "replication").mkdir()
-    copied("provenance.json", tmp_path / "replication")
+    copy_sample("provenance.json", tmp_path / "replication")
     with closing(Member(tmp_path).store) as store:
         file = store.provenance_file
         assert file.provenance(None, 0) == Provenance(Term(1), Phase.EDITED, BreakCause.EDITED)
@@ -214,9 +209,9 @@ def test_a_sample_of_the_provenance_is_read(tmp_path: Path) -> None:
         assert file.is_away_from_home
 
 
-def test_a_sample_of_a_reason_is_read(kept: Path) -> None:
-    shutil.copy(HERE / "why.json-1", kept / "replication/aside/1.3/why.json")
-    with closing(Member(kept).store) as store:
+def test_a_sample_of_the_reason_for_a_saved_copy_is_read(member_dir: Path) -> None:
+    shutil.copy(HERE / "why.json-1", member_dir / "replication/aside/1.3/why.json")
+    with closing(Member(member_dir).store) as store:
         (copy,) = store.saved_copies()
     assert copy.because == "the last leader's files were changed while no scheduler ran"
     assert (copy.concern, len(copy.digest)) == (Concern.ALARM, 64)
@@ -251,7 +246,7 @@ print(*(one.line.version for one in opened.versions()))
 
 @pytest.mark.parametrize("release", [RELEASED, "2f9b5c0", "cf9464f"])
 def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> None:
-    """So the number stays, although the table of versions has more columns."""
+    """This is why the format keeps its number, although the table of versions has more columns."""
     old, member = unpacked(release, tmp_path / "released"), Member(tmp_path / "member")
     with closing(member.store) as store:
         member.queue.write_text("job 1\n")
@@ -269,7 +264,6 @@ def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> N
 
 
 async def test_a_newer_note_is_refused_and_left_alone(tmp_path: Path) -> None:
-    """Who does not know what it remembers does not take part: the daemon does not start."""
     (address,), (daemon,) = addresses(1), addresses(1)
     settings = config((address,), 0, (daemon,), tmp_path)
     settings.state_dir.mkdir(exist_ok=True)
@@ -281,15 +275,15 @@ async def test_a_newer_note_is_refused_and_left_alone(tmp_path: Path) -> None:
     assert note.read_text() == '{"format": 2, "knows": "something"}'
 
 
-async def test_a_sample_of_what_nobody_heard_is_read(tmp_path: Path) -> None:
-    copied("replication.unsaid", tmp_path)
-    unsaid = UnsentMessages(tmp_path, no_trouble)
+async def test_a_sample_of_the_unsent_messages_is_read(tmp_path: Path) -> None:
+    copy_sample("replication.unsaid", tmp_path)
+    unsaid = UnsentMessages(tmp_path, fail_on_warning)
     assert unsaid.take() == [("at 2026-12-20T00:00:00.000Z: a line was kept aside", True)]
     unsaid.close()
 
 
-async def test_newer_words_that_nobody_heard_are_left_aside(tmp_path: Path) -> None:
-    """They are for people: nobody is kept from starting by them."""
+async def test_newer_unsent_messages_are_moved_aside_with_a_warning(tmp_path: Path) -> None:
+    """They are only log messages, so they must not prevent the start."""
     (tmp_path / "replication.unsaid").write_text('{"format": 2, "said": []}')
     troubles: list[str] = []
     unsaid = UnsentMessages(tmp_path, troubles.append)
@@ -299,26 +293,24 @@ async def test_newer_words_that_nobody_heard_are_left_aside(tmp_path: Path) -> N
     assert (tmp_path / "replication.unsaid.newer").read_text() == '{"format": 2, "said": []}'
 
 
-def test_a_sample_of_what_a_start_expects_is_read(tmp_path: Path) -> None:
-    """The state that it names is not on this machine."""
-    path = copied("state.expected", tmp_path)
+def test_a_sample_of_the_expected_state_is_read(tmp_path: Path) -> None:
+    """The state that the sample names does not exist on this machine."""
+    path = copy_sample("state.expected", tmp_path)
     (root,) = json.loads(path.read_text())["roots"]
     assert state_lock.precheck(str(path)) == (f"the state is gone: {root} is not there any more")
 
 
-def test_a_newer_word_of_what_a_start_expects_is_refused(tmp_path: Path) -> None:
-    """Nothing starts by a rule that is not known here."""
-    path = copied("state.expected", tmp_path)
+def test_a_newer_file_about_the_expected_state_prevents_the_start(tmp_path: Path) -> None:
+    path = copy_sample("state.expected", tmp_path)
     path.write_text(json.dumps({**json.loads(path.read_text()), "format": 2, "roots": []}))
     assert "written by a newer hadelect: install the release that wrote it" in state_lock.precheck(
         str(path)
     )
 
 
-def test_a_newer_copy_aside_is_shown_with_the_remedy(kept: Path) -> None:
-    """Whatever it says of itself."""
-    (kept / "replication/aside/1.3/why.json").write_text('{"format": 2}')
-    member = Member(kept)
+def test_a_saved_copy_of_a_newer_release_is_shown_as_such(member_dir: Path) -> None:
+    (member_dir / "replication/aside/1.3/why.json").write_text('{"format": 2}')
+    member = Member(member_dir)
     (aside,) = member.store.saved_copies()
     member.store.close()
     assert "written by a newer hadelect" in aside.because

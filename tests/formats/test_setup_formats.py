@@ -15,7 +15,7 @@ from hadelect.state_dir.drill_results import DrillResults
 HERE = Path(__file__).parent
 
 
-def test_the_stage_of_activation(tmp_path: Path) -> None:
+def test_the_stage_of_activation_is_read_and_written_unchanged(tmp_path: Path) -> None:
     assert activation.read(tmp_path) == Activation(Stage.ACTIVE)
     shutil.copy(HERE / "activation.json-1", tmp_path / "activation.json")
     found = activation.read(tmp_path)
@@ -25,7 +25,7 @@ def test_the_stage_of_activation(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"format": 2, "stage": "active"}'])
-def test_a_damaged_stage_does_not_lead(tmp_path: Path, text: str) -> None:
+def test_a_damaged_stage_is_read_as_waiting(tmp_path: Path, text: str) -> None:
     (tmp_path / "activation.json").write_text(text)
     assert activation.read(tmp_path).stage is Stage.WAITING
 
@@ -38,7 +38,7 @@ def test_an_order_to_adopt_counts_once_and_only_in_its_boot(tmp_path: Path) -> N
     assert not activation.take_adoption_order(tmp_path)
 
 
-def test_the_times_of_a_drill(tmp_path: Path) -> None:
+def test_the_times_of_a_drill_are_read(tmp_path: Path) -> None:
     shutil.copy(HERE / "drill.json-1", tmp_path / "drill.json")
     results = DrillResults(tmp_path)
     assert (results.passed, results.failed) == (
@@ -48,14 +48,14 @@ def test_the_times_of_a_drill(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "passed": {"cm1:51450": "x"}}'])
-def test_damaged_times_count_as_never(tmp_path: Path, text: str) -> None:
+def test_damaged_drill_results_mean_that_no_member_has_passed(tmp_path: Path, text: str) -> None:
     (tmp_path / "drill.json").write_text(text)
     assert DrillResults(tmp_path).passed == {}
 
 
 @pytest.mark.parametrize(("sample", "name"), [("carry-1.json", ""), ("carry-2.json", "schedd")])
-def test_a_file_to_carry(tmp_path: Path, sample: str, name: str) -> None:
-    """The sample has no key: it gets a new one."""
+def test_a_carried_file_of_an_older_format_is_read(tmp_path: Path, sample: str, name: str) -> None:
+    """The sample has no key, so the test adds a new one."""
     identity = Authority.new("pool").issue(["cm2"])
     body = json.loads((HERE / sample).read_text())
     body |= {name: getattr(identity, name).decode() for name in ("cert", "key", "ca")}
@@ -67,7 +67,9 @@ def test_a_file_to_carry(tmp_path: Path, sample: str, name: str) -> None:
         assert json.loads(carried.packed_for_old_release()).items() >= body.items()
 
 
-def test_a_file_to_carry_in_short_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_carried_file_of_format_3_is_read_and_written_unchanged(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The sample has words in place of a key and certificates."""
     monkeypatch.setattr(Identity, "is_whole_for", lambda *_: True)
     conf, identity = "HAD_LIST = cm1:51451, cm2:51451\n", Identity(b"cert", b"key", b"ca")

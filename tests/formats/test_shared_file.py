@@ -1,4 +1,4 @@
-"""`replication.shared` opens in every later release; what is newer is refused."""
+"""`replication.shared` opens in every later release, and a newer file is refused."""
 
 import shutil
 from pathlib import Path
@@ -11,7 +11,7 @@ from hadelect.replication.network.shared_files import SHARED_FILE, SharingMember
 
 
 def test_the_sample_is_read_and_a_newer_file_is_refused(tmp_path: Path) -> None:
-    """A member that has left the pool does not count."""
+    """The sample also names a member that has left the pool, which is ignored."""
     shutil.copy(Path(__file__).with_name(f"{SHARED_FILE}-1"), tmp_path / SHARED_FILE)
     members = SharingMembers(tmp_path, pytest.fail)
     members.read()

@@ -1,4 +1,4 @@
-"""What 438c4c2 says is understood, and it understands us: members are upgraded one by one."""
+"""Release 438c4c2 and today's code understand each other, as a rolling upgrade requires."""
 
 import json
 import os
@@ -34,7 +34,7 @@ from tests.replication.daemons import RunningDaemon, pool
 from tests.waiting import async_wait_until
 
 HERE = Path(__file__).parent
-KEY = Seal("pool", b"0123456789abcdef")  # Of make_samples.py.
+KEY = Seal("pool", b"0123456789abcdef")  # The same key as in make_samples.py.
 LIVES = bytes(range(16)), bytes(range(16, 32))
 UNKNOWN = b"\xc0\x3e\x01"  # Field 1000 is 1.
 
@@ -51,8 +51,7 @@ ELECTION = sample("election-stream-1.json")
 
 
 @pytest.mark.parametrize("kind", ELECTION)
-def test_a_sample_of_the_election_is_understood(kind: str) -> None:
-    """Each field: what was heard is said again in the same words."""
+def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
     data = bytes.fromhex(ELECTION[kind])
     opened = Wire(B, IDENTITY, "c0ffee").decode(data)
     again = Wire(A, IDENTITY, "c0ffee").encode(opened.message)
@@ -73,19 +72,17 @@ def test_samples_of_datagrams_are_understood() -> None:
     ]
 
 
-def ours(place: int) -> LocalMember:
+def local_member(place: int) -> LocalMember:
     return LocalMember("pool", (A, B)[place], (A, B), 2, LIVES[1 - place], KEY, None, 5.0)
 
 
 def test_a_sample_of_a_replication_stream_is_accepted() -> None:
-    """Greetings, proof and advert, each with the seal of its place; then a question. If this fails,
-    members of the last release are refused, and refuse us: see words.PROTOCOL.
-    """
+    """If this fails, old and new members refuse each other. See PROTOCOL in the module `wire`."""
     said = replication_sample()
     greetings = [wire.open_word(said[f"greeting of the {who}"]) for who in ("dialler", "other")]
     for place, opened in ((0, greetings[0]), (1, greetings[1])):
         greeting = wire.take_greeting(opened.payload)
-        check_greeting(ours(place), opened, greeting, "there")
+        check_greeting(local_member(place), opened, greeting, "there")
         assert MessageSealer("pool", opened.sender, KEY).sealed(opened, b"", 0)
     stream = transcript((greetings[0].payload, greetings[1].payload))
     sealer = MessageSealer("pool", A, KEY)
@@ -94,27 +91,26 @@ def test_a_sample_of_a_replication_stream_is_accepted() -> None:
     assert sealer.sealed(opened, stream, 1)
     assert wire.put_advert(wire.take_advert(opened.payload)) == opened.payload
     asked = replication_pb2.ChangesRequest.FromString(said["ChangesRequest"])
-    assert ours(0).answerable(asked.asker) == B
+    assert local_member(0).answerable(asked.asker) == B
     part = replication_pb2.ChangesPart.FromString(said["ChangesPart"])
     assert compare_digest(part.mac, KEY.of_lineage(wire.take_lineage(part.line)))
 
 
-# --- and back ------------------------------------------------------------------------------------
+# --- The old release reads our messages ---
 
 
-def grown(message: Any) -> Any:
-    """With a field in every part of it that nobody knows."""
+def with_unknown_fields(message: Any) -> Any:
     for field, value in message.ListFields():
         if field.type != field.TYPE_MESSAGE:
             continue
         for part in [value] if hasattr(value, "MergeFromString") else value:
-            grown(part)
+            with_unknown_fields(part)
     message.MergeFromString(UNKNOWN)
     return message
 
 
 def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
-    """An advert and a line with what was added since the samples."""
+    """Return an advert and a ChangesPart with fields that are newer than the samples."""
     word = replication_pb2.Word.FromString(said["advert of the dialler"])
     advert = wire.take_advert(word.said)
     assert advert.lineage is not None
@@ -128,32 +124,33 @@ def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
     }
 
 
-def said_today() -> dict[str, Any]:
-    """The samples, said by this code, with more than it knows itself."""
-    ears, pen = Wire(B, IDENTITY, "c0ffee"), Wire(A, IDENTITY, "c0ffee")
+def messages_of_today() -> dict[str, Any]:
+    """Return the samples as today's code encodes them, with unknown fields added."""
+    receiver, sender = Wire(B, IDENTITY, "c0ffee"), Wire(A, IDENTITY, "c0ffee")
     election = {}
     for kind, data in ELECTION.items():
-        again = pen.encode(ears.decode(bytes.fromhex(data)).message)
-        election[kind] = grown(election_pb2.Envelope.FromString(again)).SerializeToString().hex()
+        again = sender.encode(receiver.decode(bytes.fromhex(data)).message)
+        election[kind] = (
+            with_unknown_fields(election_pb2.Envelope.FromString(again)).SerializeToString().hex()
+        )
     replication = {}
     for name, data in replication_sample().items():
         kind = "Word" if " of " in name else name.partition(",")[0]
         message = getattr(replication_pb2, kind).FromString(data)
         if kind == "Word" and message.said:
             spoken = replication_pb2.Spoken.FromString(message.said)
-            message.said = grown(spoken).SerializeToString()
-        replication[name] = grown(message).SerializeToString().hex()
+            message.said = with_unknown_fields(spoken).SerializeToString()
+        replication[name] = with_unknown_fields(message).SerializeToString().hex()
     replication |= with_a_break(replication_sample())
     datagrams = [json.dumps({**json.loads(one), "more": 1}) for one in sample("datagram-1.json")]
     return {"election": election, "replication": replication, "datagrams": datagrams}
 
 
-def test_the_release_understands_us(tmp_path: Path) -> None:
-    """The code of 438c4c2 takes every word of ours, and passes over what it does not know."""
+def test_the_old_release_accepts_our_messages_and_skips_unknown_fields(tmp_path: Path) -> None:
     old = unpacked(RELEASED, tmp_path / "released")
     done = subprocess.run(
         [sys.executable, "-P", str(HERE / "listener.py")],
-        input=json.dumps(said_today()),
+        input=json.dumps(messages_of_today()),
         env={**os.environ, "PYTHONPATH": str(old)},
         capture_output=True,
         text=True,
@@ -163,11 +160,11 @@ def test_the_release_understands_us(tmp_path: Path) -> None:
     assert done.stdout.split() == ["16", "11", "3"]
 
 
-# --- who cannot be understood --------------------------------------------------------------------
+# --- Incompatible peers ---
 
 
-async def refused(one: RunningDaemon, *said: bytes) -> str:
-    """What a daemon answers to a caller that says this after our greeting."""
+async def refusal_of(one: RunningDaemon, *said: bytes) -> str:
+    """Send these messages to the daemon, and return why it has ended the stream."""
     me = one.daemon.spec.me
     async with grpc.aio.insecure_channel(f"{me.host}:{me.port}") as channel:
         call: Any = channel.stream_stream(WATCH)()
@@ -182,23 +179,26 @@ async def refused(one: RunningDaemon, *said: bytes) -> str:
     return "nothing"
 
 
-async def test_a_newer_protocol_is_refused_in_words(tmp_path: Path) -> None:
-    """Whatever its greeting looks like: the caller is answered, and both sides name the remedy."""
+async def test_a_newer_protocol_is_refused_with_the_remedy_in_the_log(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, other):
         name = other.daemon.driver.rules.me
         newer = replication_pb2.Word(
             pool="test", sender=name, protocol=2, said=b"\xff\xff another way to greet"
         )
-        await refused(one, newer.SerializeToString())
+        await refusal_of(one, newer.SerializeToString())
         log = one.daemon.config.log.path
         assert log is not None
         await async_wait_until(lambda: "speaks protocol 2 of a newer hadelect" in log.read_text())
         assert "install the same release on both" in log.read_text()
 
 
-async def test_a_release_that_proves_nothing_is_named(tmp_path: Path) -> None:
-    """Builds of before f56efd5 say protocol 1, too, and send an advert where we want the proof."""
+async def test_a_peer_without_a_valid_proof_is_advised_to_install_the_same_release(
+    tmp_path: Path,
+) -> None:
+    """Builds before f56efd5 also announce protocol 1, but send an advert instead of the proof."""
     async with pool(tmp_path) as (one, other):
         sealer, mine = other.daemon.peers._sealer, other.daemon.peers._greeting()
-        why = await refused(one, sealer.word(mine, b"", 0), sealer.word(b"", b"another stream", 1))
+        why = await refusal_of(
+            one, sealer.word(mine, b"", 0), sealer.word(b"", b"another stream", 1)
+        )
         assert "install the same release on both" in why

@@ -8,7 +8,7 @@ from tests.had.had_process import HadProcess
 
 @pytest.fixture
 def had(tmp_path: Path) -> Iterator[HadProcess]:
-    """Not started yet."""
+    """A HadProcess that the test still has to start."""
     had = HadProcess(tmp_path)
     yield had
     if had.process is not None and had.process.poll() is None:

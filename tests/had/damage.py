@@ -1,11 +1,11 @@
-"""Bytes that were valid before something damaged them: for tests of readers."""
+"""Hypothesis strategies that damage valid bytes, for the tests of parsers."""
 
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-SOON = settings(max_examples=150, suppress_health_check=list(HealthCheck))
-# What readers trip over: depth, other alphabets, halves of characters, ends, huge numbers.
-TEETH = st.sampled_from(
+FUZZ_SETTINGS = settings(max_examples=150, suppress_health_check=list(HealthCheck))
+# Inputs that often break parsers: deep nesting, invalid Unicode, delimiters and huge numbers.
+TRICKY_BYTES = st.sampled_from(
     [
         b"[" * 900,
         b"{" * 900,
@@ -33,15 +33,15 @@ TEETH = st.sampled_from(
 
 @st.composite
 def damaged(draw: st.DrawFn, valid: st.SearchStrategy[bytes]) -> bytes:
-    """What was valid, after one to four blows."""
+    """Replace one to four short parts of a valid input."""
     data = draw(valid)
     for _ in range(draw(st.integers(1, 4))):
         start = draw(st.integers(0, len(data)))
         end = draw(st.integers(start, min(len(data), start + 12)))
-        middle = draw(st.one_of(st.binary(max_size=8), TEETH, st.just(data[start:end] * 2)))
+        middle = draw(st.one_of(st.binary(max_size=8), TRICKY_BYTES, st.just(data[start:end] * 2)))
         data = data[:start] + middle + data[end:]
     return data
 
 
 def any_bytes(*valid: bytes) -> st.SearchStrategy[bytes]:
-    return st.one_of(st.binary(max_size=200), damaged(st.sampled_from(valid)), TEETH)
+    return st.one_of(st.binary(max_size=200), damaged(st.sampled_from(valid)), TRICKY_BYTES)

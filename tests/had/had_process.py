@@ -28,12 +28,12 @@ class HadProcess:
         self.process: subprocess.Popen[bytes] | None = None
 
     def command(self, *arguments: str) -> list[str]:
-        """As an operator types it. Writes the configuration."""
+        """Write the configuration, and return the command line that an operator would type."""
         configure(self.config, self.settings)
         return command_line("had", "--config", self.config, *arguments)
 
     def module_command(self, *module: str) -> list[str]:
-        """What the command line becomes, and what that starts. Writes the configuration."""
+        """Write the configuration, and return the command that runs this module directly."""
         configure(self.config, self.settings)
         return [sys.executable, "-P", "-m", *module, "--config", str(self.config)]
 

@@ -48,14 +48,14 @@ def addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
 
 
 def config_of(me: Address, members: tuple[Address, ...], home: Path) -> Config:
-    """A fast member with a state directory of its own."""
+    """Return a configuration with fast timing and a state directory of its own."""
     state = home / str(me.port)
     state.mkdir(parents=True, exist_ok=True)
     return config_in(state, me, members)
 
 
 class StandInSupervisor:
-    """Obeys at once; there is no tree. Notes what it was told."""
+    """Records the daemon's orders and reports success at once, without starting a process."""
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
         self._hear = hear
@@ -68,7 +68,7 @@ class StandInSupervisor:
 
     @property
     def secret_hash(self) -> str:
-        """As the core checks it: of the secret's text."""
+        """The hash of the secret's hexadecimal text, which is what the core checks."""
         return hashlib.sha256(self._secret.encode()).hexdigest()
 
     def ready(self) -> None:
@@ -119,15 +119,13 @@ class StandInSupervisor:
         self._hear(ActionFinished(effect.id, Outcome.DONE))
 
     def cancel(self, effect: Cancel) -> None:
-        """It has run already."""
+        """Do nothing, because every action ends at once."""
 
     def change_term(self, effect: ChangeTerm) -> None:
         self.running = effect.to
 
 
 class RunningMember:
-    """One member that runs."""
-
     def __init__(self, config: Config, look: Lookup = lookup) -> None:
         self.config = config
         self.prepared = prepare(config)
@@ -159,7 +157,6 @@ class RunningMember:
         self.supervisor.ready()
 
     def propose_long_lease(self) -> None:
-        """The pool agrees on a long lease."""
         self.config = replace(self.config, lease=LONG_LEASE)
         in_force = self.member.in_force
         in_force.config = replace(in_force.config, lease=LONG_LEASE)
@@ -169,7 +166,7 @@ class RunningMember:
         driver.hear(Reloaded(replace(driver.own, lease_ms=lease_ms), "a long lease"))
 
     async def end(self) -> int:
-        """A clean stop; the exit code."""
+        """Stop the member cleanly, and return its exit code."""
         assert self._task is not None
         self.member.driver.shut_down("clean stop")
         code = await asyncio.wait_for(self._task, DEADLINE)
@@ -177,7 +174,7 @@ class RunningMember:
         return code
 
     async def vanish(self) -> None:
-        """Without a word."""
+        """Stop the member without telling its peers, as a crash would."""
         if self._task is not None and not self._task.done():
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -192,7 +189,6 @@ class RunningMember:
         return next(float(one.split()[1]) for one in lines if one.startswith(f"hadelect_{name} "))
 
     def message_count(self, result: str) -> float:
-        """Messages of all kinds with that result."""
         samples = next(iter(self.member.metrics.messages.collect())).samples
         return sum(
             sample.value
@@ -205,7 +201,7 @@ class RunningMember:
 async def pool_of(
     home: Path, count: int = 3, change: Callable[[Config], Config] = lambda config: config
 ) -> AsyncIterator[list[RunningMember]]:
-    """`count` members that run until the end of the block."""
+    """Run `count` members until the end of the block."""
     members = addresses(count)
     pool = [RunningMember(change(config_of(me, members, home))) for me in members]
     try:
@@ -219,7 +215,7 @@ async def pool_of(
 
 
 def leader_of(pool: list[RunningMember]) -> RunningMember | None:
-    """The one that leads and whom all others follow; None while they do not agree."""
+    """Return the only leader if all members follow it, and otherwise None."""
     leaders = [running for running in pool if running.role is Role.LEADER]
     if len(leaders) != 1:
         return None
@@ -228,7 +224,7 @@ def leader_of(pool: list[RunningMember]) -> RunningMember | None:
 
 
 async def wait_for_leader(pool: list[RunningMember]) -> RunningMember:
-    """The leader, once all agree. If this process pauses, another one may lead soon."""
+    """Wait until all members follow one leader. A stall of this process may still move it."""
     await async_wait_until(lambda: leader_of(pool))
     leader = leader_of(pool)
     assert leader is not None
@@ -236,7 +232,7 @@ async def wait_for_leader(pool: list[RunningMember]) -> RunningMember:
 
 
 async def wait_for_stable_leader(pool: list[RunningMember]) -> RunningMember:
-    """The leader, once all agree; it stays, and its silence would be noticed after a minute."""
+    """Wait for a leader and switch to LONG_LEASE, so that a stall does not move the leader."""
     await wait_for_leader(pool)
     for running in pool:
         running.propose_long_lease()
@@ -255,7 +251,6 @@ def with_slow_timing(config: Config) -> Config:
 
 @contextmanager
 def occupied_port(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
-    """A port that somebody else uses."""
     with closing(socket.socket(type=kind)) as sock:
         sock.bind((ip, 0))
         if kind is socket.SOCK_STREAM:

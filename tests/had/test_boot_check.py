@@ -37,7 +37,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("had", "copy", "command"), CASES.values(), ids=CASES)
-def test_the_advised_command(had, copy, command):
+def test_the_warning_names_the_command_that_makes_the_units_start_at_boot(had, copy, command):
     units = {"had": had, "copy": copy, "multi-user.target": unit("static")}
     warning = boot_warning(["had", "copy"], "ours", units.__getitem__)
     assert (warning and warning.split("`")[1]) == command

@@ -19,7 +19,7 @@ from tests.had.members import addresses, config_of, pool_of, wait_for_stable_lea
 from tests.waiting import async_wait_until
 
 
-def test_what_a_start_needs(tmp_path):
+def test_each_missing_program_or_user_that_a_start_needs_is_named(tmp_path):
     (me,) = addresses(1)
     config, gone = config_of(me, (me,), tmp_path), (str(tmp_path / "gone"),)
     assert not list(unmet_start_needs(config))
@@ -35,7 +35,7 @@ def test_what_a_start_needs(tmp_path):
 
 
 @pytest.mark.ci
-async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatch):
+async def test_a_standby_without_its_program_gives_no_redundancy(tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     program = tmp_path / "scheduler"
     shutil.copy("/bin/true", program)
@@ -117,8 +117,8 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
         await async_wait_until(lambda: survives(1))
 
 
-async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):
-    """Opening a pipe waits as a file server that is away does."""
+async def test_a_hanging_state_directory_is_reported_until_it_answers(tmp_path, monkeypatch):
+    """Opening a named pipe blocks, like opening a file on a file server that is down."""
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     monkeypatch.setattr(readiness, "DISK_SECONDS", 0.02)
     os.mkfifo(record := tmp_path / "record")

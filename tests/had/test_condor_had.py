@@ -20,7 +20,7 @@ QUERY_INSTANCE = 60045
 
 
 async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """A packet that is no packet, or has another command, gets no word."""
+    """Answer QUERY_INSTANCE, and close the connection on any other input."""
     try:
         last, length = struct.unpack(">BI", await reader.readexactly(5))
         if last <= 10 and length == 8:
@@ -43,8 +43,7 @@ async def condor_had(port: int) -> AsyncIterator[None]:
         server.close()
 
 
-async def test_who_answers() -> None:
-    """A daemon of HTCondor's, and neither a silent port nor one that nobody serves."""
+async def test_a_condor_daemon_is_told_apart_from_a_closed_or_silent_port() -> None:
     (port,) = free_ports(1)
     assert not await is_condor_daemon_at("127.0.0.1", port, 30)
     async with condor_had(port):
@@ -55,10 +54,9 @@ async def test_who_answers() -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("with_tls", [False, True])
-async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: bool) -> None:
-    """Mode none: the member leads, and log and status say what runs there and what to do; not a
-    word of certificates. When it is gone, so is the warning.
-    """
+async def test_a_member_that_leads_beside_condor_had_warns_until_that_daemon_is_gone(
+    tmp_path: Path, with_tls: bool
+) -> None:
     members = addresses(2)
     tls = certify(tmp_path, "IP:127.0.0.1", 99) if with_tls else None
 

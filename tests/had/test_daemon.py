@@ -28,7 +28,6 @@ from tests.waiting import async_wait_until
 
 @pytest.mark.ci
 async def test_a_pool_of_one_leads_and_stops_cleanly(had: HadProcess) -> None:
-    """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
     had.start()
     await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
     had.process.send_signal(signal.SIGHUP)
@@ -40,10 +39,10 @@ async def test_a_pool_of_one_leads_and_stops_cleanly(had: HadProcess) -> None:
 
 
 @pytest.mark.full
-async def test_systemd_has_patience(had: HadProcess) -> None:
-    """A member that waits in PRE until an earlier scheduler is dead, and one whose scheduler stops
-    slowly, ask systemd for more time, again and again: it would end them after 90 s.
-    """
+async def test_a_slow_start_and_a_slow_stop_keep_extending_the_timeout_of_systemd(
+    had: HadProcess,
+) -> None:
+    """Otherwise systemd would end HAD after 90 s."""
     lives, stops = had.home / "lives", had.home / "stops"
     lives.touch()
     del had.settings["NEGOTIATOR"], had.settings["NEGOTIATOR_ARGS"]
@@ -81,7 +80,7 @@ async def test_systemd_has_patience(had: HadProcess) -> None:
 
 
 async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: HadProcess) -> None:
-    """The daemon does not listen to signals yet: 0 all the same."""
+    """The daemon has not installed its signal handlers yet."""
     had.start()
     supervisor = had.process.pid
     await async_wait_until(lambda: bool(children(supervisor)))
@@ -90,8 +89,10 @@ async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: HadProcess) -> Non
 
 
 @pytest.mark.full
-async def test_many_may_connect_and_the_controllee_may_select(had: HadProcess) -> None:
-    """Systemd's soft limit of 1024: the daemon raises its own; the scheduler's stays."""
+async def test_the_daemon_raises_its_own_limit_of_open_files_but_not_that_of_the_scheduler(
+    had: HadProcess,
+) -> None:
+    """A scheduler that uses select() cannot handle descriptors above 1023."""
     given = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, given[1]))
     try:
@@ -112,8 +113,7 @@ async def test_many_may_connect_and_the_controllee_may_select(had: HadProcess) -
     assert limits == [(enough, given[1]), (1024, given[1])]
 
 
-def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
-    """Its raised limit is no gift to a status command."""
+def test_a_child_of_the_daemon_gets_the_original_limit_of_open_files() -> None:
     code = """if True:
         import os, resource
         from hadelect.supervisor import child_process
@@ -130,8 +130,9 @@ def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
 
 
 @pytest.mark.full
-async def test_configuration_errors_are_said_at_once(had: HadProcess) -> None:
-    """Two mistakes, two lines, exit 78, no traceback."""
+async def test_all_configuration_errors_are_reported_together_with_exit_code_78(
+    had: HadProcess,
+) -> None:
     had.settings["HAD_ARBITRATION"] = "quorum"
     had.settings["NEGOTIATOR"] = "/nonexistent/negotiator"
     had.start()
@@ -142,8 +143,7 @@ async def test_configuration_errors_are_said_at_once(had: HadProcess) -> None:
 
 
 @pytest.mark.full
-async def test_a_misspelt_name_is_said_beside_the_errors(had: HadProcess) -> None:
-    """HAD_LIST is missing since somebody wrote HAD_LSIT: both are told."""
+async def test_a_misspelt_variable_is_reported_beside_the_errors(had: HadProcess) -> None:
     had.settings["HAD_LSIT"] = had.settings.pop("HAD_LIST")
     had.start()
     assert had.wait_for_exit() == 78
@@ -152,8 +152,7 @@ async def test_a_misspelt_name_is_said_beside_the_errors(had: HadProcess) -> Non
 
 
 @pytest.mark.full
-async def test_a_certificate_that_has_ended_stops_the_start(had: HadProcess) -> None:
-    """As any mistake in the configuration: one line with the remedy, exit 78."""
+async def test_an_expired_certificate_stops_the_start(had: HadProcess) -> None:
     tls = certify(had.home, "IP:127.0.0.1", days=-1)
     for name, path in (("CERT", tls.cert), ("KEY", tls.key), ("CA", tls.ca)):
         had.settings[f"HAD_TLS_{name}"] = str(path)
@@ -169,15 +168,17 @@ async def test_a_certificate_that_has_ended_stops_the_start(had: HadProcess) -> 
 async def test_a_daemon_without_supervisor_is_refused(
     had: HadProcess, arguments: list[str]
 ) -> None:
-    """Nobody would hold the scheduler's deadline: 78, and how to start it."""
+    """No process would kill the scheduler at its deadline."""
     had.run([*had.module_command("hadelect.daemon"), *arguments])
     assert had.wait_for_exit() == 78
     assert had.has_logged("hadelect had")
 
 
 @pytest.mark.full
-async def test_a_supervisor_that_speaks_another_language(had: HadProcess) -> None:
-    """The daemon ends, and not with 0: then nobody would start it again."""
+async def test_an_unreadable_message_of_the_supervisor_ends_the_daemon_with_75(
+    had: HadProcess,
+) -> None:
+    """After exit code 0, the daemon would not be started again."""
     had.settings["NEGOTIATOR"] = "/bin/true"
     supervisor, daemons_end = packets.pair()
     os.set_inheritable(daemons_end.fileno(), True)
@@ -187,15 +188,14 @@ async def test_a_supervisor_that_speaks_another_language(had: HadProcess) -> Non
     supervisor.settimeout(60)
     while packets.receive(supervisor).do != "configure":  # type: ignore[union-attr]
         pass
-    packets.send(supervisor, {"do": "ready"})  # Without a word of what it is.
+    packets.send(supervisor, {"do": "ready"})  # The required fields are missing.
     assert had.wait_for_exit() == 75
     assert had.has_logged("sent a message that HAD cannot read: fence: a text is needed")
     supervisor.close()
 
 
 @pytest.mark.full
-async def test_a_second_sigterm_gives_a_clean_stop_up(had: HadProcess) -> None:
-    """A scheduler that does not stop: the second signal ends the daemon, and not with 0."""
+async def test_a_second_sigterm_aborts_a_clean_stop_that_hangs(had: HadProcess) -> None:
     stubborn = had.home / "stubborn"
     stubborn.write_text("#!/bin/sh\ntrap '' TERM\necho deaf\nwhile :; do sleep 1; done\n")
     stubborn.chmod(0o755)
@@ -211,8 +211,7 @@ async def test_a_second_sigterm_gives_a_clean_stop_up(had: HadProcess) -> None:
 
 
 @pytest.mark.full
-async def test_a_reload_of_what_is_only_starting(had: HadProcess) -> None:
-    """SIGHUP again and again, from the supervisor's first moment on, ends nobody."""
+async def test_sighup_at_any_moment_of_the_start_does_not_end_had(had: HadProcess) -> None:
     process = had.run(had.command())
     words = Path(f"/proc/{process.pid}/cmdline")
     await async_wait_until(lambda: b"hadelect.supervisor" in words.read_bytes())
@@ -224,8 +223,8 @@ async def test_a_reload_of_what_is_only_starting(had: HadProcess) -> None:
 
 @pytest.mark.ci
 @needs.NAMESPACES.mark
-async def test_a_container_that_is_stopped_as_it_starts(had: HadProcess) -> None:
-    """The kernel drops a signal for PID 1 that has no handler yet: SIGTERM waits for ours."""
+async def test_sigterm_during_the_start_ends_had_as_pid_1_of_a_container(had: HadProcess) -> None:
+    """The kernel drops a signal for PID 1 that has no handler, so HAD must keep it pending."""
     pid = had.run(["unshare", "--pid", "--fork", "--kill-child", *had.command()]).pid
 
     def first() -> int:
@@ -242,13 +241,13 @@ async def test_a_container_that_is_stopped_as_it_starts(had: HadProcess) -> None
 
 @pytest.mark.ci
 async def test_a_reload_while_the_daemon_starts_is_not_lost(had: HadProcess) -> None:
-    """It has read the configuration and does not listen yet: as soon as it does, it reads again."""
+    """The signal comes after the configuration was read, but before the handler is installed."""
     late = had.home / "config.d" / "late.conf"
     late.parent.mkdir()
     os.mkfifo(late)
 
     def is_read(words: str = "") -> bool:
-        """By somebody at this moment."""
+        """Write `words` into the pipe if a process is reading it, and return whether one is."""
         with contextlib.suppress(OSError):
             fd = os.open(late, os.O_WRONLY | os.O_NONBLOCK)
             os.write(fd, words.encode())
@@ -266,7 +265,6 @@ async def test_a_reload_while_the_daemon_starts_is_not_lost(had: HadProcess) -> 
 
 @pytest.mark.full
 async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
-    """Nobody reads the log's pipe: it fills up, lines are lost, the leader goes on leading."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
@@ -290,17 +288,16 @@ async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
 
 
 def read_all(reader: int) -> None:
-    """Until every writer has closed the pipe."""
     os.set_blocking(reader, True)
     while os.read(reader, 65536):
         pass
 
 
 @pytest.mark.ci
-async def test_a_clean_stop_among_too_many_processes(
+async def test_a_clean_stop_works_when_no_thread_can_be_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """There is no thread to be had (systemd's TasksMax): it ends all the same, and as it should."""
+    """This happens at the limit TasksMax of systemd."""
 
     def start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")

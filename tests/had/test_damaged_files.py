@@ -1,4 +1,4 @@
-"""Whatever a file of ours has become, its reader gives what was written or says what is wrong."""
+"""The reader of a damaged file returns what was written, or says what is wrong."""
 
 import contextlib
 import json
@@ -20,7 +20,7 @@ from hadelect.state_dir.record_file import FILE, Memory, RecordFile, StateDirErr
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import SLOT_BYTES, SLOTS, Slot
 from tests.core.member import A, say_alive
-from tests.had.damage import SOON, any_bytes
+from tests.had.damage import FUZZ_SETTINGS, any_bytes
 from tests.net.message_strategies import NAMES
 
 # --- the store -----------------------------------------------------------------------------------
@@ -43,7 +43,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> bytes:
 
 
 def found_in(data: bytes) -> Record | None:
-    """What a start finds. Raises StateDirError."""
+    """Return the record that a start would read from these bytes, or raise StateDirError."""
     with tempfile.TemporaryDirectory() as directory:
         (Path(directory) / FILE).write_bytes(data)
         store = RecordFile(Path(directory), VOTERS)
@@ -52,7 +52,6 @@ def found_in(data: bytes) -> Record | None:
 
 
 def test_every_flipped_bit_of_a_record_is_detected() -> None:
-    """Whichever bit of header or content it is: the slot is no slot any more."""
     block = double_slot_file.pack(Slot(7, b'{"record":"a promise"}'))
     used = len(block.rstrip(b"\0"))
     for bit in range(used * 8):
@@ -65,10 +64,9 @@ def test_every_flipped_bit_of_a_record_is_detected() -> None:
 
 
 @pytest.mark.full  # Each example opens a store.
-@SOON
+@FUZZ_SETTINGS
 @given(data=st.data())
 def test_a_damaged_state_file_is_refused_or_recovered(whole: bytes, data: st.DataObject) -> None:
-    """Any blows at any places: one of the records that were written, or a refusal; no third."""
     blows = st.tuples(st.integers(0, len(whole) - 1), st.binary(min_size=1, max_size=64))
     damaged = bytearray(whole)
     for place, bytes_ in data.draw(st.lists(blows, min_size=1, max_size=5)):
@@ -88,10 +86,11 @@ BODY = json.dumps({"boot_id": "x", "members": ["a:1"], "witnesses": [], "record"
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(any_bytes(BODY.encode()))
-def test_a_whole_slot_of_anything_is_a_memory_or_refused(content: bytes) -> None:
-    """Even under a good checksum nothing but a record is believed."""
+def test_damaged_content_with_a_valid_checksum_is_refused_or_is_a_valid_record(
+    content: bytes,
+) -> None:
     with contextlib.suppress(StateDirError):
         block = double_slot_file.pack(Slot(2, content[: double_slot_file.ROOM]))
         record = found_in(block + bytes(SLOT_BYTES))
@@ -122,10 +121,9 @@ ODD = [
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(st.lists(any_bytes(ENTRY, *ODD) | st.sampled_from([ENTRY, *ODD]), max_size=5))
 def test_a_damaged_history_is_read_past_the_damage(lines: list[bytes]) -> None:
-    """Whatever stands in it, the sound line after it is found, as text that can be sent."""
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory) / "history"
         path.write_bytes(b"\n".join([*lines, ENTRY, b""]))
@@ -146,12 +144,11 @@ LINES: tuple[RecordLine, ...] = (
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(any_bytes(*[encode_line(line).encode() for line in LINES]) | st.just(b"[" * 3000))
-def test_a_flight_line_comes_back_or_is_refused(line: bytes) -> None:
-    """What is read is written the same, but for another release's values; all else is Unreadable
-    and names file and line, or the newer release.
-    """
+def test_a_damaged_flight_line_is_refused_with_its_place_or_can_be_encoded_again(
+    line: bytes,
+) -> None:
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory) / "flight"
         path.write_bytes(line.replace(b"\n", b"") + b"\n")

@@ -1,4 +1,4 @@
-"""The loop: order, timers, what waits for the disk. With a core of a few lines."""
+"""The driver's order of events, its timers and its writes to disk, with a scripted core."""
 
 import asyncio
 import socket
@@ -23,7 +23,7 @@ from tests.waiting import async_wait_until
 A, B = Name("a:1"), Name("b:1")
 RULES = Rules(A, Identity("p", (A, B), (), Arbitration.NONE, "N"))
 FAR = Millis(10**12)
-WORD = Received(B, Withdraw(Term(1)))
+MESSAGE = Received(B, Withdraw(Term(1)))
 
 
 def state(now: Millis) -> State:
@@ -43,7 +43,7 @@ def state(now: Millis) -> State:
 
 
 @dataclass
-class Script:
+class ScriptedCore:
     """A core that does what the test says, and remembers what it was asked."""
 
     answers: Callable[[Event], tuple[effects.Effect, ...]] = lambda _: ()
@@ -64,8 +64,8 @@ class Script:
 
 
 @dataclass
-class Hands(Observer):
-    """The world: notes everything, writes when it is told to."""
+class RecordingWorld(Observer):
+    """Records all effects. A write ends only when the test calls its callback in `written`."""
 
     done: list[object] = field(default_factory=list)
     written: list[tuple[int, Callable[[int, str], None]]] = field(default_factory=list)
@@ -89,7 +89,7 @@ class Hands(Observer):
 
 
 class Clock:
-    """As the real one, but it stands still until the test lets it go."""
+    """Stands still until the test sets `now` to None, and then follows the real clock."""
 
     def __init__(self) -> None:
         self.now: Millis | None = boottime_ms()
@@ -99,157 +99,150 @@ class Clock:
 
 
 def booted(
-    core: Script,
+    core: ScriptedCore,
     crashed: Callable[[], None] = lambda: None,
     clock: Callable[[], Millis] = boottime_ms,
-) -> tuple[Driver, Hands]:
-    hands = Hands()
+) -> tuple[Driver, RecordingWorld]:
+    world = RecordingWorld()
     driver = Driver(RULES, core, crashed, clock)
-    # One object plays every part: peers and datagrams differ in what they are told.
-    driver.boot(World(hands, hands, hands, hands, (hands,)), None, same_boot=False)  # type: ignore[arg-type]
-    return driver, hands
+    # One object plays every part. Peers and datagrams differ in the arguments of `send`.
+    driver.boot(World(world, world, world, world, (world,)), None, same_boot=False)  # type: ignore[arg-type]
+    return driver, world
 
 
-async def test_effects_are_out_before_hear_returns() -> None:
-    """No turn of the loop lies between an event and what it causes."""
-    core = Script(
+async def test_effects_are_carried_out_before_hear_returns() -> None:
+    core = ScriptedCore(
         lambda _: (effects.Send(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why"))
     )
-    driver, hands = booted(core)
-    driver.hear(WORD)
-    assert hands.done == [(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why")]
+    driver, world = booted(core)
+    driver.hear(MESSAGE)
+    assert world.done == [(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why")]
 
 
-async def test_people_are_told_last() -> None:
-    """In the next turn of the loop: the streams have begun to speak by then."""
+async def test_an_event_is_logged_after_the_messages_are_sent_in_the_next_turn_of_the_loop() -> (
+    None
+):
     told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="leads"))
-    driver, hands = booted(Script(lambda _: (told, effects.Send(B, Withdraw(Term(7))))))
-    driver.hear(WORD)
-    asyncio.get_running_loop().call_soon(hands.done.append, "a stream speaks, too late")
+    driver, world = booted(ScriptedCore(lambda _: (told, effects.Send(B, Withdraw(Term(7))))))
+    driver.hear(MESSAGE)
+    asyncio.get_running_loop().call_soon(world.done.append, "a stream speaks, too late")
     await asyncio.sleep(0)
-    assert hands.done == [(B, Withdraw(Term(7))), ("leads", ""), "a stream speaks, too late"]
+    assert world.done == [(B, Withdraw(Term(7))), ("leads", ""), "a stream speaks, too late"]
 
 
-async def test_people_are_told_of_what_our_own_bug_stops_half_way() -> None:
-    """Before the process ends."""
+async def test_an_event_is_logged_before_a_crash_in_another_effect_ends_the_process() -> None:
     told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="leads"))
-    driver, hands = booted(
-        Script(lambda _: (told, effects.Start(Term(1), FAR))), lambda: hands.done.append("crashed")
+    driver, world = booted(
+        ScriptedCore(lambda _: (told, effects.Start(Term(1), FAR))),
+        lambda: world.done.append("crashed"),
     )
-    hands.start = lambda _: 1 / 0  # type: ignore[method-assign, assignment]
+    world.start = lambda _: 1 / 0  # type: ignore[method-assign, assignment]
     with pytest.raises(ZeroDivisionError):
-        driver.hear(WORD)
-    assert hands.done == [("leads", ""), "crashed"]
+        driver.hear(MESSAGE)
+    assert world.done == [("leads", ""), "crashed"]
 
 
 async def test_an_event_during_a_step_comes_after_it() -> None:
-    """What an effect causes is heard next, never inside."""
-    core = Script()
-    driver, hands = booted(core)
+    core = ScriptedCore()
+    driver, world = booted(core)
     second = Received(B, Withdraw(Term(2)))
     core.answers = lambda _: (effects.Start(Term(1), FAR), effects.Send(B, Withdraw(Term(9))))
-    hands.start = lambda _: driver.hear(second) if len(core.events) == 1 else None  # type: ignore[method-assign, assignment]
-    driver.hear(WORD)
-    assert core.events == [WORD, second]
-    assert len(hands.done) == 2
+    world.start = lambda _: driver.hear(second) if len(core.events) == 1 else None  # type: ignore[method-assign, assignment]
+    driver.hear(MESSAGE)
+    assert core.events == [MESSAGE, second]
+    assert len(world.done) == 2
 
 
-async def test_what_waits_for_the_disk_leaves_after_it() -> None:
-    """`then` is said once the record is durable, before Persisted is heard; not if it failed."""
+async def test_a_message_that_depends_on_a_write_is_sent_only_after_it_succeeds() -> None:
     said = effects.Send(B, Withdraw(Term(3)))
-    core = Script(lambda _: ())
-    driver, hands = booted(core)
+    core = ScriptedCore(lambda _: ())
+    driver, world = booted(core)
     for serial in (1, 2):
         core.answers = lambda _, serial=serial: (effects.Persist(Record(serial=serial), (said,)),)  # type: ignore[misc]
-        driver.hear(WORD)
+        driver.hear(MESSAGE)
     core.answers = lambda _: ()
-    assert hands.done == []
-    (first, written), (second, _) = hands.written
+    assert world.done == []
+    (first, written), (second, _) = world.written
     written(first, "")
     await async_wait_until(lambda: core.events[-1] == Persisted(1))
-    assert hands.done == [(B, Withdraw(Term(3)))]
+    assert world.done == [(B, Withdraw(Term(3)))]
     written(second, "no space left")
     await async_wait_until(lambda: core.events[-1] == PersistFailed(2, "no space left"))
-    assert len(hands.done) == 1
+    assert len(world.done) == 1
 
 
 async def test_a_disk_that_hangs_is_a_failed_write_until_it_returns() -> None:
-    """Told once; what waited is given up; the late success is heard, too."""
-    core = Script(lambda _: ())
-    driver, hands = booted(core)
+    core = ScriptedCore(lambda _: ())
+    driver, world = booted(core)
     core.answers = lambda _: (
         effects.Persist(Record(serial=5), (effects.Send(B, Withdraw(Term(3))),)),
     )
-    driver.hear(WORD)
+    driver.hear(MESSAGE)
     core.answers = lambda _: ()
     driver.disk_hangs("4 s")
     driver.disk_hangs("5 s")
     assert core.events[1:] == [PersistFailed(5, "4 s")]
-    hands.written[0][1](5, "")
+    world.written[0][1](5, "")
     await async_wait_until(lambda: core.events[-1] == Persisted(5))
-    assert hands.done == []
+    assert world.done == []
 
 
 async def test_a_tick_carries_when_it_was_due() -> None:
-    """Woken in time: due is what wake_at said."""
-    core, clock = Script(), Clock()
+    core, clock = ScriptedCore(), Clock()
     driver, _ = booted(core, clock=clock)
     due = core.wake = Millis(clock() + 30)
-    driver.hear(WORD)
+    driver.hear(MESSAGE)
     clock.now = None
     await async_wait_until(lambda: len(core.events) == 2)
     assert core.events[1] == Tick(due)
 
 
-async def test_a_wish_in_the_past_is_no_stall() -> None:
-    """wake_at says `long ago`: a Tick at once, due now."""
-    core = Script()
+async def test_a_wake_time_in_the_past_gives_a_tick_that_is_due_now() -> None:
+    """A tick with the old time would look like a stall of the process."""
+    core = ScriptedCore()
     driver, _ = booted(core)
     core.wake = Millis(5)
     before = boottime_ms()
-    driver.hear(WORD)
+    driver.hear(MESSAGE)
     await async_wait_until(lambda: len(core.events) == 2)
     tick = core.events[1]
     assert isinstance(tick, Tick)
     assert before <= tick.due <= boottime_ms()
 
 
-async def test_after_a_stall_what_waits_is_read_first() -> None:
-    """Late by more than 50 ms: events that wait come before the Tick, which keeps its due."""
-    core, clock = Script(), Clock()
+async def test_after_a_stall_waiting_input_is_read_before_the_tick() -> None:
+    core, clock = ScriptedCore(), Clock()
     driver, _ = booted(core, clock=clock)
     due = core.wake = Millis(clock() + 10)
-    driver.hear(WORD)
+    driver.hear(MESSAGE)
     clock.now = None
     loop = asyncio.get_running_loop()
     ours, theirs = socket.socketpair()
 
     def read() -> None:
         ours.recv(1)
-        driver.hear(WORD)
+        driver.hear(MESSAGE)
 
     loop.add_reader(ours, read)
     theirs.send(b"x")
-    time.sleep(0.2)  # Nobody schedules us.
+    time.sleep(0.2)  # The event loop stalls.
     await async_wait_until(lambda: any(isinstance(event, Tick) for event in core.events))
     loop.remove_reader(ours)
     ours.close()
     theirs.close()
-    assert core.events == [WORD, WORD, Tick(due)]
+    assert core.events == [MESSAGE, MESSAGE, Tick(due)]
 
 
-async def test_a_probe_also_makes_the_connection_anew() -> None:
-    """One datagram and one refresh."""
-    core = Script(lambda _: (effects.SendDatagram(B, Probe(Term(1), Millis(2))),))
-    driver, hands = booted(core)
-    driver.hear(WORD)
-    assert hands.done == [effects.SendDatagram(B, Probe(Term(1), Millis(2))), ("refresh", B)]
+async def test_a_probe_also_refreshes_the_connection() -> None:
+    core = ScriptedCore(lambda _: (effects.SendDatagram(B, Probe(Term(1), Millis(2))),))
+    driver, world = booted(core)
+    driver.hear(MESSAGE)
+    assert world.done == [effects.SendDatagram(B, Probe(Term(1), Millis(2))), ("refresh", B)]
 
 
 async def test_a_command_is_answered_and_its_operator_named() -> None:
-    """`ask` returns the core's answer; what is emitted meanwhile carries who asked."""
-    core = Script()
-    driver, hands = booted(core)
+    core = ScriptedCore()
+    driver, world = booted(core)
 
     def answers(event: Event) -> tuple[effects.Effect, ...]:
         assert isinstance(event, Handover)
@@ -259,26 +252,24 @@ async def test_a_command_is_answered_and_its_operator_named() -> None:
     core.answers = answers
     answer = await driver.ask(lambda number: Handover(number, B, "upgrade"), "ann")
     assert (answer.ok, answer.text) == (True, "moved")
-    await asyncio.sleep(0)  # People are told in the next turn of the loop.
-    assert hands.done == [("moves", "ann")]
+    await asyncio.sleep(0)  # The event is logged in the next turn of the loop.
+    assert world.done == [("moves", "ann")]
 
 
-async def test_our_own_bug_is_loud() -> None:
-    """A step that raises ends the process; nothing is swallowed."""
+async def test_an_exception_in_the_core_is_raised_and_reported_as_a_crash() -> None:
     crashes: list[str] = []
 
     def answers(event: Event) -> tuple[effects.Effect, ...]:
         raise ZeroDivisionError
 
-    driver, _ = booted(Script(answers), lambda: crashes.append("crashed"))
+    driver, _ = booted(ScriptedCore(answers), lambda: crashes.append("crashed"))
     with pytest.raises(ZeroDivisionError):
-        driver.hear(WORD)
+        driver.hear(MESSAGE)
     assert crashes == ["crashed"]
 
 
 async def test_quit_ends_the_driver() -> None:
-    """The code is handed on; no timer is left behind."""
-    core = Script(lambda _: (effects.Quit(0),))
+    core = ScriptedCore(lambda _: (effects.Quit(0),))
     driver, _ = booted(core)
-    driver.hear(WORD)
+    driver.hear(MESSAGE)
     assert driver.ended.result() == 0

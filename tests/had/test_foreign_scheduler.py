@@ -26,7 +26,7 @@ NOBODY = pwd.getpwnam("nobody").pw_uid
 
 @pytest.fixture
 def start() -> Iterator[Start]:
-    """Starts programs that are in their exec already, and ends them after the test."""
+    """Return a function that starts a program and waits for its exec. All are killed at the end."""
     running = []
 
     def go(
@@ -51,103 +51,112 @@ def slurmctld(tmp_path: Path) -> Path:
 
 
 def program(folder: Path, name: str) -> Path:
-    """A file of its own that runs until it is killed."""
+    """Return a copy of `sleep` with this name."""
     folder.mkdir(exist_ok=True)
     return Path(shutil.copy("/bin/sleep", folder / name))
 
 
-def found(*argv: object, supervisor: int = 0, state: tuple[Path, ...] = (), **spec) -> int:
+def foreign_pid(*argv: object, supervisor: int = 0, state: tuple[Path, ...] = (), **spec) -> int:
     return find_foreign(ControlleeSpec("X", tuple(map(str, argv)), **spec), state, supervisor)[1]
 
 
-def test_started_by_hand(start: Start, slurmctld: Path) -> None:
-    """Whatever its arguments are, and also after an upgrade has replaced its file."""
-    assert found(slurmctld, "-D") == 0
+def test_a_scheduler_that_was_started_by_hand_is_found_even_after_an_upgrade_of_its_file(
+    start: Start, slurmctld: Path
+) -> None:
+    assert foreign_pid(slurmctld, "-D") == 0
     pid = start(slurmctld, "600")
-    assert found(slurmctld, "-D") == pid
+    assert foreign_pid(slurmctld, "-D") == pid
     program(slurmctld.parent, "new").replace(slurmctld)
-    assert found(slurmctld, "-D") == pid
+    assert foreign_pid(slurmctld, "-D") == pid
 
 
-def test_a_link_to_the_program(start: Start, slurmctld: Path, tmp_path: Path) -> None:
-    """As /sbin is one to /usr/sbin."""
+def test_a_scheduler_is_found_if_its_configured_path_is_a_link(
+    start: Start, slurmctld: Path, tmp_path: Path
+) -> None:
     (tmp_path / "link").symlink_to(slurmctld)
     pid = start(slurmctld, "600")
-    assert found(tmp_path / "link") == pid
+    assert foreign_pid(tmp_path / "link") == pid
 
 
-def test_no_other_program(start: Start, slurmctld: Path, tmp_path: Path) -> None:
-    """Neither a client of the scheduler, nor a program of the same name in another place."""
+def test_another_program_is_ignored_even_if_it_has_the_same_name(
+    start: Start, slurmctld: Path, tmp_path: Path
+) -> None:
     start(program(slurmctld.parent, "sbatch"), "600")
     start(program(tmp_path / "other", "slurmctld"), "600")
-    assert found(slurmctld) == 0
+    assert foreign_pid(slurmctld) == 0
 
 
-def test_not_what_hadelect_has_started(start: Start, slurmctld: Path) -> None:
-    """It has our variables, or it is below the supervisor, however it has changed since."""
+def test_a_process_with_our_variables_or_below_our_supervisor_is_ignored(
+    start: Start, slurmctld: Path
+) -> None:
     start(slurmctld, "600", HADELECT_MEMBER="cm1:51450")
-    assert found(slurmctld) == 0
+    assert foreign_pid(slurmctld) == 0
     pid = start(slurmctld, "601", HADELECT_CONFIG="/etc/hadelect.conf")  # An administrator's shell.
-    assert found(slurmctld) == pid
-    assert found(slurmctld, supervisor=os.getpid()) == 0
+    assert foreign_pid(slurmctld) == pid
+    assert foreign_pid(slurmctld, supervisor=os.getpid()) == 0
 
 
 @needs.NAMESPACES.mark
-def test_not_in_a_container(start: Start, slurmctld: Path) -> None:
-    """Another PID namespace is another machine's business."""
+def test_a_process_in_another_pid_namespace_is_ignored(start: Start, slurmctld: Path) -> None:
     start("unshare", "--pid", "--fork", "--kill-child", slurmctld, "600")
     wait_until(lambda: any(words[0] == bytes(slurmctld) for _, words in processes("cmdline")))
-    assert found(slurmctld) == 0
+    assert foreign_pid(slurmctld) == 0
 
 
-def test_what_runs_all_kinds_of_things(start: Start) -> None:
-    """Python, a shell or `sleep` as the scheduler: only with the same arguments."""
+def test_an_interpreter_is_taken_for_the_scheduler_only_with_the_same_arguments(
+    start: Start,
+) -> None:
     start(sys.executable, "-c", "import time; time.sleep(600)  # another")
     words = ("-c", "import time; time.sleep(600)  # the scheduler")
-    assert found(sys.executable, *words) == 0
+    assert foreign_pid(sys.executable, *words) == 0
     pid = start(sys.executable, *words)
-    assert found(sys.executable, *words) == pid
+    assert foreign_pid(sys.executable, *words) == pid
 
 
 @pytest.mark.parametrize("first", ["#!/bin/sh", "#!/usr/bin/env sh", "#!/bin/sh -e"])
-def test_a_script(start: Start, tmp_path: Path, first: str) -> None:
-    """It counts by its own path, whatever else its interpreter runs."""
+def test_a_script_is_found_by_its_own_path_and_not_by_its_interpreter(
+    start: Start, tmp_path: Path, first: str
+) -> None:
     script, other = tmp_path / "scheduler", tmp_path / "other"
     for path in (script, other):
         path.write_text(f"{first}\nkill -STOP $$\n")
         path.chmod(0o755)
     start(other, "x")
-    assert found(script) == 0
+    assert foreign_pid(script) == 0
     pid = start(script, "y")
-    wait_until(lambda: found(script) == pid)  # `env` has to run first.
+    wait_until(lambda: foreign_pid(script) == pid)  # `env` has to run first.
 
 
 @pytest.mark.parametrize("body", ["", "cd /"])
 @pytest.mark.parametrize("typed", [("./scheduler",), ("sh", "scheduler"), ("../a//scheduler",)])
-def test_a_script_typed_with_a_relative_path(start: Start, tmp_path: Path, typed, body) -> None:
+def test_a_script_that_was_started_with_a_relative_path_is_found(
+    start: Start, tmp_path: Path, typed, body
+) -> None:
     """A script of the same name in another directory is not taken for it."""
     scripts = [tmp_path / place / "a/scheduler" for place in ("other", "ours")]
     for script in scripts:
         script.parent.mkdir(parents=True)
         script.write_text(f"#!/bin/sh\n{body}\nkill -STOP $$\n")
         script.chmod(0o755)
-        pid = stopped(start(*typed, cwd=script.parent))
-    assert found(scripts[1]) == pid
+        pid = wait_for_sigstop(start(*typed, cwd=script.parent))
+    assert foreign_pid(scripts[1]) == pid
 
 
-def stopped(pid: int) -> int:
+def wait_for_sigstop(pid: int) -> int:
     wait_until(lambda: "State:\tT" in Path(f"/proc/{pid}/status").read_text())
     return pid
 
 
-def test_a_script_whose_interpreter_has_closed_it(start: Start, tmp_path: Path) -> None:
+def test_a_script_is_found_after_its_interpreter_has_closed_the_file(
+    start: Start, tmp_path: Path
+) -> None:
     script = tmp_path / "scheduler"
     script.write_text(
         f"{SHEBANG}\nimport os, signal\nos.chdir('/')\nsignal.raise_signal(signal.SIGSTOP)\n"
     )
     script.chmod(0o755)
-    pid = stopped(start("./scheduler", cwd=tmp_path, PWD=str(tmp_path)))
-    assert found(script) == pid
+    pid = wait_for_sigstop(start("./scheduler", cwd=tmp_path, PWD=str(tmp_path)))
+    assert foreign_pid(script) == pid
 
 
 # --- Whose process it is, and which pool it serves ---
@@ -162,35 +171,37 @@ def public() -> Iterator[Path]:
 
 
 @needs.PTRACE.mark
-def test_only_of_root_or_the_schedulers_user(start: Start, public: Path) -> None:
+def test_only_processes_of_root_or_of_the_user_of_the_scheduler_are_found(
+    start: Start, public: Path
+) -> None:
     """That user is <X>_USER, or the one that the scheduler's own configuration names."""
     slurmctld, negotiator = program(public, "slurmctld"), program(public, "condor_negotiator")
     pids = [start(path, "600", user=NOBODY) for path in (slurmctld, negotiator)]
-    assert (found(slurmctld), found(negotiator)) == (0, 0)
-    assert found(slurmctld, user="nobody") == pids[0]
-    assert found(slurmctld, user="no such user") == 0
+    assert (foreign_pid(slurmctld), foreign_pid(negotiator)) == (0, 0)
+    assert foreign_pid(slurmctld, user="nobody") == pids[0]
+    assert foreign_pid(slurmctld, user="no such user") == 0
     (public / "slurm.conf").write_text("SlurmUser=nobody\n")
-    assert found(slurmctld, "-f", public / "slurm.conf") == pids[0]
-    assert found(negotiator, environment=(("CONDOR_IDS", f"{NOBODY}.1"),)) == pids[1]
+    assert foreign_pid(slurmctld, "-f", public / "slurm.conf") == pids[0]
+    assert foreign_pid(negotiator, environment=(("CONDOR_IDS", f"{NOBODY}.1"),)) == pids[1]
 
 
 @needs.PTRACE.mark
-def test_not_a_set_uid_program_that_a_user_has_started(public: Path) -> None:
+def test_a_set_uid_program_that_a_user_has_started_is_ignored(public: Path) -> None:
     with users_process(*set_uid_program(public / "scheduler")):
-        assert found(public / "scheduler") == 0
+        assert foreign_pid(public / "scheduler") == 0
 
 
 @needs.PTRACE.mark
-def test_not_of_a_user_who_is_root_in_a_namespace(public: Path) -> None:
+def test_a_user_who_is_root_only_in_a_namespace_is_ignored(public: Path) -> None:
     slurmctld = shutil.copy("/bin/sh", public / "slurmctld")
     with users_container(f"exec {slurmctld} -c 'echo; read _'"):
-        assert found(slurmctld) == 0
+        assert foreign_pid(slurmctld) == 0
 
 
 def daemon(start: Start, path: Path, *arguments: str, first: str = ":", **more) -> int:
     """Start a program of that name which takes any arguments."""
     shutil.copy("/bin/sh", path)
-    return stopped(start(path, "-ec", f"{first}; kill -STOP $$", "-", *arguments, **more))
+    return wait_for_sigstop(start(path, "-ec", f"{first}; kill -STOP $$", "-", *arguments, **more))
 
 
 OURS = {
@@ -223,8 +234,10 @@ OURS = {
         ("pbs_server", "-d@/other", "", False),
     ],
 )
-def test_only_with_this_pools_configuration(start: Start, tmp_path: Path, case) -> None:
-    """A process that names no configuration counts, and so does one that names our state."""
+def test_a_scheduler_with_the_configuration_of_another_pool_is_ignored(
+    start: Start, tmp_path: Path, case
+) -> None:
+    """A process is ours if it names no configuration, or a configuration with our state."""
     name, arguments, variables, counts = case
     for place in ("ours", "other"):
         (tmp_path / place).mkdir()
@@ -235,27 +248,31 @@ def test_only_with_this_pools_configuration(start: Start, tmp_path: Path, case) 
     environ = dict(one.split("=") for one in variables.replace("@", str(tmp_path)).split())
     pid = daemon(start, tmp_path / name, *words, cwd=tmp_path, **environ)
     *options, ours = OURS[name]
-    assert found(tmp_path / name, *options, tmp_path / ours) == (pid if counts else 0)
+    assert foreign_pid(tmp_path / name, *options, tmp_path / ours) == (pid if counts else 0)
 
 
-def test_the_usual_configuration_may_be_named(start: Start, tmp_path: Path) -> None:
+def test_a_scheduler_that_names_the_default_configuration_is_found(
+    start: Start, tmp_path: Path
+) -> None:
     negotiator = tmp_path / "condor_negotiator"
     pid = daemon(start, negotiator, "-f", CONDOR_CONFIG="/etc/condor/condor_config")
-    assert found(negotiator, environment=(("CONDOR_CONFIG", ""),)) == pid
+    assert foreign_pid(negotiator, environment=(("CONDOR_CONFIG", ""),)) == pid
 
 
-def test_another_configuration_with_our_state_open(start: Start, tmp_path: Path) -> None:
+def test_a_scheduler_with_another_configuration_is_found_if_it_has_our_state_open(
+    start: Start, tmp_path: Path
+) -> None:
     negotiator, log = tmp_path / "condor_negotiator", tmp_path / "Accountantnew.log"
     pid = daemon(start, negotiator, "-f", first=f"exec 3>{log}", CONDOR_CONFIG=f"{tmp_path}/old")
-    assert found(negotiator) == 0
-    assert found(negotiator, state=(log,)) == pid
+    assert foreign_pid(negotiator) == 0
+    assert foreign_pid(negotiator, state=(log,)) == pid
 
 
 def test_pbs_server_is_found_without_our_wrapper(start: Start, tmp_path: Path) -> None:
     """Its own service does not use the wrapper that <X> names."""
     pid = daemon(start, tmp_path / "pbs_server", "-F", "-d", str(tmp_path))
     wrapper = ROOT / "deploy/pbs/pbs-server"
-    assert found(wrapper, tmp_path / "pbs_server", "-D", "-d", tmp_path) == pid
+    assert foreign_pid(wrapper, tmp_path / "pbs_server", "-D", "-d", tmp_path) == pid
 
 
 # --- On a witness ---
@@ -275,7 +292,9 @@ def witness(home: Path, scheduler: object):
     return load(home / "hadelect.conf", environ={}, port=51453)
 
 
-async def test_a_witness_looks_too(start: Start, slurmctld: Path, tmp_path: Path, monkeypatch):
+async def test_a_witness_also_reports_a_foreign_scheduler(
+    start: Start, slurmctld: Path, tmp_path: Path, monkeypatch
+):
     monkeypatch.setattr(foreign, "CONFIRM_MS", 0)
     monkeypatch.setattr(os, "getppid", lambda: 0)  # All that this test starts is below its parent.
     config, heard = witness(tmp_path, slurmctld), []
@@ -289,4 +308,4 @@ async def test_a_witness_looks_too(start: Start, slurmctld: Path, tmp_path: Path
 def test_a_witness_needs_no_scheduler(tmp_path: Path, scheduler: str) -> None:
     config = witness(tmp_path, scheduler)
     assert config.controllee.argv == ()
-    assert found(*config.witnessed_argv) == 0
+    assert foreign_pid(*config.witnessed_argv) == 0

@@ -1,4 +1,4 @@
-"""The lock of mode lock as files: made once, renamed by one, and never mistaken for another one."""
+"""The files of mode lock: one member creates the lock, and one member at a time can rename it."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ def member(tmp_path: Path) -> Callable[..., LockFiles]:
 
 
 def head(member, number, **more):
-    """One of two machines."""
+    """Return the lock files of one of two head nodes."""
     sets = ("HAD_LIST=10.0.0.1:1, 10.0.0.2:1", f"HAD_MEMBER=10.0.0.{number}:1")
     return member(f"head{number}", *sets, **more)
 
@@ -109,7 +109,7 @@ def test_a_stored_lock_opens(member, tmp_path, sample):
     assert files.carry_out(Read(claim.config)) == CONFIG
 
 
-def test_a_damaged_list_and_a_newer_one(member: Callable[[str], LockFiles]) -> None:
+def test_a_damaged_or_newer_list_of_members_is_refused(member: Callable[[str], LockFiles]) -> None:
     files = member("one")
     files.carry_out(FindClaim())
     place = files.directory / "list-64.3.json"
@@ -124,12 +124,12 @@ def test_a_damaged_list_and_a_newer_one(member: Callable[[str], LockFiles]) -> N
 def test_where_the_file_system_is_not_mounted_no_lock_is_made(
     member: Callable[[str], LockFiles], tmp_path: Path
 ) -> None:
-    """The member has used one before: without this, it would lead beside the others."""
+    """The member has used a lock before. With a new lock, it would lead beside the others."""
     member("one").carry_out(FindClaim())
     away = (tmp_path / "had.lock.d").rename(tmp_path / "away")
     with pytest.raises(LockError, match="mount its file system"):
         member("one").carry_out(FindClaim())
-    member("new").carry_out(FindClaim())  # It knows of none: but then this is another one.
+    member("new").carry_out(FindClaim())  # A new member creates another lock.
     with pytest.raises(LockError, match="not the pool's lock"):
         member("one").carry_out(FindClaim())
     shutil.rmtree(tmp_path / "had.lock.d")
@@ -137,7 +137,7 @@ def test_where_the_file_system_is_not_mounted_no_lock_is_made(
     assert finds_lock(member("one"))
 
 
-def test_a_mount_point_of_fstab_with_nothing_mounted(
+def test_a_mount_point_of_fstab_with_nothing_mounted_is_refused(
     member: Callable[[str], LockFiles], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = tmp_path / "fstab"
@@ -157,7 +157,7 @@ def test_the_first_member_makes_the_lock_when_it_sees_the_others_write_there(mem
 
 
 def test_no_lock_is_made_in_a_bare_mount_point(member, tmp_path):
-    """Not by the file of another member either, which came with a copy of its disk."""
+    """The directory even has another member's file, as after a clone of that member's disk."""
     (tmp_path / "bare").mkdir()
     assert not finds_lock(head(member, 2, share=tmp_path / "bare"))
     first = head(member, 1, share=tmp_path / "bare")
@@ -175,7 +175,7 @@ def test_an_operator_makes_a_lock_that_is_gone(member, tmp_path):
     assert files.carry_out(FindClaim()).lock != lost.lock
 
 
-def test_the_leaders_lock_is_the_pools_after_a_restart_too(member):
+def test_the_remembered_id_of_the_lock_survives_a_restart(member):
     own = member("one").carry_out(FindClaim())
     member("one").carry_out(Remember("id-shared"))
     assert not finds_lock(member("one"))
@@ -193,7 +193,7 @@ def test_a_backup_that_is_copied_over_the_lock_leaves_one_name(member):
     assert not files.carry_out(Rename(old, held(old, B)))
 
 
-def test_a_directory_that_takes_no_writes(member):
+def test_a_directory_that_cannot_be_written_is_reported(member):
     files = member("one")
     files.carry_out(FindClaim())
     files.carry_out(Touch())
@@ -203,7 +203,7 @@ def test_a_directory_that_takes_no_writes(member):
         files.carry_out(Touch())
 
 
-def test_where_the_state_is_not_mounted(member, tmp_path, monkeypatch):
+def test_a_state_that_is_missing_or_not_mounted_is_reported(member, tmp_path, monkeypatch):
     (tmp_path / "elsewhere").mkdir()
     assert not member("one").lacks_state()
     assert not member("one", f"STATE_FILE={tmp_path}/elsewhere").lacks_state()
@@ -214,7 +214,7 @@ def test_where_the_state_is_not_mounted(member, tmp_path, monkeypatch):
     assert "is not mounted" in member("one").lacks_state()
 
 
-def test_a_directory_without_a_lock(member: Callable[[str], LockFiles]) -> None:
+def test_a_directory_without_a_lock_is_refused(member: Callable[[str], LockFiles]) -> None:
     files = member("one")
     files.carry_out(FindClaim())
     next(files.directory.glob("lock-*")).unlink()
@@ -222,7 +222,9 @@ def test_a_directory_without_a_lock(member: Callable[[str], LockFiles]) -> None:
         files.carry_out(FindClaim())
 
 
-async def test_the_port_answers_the_core(member: Callable[[str], LockFiles]) -> None:
+async def test_the_lock_port_votes_reports_errors_and_releases_the_lock(
+    member: Callable[[str], LockFiles],
+) -> None:
     heard: asyncio.Queue[Event] = asyncio.Queue()
     files = member("one")
     port = LockPort(Lock(A, 7), files, heard.put_nowait)

@@ -42,12 +42,11 @@ from tests.had.members import (
 )
 from tests.waiting import async_wait_until
 
-DICE = random.Random(51450)
+RANDOM = random.Random(51450)
 
 
 @pytest.mark.ci
 async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
-    """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         await async_wait_until(lambda: leader.supervisor.extends > 3)
@@ -57,8 +56,6 @@ async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> None:
-    """It holds up nobody; once there is room the lines are written, and the log says so."""
-
     def full(config: Config) -> Config:
         (config.state_dir / "history").symlink_to("/dev/full")
         return config
@@ -82,30 +79,28 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
 
 @pytest.mark.full
 async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
-    """SIGTERM's way: exit 0, and a peer leads long before the lease is over."""
+    """The test waits for a much shorter time than the lease."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         others = [r for r in pool if r is not leader]
         assert await leader.end() == 0
-        await led_by_one(others)
+        await wait_for_one_leader(others)
 
 
-async def led_by_one(pool: list[RunningMember]) -> None:
+async def wait_for_one_leader(pool: list[RunningMember]) -> None:
     await async_wait_until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
 
 
 @pytest.mark.full
 async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
-    """The leader vanishes without a word: another one leads within lease and round."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_leader(pool)
         await leader.vanish()
-        await led_by_one([r for r in pool if r is not leader])
+        await wait_for_one_leader([r for r in pool if r is not leader])
 
 
 @pytest.mark.full
 async def test_http_says_who_leads(tmp_path: Path) -> None:
-    """/leader is 200 on the leader alone; status, page and metrics agree."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         for running in pool:
@@ -125,8 +120,9 @@ async def test_http_says_who_leads(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> None:
-    """By the digest of each: config_mismatch is 1 for the peer that differs, 0 for the others."""
+async def test_the_metrics_show_which_connected_peer_has_another_configuration(
+    tmp_path: Path,
+) -> None:
     digests = iter(("c0ffee", "c0ffee", "f00d"))
     async with pool_of(tmp_path, 3, lambda c: replace(c, digest=next(digests))) as pool:
         first, second, other = pool
@@ -139,12 +135,11 @@ async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> 
         await shown(second, 0.0)
         await shown(other, 1.0)
         await other.vanish()
-        await shown(other, 0.0)  # What it had is of no interest while it is away.
+        await shown(other, 0.0)  # An absent peer is no mismatch.
 
 
 @pytest.mark.ci
-async def test_full_debug_says_every_step(tmp_path: Path) -> None:
-    """What is heard and what is done about it; not without being asked."""
+async def test_the_debug_log_has_every_message_and_the_normal_log_has_none(tmp_path: Path) -> None:
     loud = iter((True, False))
 
     def change(config: Config) -> Config:
@@ -159,7 +154,7 @@ async def test_full_debug_says_every_step(tmp_path: Path) -> None:
 
 
 async def test_a_member_that_is_refused_is_a_mismatch(tmp_path: Path) -> None:
-    """It never told its digest: its pool has another name."""
+    """The peer's pool has another name, so the digest of its configuration never arrives."""
     names = iter(("one", "another"))
     async with pool_of(tmp_path, 2, lambda c: replace(c, pool=next(names))) as (first, second):
         expected = f'hadelect_config_mismatch{{peer="{second.name}"}} 1.0'
@@ -167,8 +162,7 @@ async def test_a_member_that_is_refused_is_a_mismatch(tmp_path: Path) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
-    """Beside the promise, which it weakens."""
+async def test_a_subreaper_as_the_fence_is_a_warning(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as (running,):
         assert not running.member.status().warnings
         running.supervisor.fence_kind = "subreaper"
@@ -177,8 +171,9 @@ async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
-    """Reading is free; a command over TCP is refused with the remedy."""
+async def test_status_works_over_tcp_and_the_socket_but_a_command_over_tcp_is_refused(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         for channel in (unix_channel(pool[0]), tcp_channel(pool[0])):
@@ -194,8 +189,7 @@ async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> None:
-    """A member that does not lead forwards it; the answer comes when the successor leads."""
+async def test_a_standby_forwards_a_handover_to_the_leader(tmp_path: Path) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         asked, to = (r for r in pool if r is not leader)
@@ -214,8 +208,7 @@ async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> N
 
 
 @pytest.mark.full
-async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None:
-    """The leader stays; the answer comes when its scheduler runs again. A standby has none."""
+async def test_a_standby_forwards_a_restart_and_the_leader_keeps_its_term(tmp_path: Path) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         asked, standby = (r for r in pool if r is not leader)
@@ -238,14 +231,14 @@ async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None
 
 
 def replicates(config: Config) -> Config:
-    """No replication daemon is there: a test says what it would."""
+    """Turn replication on. No replication daemon runs, so the test sends its reports."""
     return replicating(config, log=LogSpec(path=config.state_dir / "replication.log"))
 
 
 async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One that is restarted is away for a moment: no reason to refuse; one that stays away is."""
+    """A daemon that is restarted is away only briefly. If it stays away, the move is refused."""
     copy = Replica(ready=True, led=MAX_TERM)
     async with pool_of(tmp_path, 2, replicates) as pool:
         for running in pool:
@@ -272,8 +265,9 @@ async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
 
 
 @pytest.mark.full
-async def test_a_refused_command_says_why(tmp_path: Path) -> None:
-    """Strangers, impossible successors: ok is false and the text names the reason."""
+async def test_a_command_that_names_an_unknown_member_is_refused_with_the_reason(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path) as pool:
         await wait_for_stable_leader(pool)
         async with unix_channel(pool[0]) as channel:
@@ -286,8 +280,7 @@ async def test_a_refused_command_says_why(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_drain_of_another_member(tmp_path: Path) -> None:
-    """A drained leader hands over, does not lead again, and says so everywhere."""
+async def test_a_leader_that_is_drained_through_a_standby_hands_over(tmp_path: Path) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         asked = next(r for r in pool if r is not leader)
@@ -296,14 +289,13 @@ async def test_drain_of_another_member(tmp_path: Path) -> None:
         assert reply.ok, reply.text
         await async_wait_until(lambda: leader.role is not Role.LEADER)
         others = [r for r in pool if r is not leader]
-        await led_by_one(others)
+        await wait_for_one_leader(others)
         await async_wait_until(lambda: any(row.drained for row in asked.member.status().members))
 
 
 async def test_a_deleted_control_socket_is_made_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However often a cleaner deletes it; commands work again, and nothing else notices."""
     monkeypatch.setattr("hadelect.had.network.grpc_server.SOCKET_CHECK_SECONDS", 0.01)
     async with pool_of(tmp_path, 1) as (alone,):
         socket = alone.member.config.control_socket
@@ -321,7 +313,6 @@ async def test_a_deleted_control_socket_is_made_again(
 async def test_watchers_hear_of_a_change_and_are_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """At once, and again after a change; one more than there are seats is refused."""
     monkeypatch.setattr(watchers, "MOST_WATCHERS", 2)
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
@@ -354,8 +345,7 @@ async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: 
 
 
 @pytest.mark.ci
-async def test_standard_health(tmp_path: Path) -> None:
-    """grpc.health.v1 says SERVING once the member takes part."""
+async def test_the_standard_grpc_health_check_says_serving(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as pool:
         await wait_for_stable_leader(pool)
         async with tcp_channel(pool[0]) as channel:
@@ -366,18 +356,18 @@ async def test_standard_health(tmp_path: Path) -> None:
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 JUNK = [
-    DICE.randbytes(1),
-    DICE.randbytes(1200),
+    RANDOM.randbytes(1),
+    RANDOM.randbytes(1200),
     b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-    PREFACE + b"\xff\xff\xff\x00" + DICE.randbytes(64),
-    PREFACE + DICE.randbytes(4000),
+    PREFACE + b"\xff\xff\xff\x00" + RANDOM.randbytes(64),
+    PREFACE + RANDOM.randbytes(4000),
     b"",
     b'{"v":1}',
     b"[" * 1000,
 ]
 
 
-def pour(address: tuple[str, int] | str, data: bytes) -> None:
+def send_raw(address: tuple[str, int] | str, data: bytes) -> None:
     family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
     with socket.socket(family) as link:
         link.settimeout(0.1)
@@ -390,24 +380,23 @@ def pour(address: tuple[str, int] | str, data: bytes) -> None:
 
 
 @pytest.mark.full
-async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
-    """Noise on TCP, UDP, HTTP and the Unix socket is refused; the datagrams are counted."""
+async def test_junk_on_every_port_does_not_move_the_leader(tmp_path: Path) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         term = leader.member.driver.state.term
         with socket.socket(type=socket.SOCK_DGRAM) as udp:
             for data in JUNK:
                 udp.sendto(data, ("127.0.0.1", leader.config.me.port))
-                await asyncio.to_thread(pour, ("127.0.0.1", leader.config.me.port), data)
-                await asyncio.to_thread(pour, str(leader.config.control_socket), data)
+                await asyncio.to_thread(send_raw, ("127.0.0.1", leader.config.me.port), data)
+                await asyncio.to_thread(send_raw, str(leader.config.control_socket), data)
                 assert leader.member.http_port
-                await asyncio.to_thread(pour, ("127.0.0.1", leader.member.http_port), data)
+                await asyncio.to_thread(send_raw, ("127.0.0.1", leader.member.http_port), data)
         await async_wait_until(lambda: leader.message_count("refused") >= len(JUNK))
         assert (await wait_for_stable_leader(pool)) is leader
         assert leader.member.driver.state.term == term
 
 
-async def said(channel: grpc.aio.Channel, data: bytes) -> object:
+async def reply_on_election_stream(channel: grpc.aio.Channel, data: bytes) -> object:
     call: Any = channel.stream_stream("/hadelect.v1.Election/Connect")()
     await call.write(data)
     return await call.read()
@@ -415,14 +404,13 @@ async def said(channel: grpc.aio.Channel, data: bytes) -> object:
 
 @pytest.mark.ci
 async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path) -> None:
-    """Bytes that are no envelope, and a message that is far too long, end that stream alone."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         before = leader.message_count("refused")
         async with tcp_channel(leader) as channel:
-            for data in (DICE.randbytes(500), b"", b"\0" * 200_000):
+            for data in (RANDOM.randbytes(500), b"", b"\0" * 200_000):
                 with pytest.raises(grpc.aio.AioRpcError) as refused:
-                    await said(channel, data)
+                    await reply_on_election_stream(channel, data)
                 assert refused.value.code() in (
                     grpc.StatusCode.INVALID_ARGUMENT,
                     grpc.StatusCode.RESOURCE_EXHAUSTED,
@@ -433,7 +421,6 @@ async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path
 
 @pytest.mark.ci
 async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> None:
-    """By both doors; a stranger's name is refused with those that there are."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         standby = next(r for r in pool if r is not leader)
@@ -453,8 +440,9 @@ async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> Non
 
 
 @pytest.mark.full
-async def test_every_member_reads_its_history_out(tmp_path: Path) -> None:
-    """What it wrote down, from a cursor on; asked by too many it refuses some and goes on."""
+async def test_a_member_serves_its_history_from_a_cursor_and_survives_many_callers(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         async with tcp_channel(leader) as channel:

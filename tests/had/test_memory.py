@@ -14,7 +14,7 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.ci
 
 
-def parts_of_leader(had):
+def wait_for_processes(had):
     """Wait for the scheduler. Return the pids of supervisor, daemon, init and scheduler."""
     wait_until(lambda: had.has_logged("NEGOTIATOR runs"), otherwise=had.log.read_text)
     daemon, *others = children(had.process.pid)
@@ -38,7 +38,7 @@ def is_locked(mapping):
 @needs.PTRACE.mark
 def test_all_code_and_data_of_had_is_locked_and_nothing_of_the_scheduler(had):
     had.start()
-    *guards, scheduler = parts_of_leader(had)
+    *guards, scheduler = wait_for_processes(had)
     for pid in guards:
         assert [one for one in mappings_of(pid) if not is_locked(one)] == []
         code = [one for one in mappings_of(pid) if re.match(r"\S+ r-xp .* /", one)]
@@ -75,6 +75,8 @@ def test_only_had_gets_a_lower_oom_score(had):
     had.settings |= commands
     with_score = ["/bin/sh", "-ec", 'echo 950 >/proc/self/oom_score_adj; exec "$@"', ""]
     had.run([*with_score, *had.module_command("hadelect.supervisor", "--")])
-    scores = [int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in parts_of_leader(had)]
+    scores = [
+        int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in wait_for_processes(had)
+    ]
     assert scores == [50, 50, 50, 950]
     wait_until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))

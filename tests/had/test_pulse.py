@@ -1,4 +1,4 @@
-"""The pulse goes with the core's ticks, and on its own if there are none."""
+"""The pulse is the daemon's regular check. It uses the core's ticks, or else its own timer."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -10,8 +10,7 @@ from hadelect.had.driver import Pulse
 from tests.waiting import async_wait_until
 
 
-async def test_without_ticks() -> None:
-    """A core that sleeps for long stops no pulse."""
+async def test_the_pulse_beats_without_ticks_of_the_core() -> None:
     looks: list[int] = []
     pulse = Pulse(lambda: looks.append(1), seconds=0.001)
     pulse.beat()
@@ -20,8 +19,7 @@ async def test_without_ticks() -> None:
     assert pulse.beats
 
 
-async def test_with_ticks() -> None:
-    """The tick that comes when a pulse is due brings it; those before it do not."""
+async def test_a_tick_causes_a_pulse_only_if_one_is_due() -> None:
     looks: list[str] = []
     due, early = Pulse(lambda: looks.append("due"), 0), Pulse(lambda: looks.append("early"), 1000)
     for pulse in (due, early):
@@ -31,10 +29,9 @@ async def test_with_ticks() -> None:
     assert looks == ["due"]
 
 
-async def test_a_loop_that_stands_still(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No pulse: whoever asks from another thread is told so. Afterwards it beats again, and the log
-    says for how long nothing ran.
-    """
+async def test_a_blocked_event_loop_is_seen_from_another_thread_and_logged_afterwards(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(driver, "DEAD_AFTER", 0.05)
     warnings: list[str] = []
     pulse = Pulse(lambda: None, seconds=0.001, warn=warnings.append)

@@ -1,4 +1,4 @@
-"""Would the scheduler be of use on this member? Commands are real, condor_status is a script."""
+"""Whether the scheduler would be of use on this member. A script stands in for condor_status."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ def member(*argv, ready=None):
     return SimpleNamespace(me=members[0], members=members, ready=ready, controllee=controllee)
 
 
-def asks(line, timeout=60.0):
+def member_with_command(line, timeout=60.0):
     return member(ready=ActionSpec("TOY_READY", ("/bin/sh", "-c", line), timeout))
 
 
@@ -33,17 +33,19 @@ def asks(line, timeout=60.0):
         ("exit 4", "TOY_READY ended with exit code 4"),
     ],
 )
-def test_the_command_decides(line, because):
-    assert why_not(asks(line), LEADER) == because
+def test_the_exit_code_and_last_line_of_the_ready_command_give_the_reason(line, because):
+    assert why_not(member_with_command(line), LEADER) == because
 
 
-def test_a_command_that_hangs():
-    assert "did not end within 0.1 s" in why_not(asks("exec sleep 60", timeout=0.1), LEADER)
+def test_a_ready_command_that_hangs_makes_the_member_not_ready():
+    assert "did not end within 0.1 s" in why_not(
+        member_with_command("exec sleep 60", timeout=0.1), LEADER
+    )
 
 
 @pytest.fixture
 def condor(tmp_path: Path, monkeypatch):
-    """Sets how many slots and users each collector knows; without numbers it does not answer."""
+    """Return a function that sets each collector's slots and users. Other collectors fail."""
 
     def ads(**known: tuple[int, int]) -> None:
         cases = "".join(
@@ -95,8 +97,8 @@ def test_without_condor_status_nothing_is_asked(monkeypatch):
     assert why_not(NEGOTIATOR, LEADER) == ""
 
 
-async def told(config, state, number):
-    """The first answers that the member gets, and to whom it shall hand over. cm2 is drained."""
+async def first_reports(config, state, number):
+    """Return the first reports of readiness and targets of handovers. A handover to cm2 fails."""
     answers: asyncio.Queue = asyncio.Queue()
 
     async def hand_over(to, _):
@@ -116,18 +118,18 @@ async def told(config, state, number):
 def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
     """Else a primary would take its place back at once after a boot."""
     standby = SimpleNamespace(leading=None, leader=LEADER)
-    assert asyncio.run(told(asks("exit 0"), standby, 2)) == [UNKNOWN, ""]
+    assert asyncio.run(first_reports(member_with_command("exit 0"), standby, 2)) == [UNKNOWN, ""]
     leader = SimpleNamespace(leading=object(), leader="cm1:51450")
-    assert asyncio.run(told(asks("exit 1"), leader, 2)) == [UNKNOWN, ""]
-    assert asyncio.run(told(member(), standby, 1)) == [""]
+    assert asyncio.run(first_reports(member_with_command("exit 1"), leader, 2)) == [UNKNOWN, ""]
+    assert asyncio.run(first_reports(member(), standby, 1)) == [""]
     nobody_leads = SimpleNamespace(leading=None, leader=None)
-    assert asyncio.run(told(NEGOTIATOR, nobody_leads, 2)) == [UNKNOWN, UNKNOWN]
+    assert asyncio.run(first_reports(NEGOTIATOR, nobody_leads, 2)) == [UNKNOWN, UNKNOWN]
 
 
 def test_a_command_that_cannot_be_run_is_named(monkeypatch):
     broken = member(ready=ActionSpec("TOY_READY", ("/nonexistent",), 1.0))
     monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)
-    said = asyncio.run(told(broken, SimpleNamespace(leading=None, leader=LEADER), 2))
+    said = asyncio.run(first_reports(broken, SimpleNamespace(leading=None, leader=LEADER), 2))
     assert "could not run" in said[1]
 
 
@@ -148,4 +150,4 @@ def test_a_negotiator_leaves_a_collector_that_sees_no_work(condor, monkeypatch, 
     condor(**known)
     monkeypatch.setattr(readiness, "LEADER_SECONDS", 0.0)
     leader = SimpleNamespace(leading=object(), leader="cm1:51450")
-    assert asyncio.run(told(NEGOTIATOR, leader, 1 + len(expected))) == [UNKNOWN, *expected]
+    assert asyncio.run(first_reports(NEGOTIATOR, leader, 1 + len(expected))) == [UNKNOWN, *expected]

@@ -1,4 +1,4 @@
-"""The client of the replication daemon, over a real Unix socket, against a daemon by script."""
+"""HAD's client of the replication daemon, with a scripted daemon on a real Unix socket."""
 
 import asyncio
 import contextlib
@@ -37,7 +37,7 @@ def as_bytes(said: Any) -> bytes:
     return data
 
 
-class ByScript:
+class ScriptedDaemon:
     """A replication daemon that notes what it is told and says what a test wants."""
 
     def __init__(self, socket: Path) -> None:
@@ -76,16 +76,18 @@ class ByScript:
     async def say(self, said: Any) -> None:
         await self.streams[-1].write(said)
 
-    async def until(self, holds: Callable[[list[pb.FromHad]], bool]) -> None:
+    async def wait_for_messages(self, holds: Callable[[list[pb.FromHad]], bool]) -> None:
         async with self._news, asyncio.timeout(10):
             await self._news.wait_for(lambda: holds(self.heard))
 
-    async def hears(self, kind: str) -> pb.FromHad:
-        await self.until(lambda words: any(w.WhichOneof("message") == kind for w in words))
+    async def wait_for_message(self, kind: str) -> pb.FromHad:
+        await self.wait_for_messages(
+            lambda words: any(w.WhichOneof("message") == kind for w in words)
+        )
         return next(w for w in self.heard if w.WhichOneof("message") == kind)
 
 
-class Side:
+class HadSide:
     """HAD's side: the client, and what it told the core."""
 
     def __init__(self, socket: Path, flush_seconds: float = 30.0) -> None:
@@ -102,12 +104,12 @@ class Side:
         async with asyncio.timeout(10):
             return await self.events.get()
 
-    async def ran(self) -> ActionFinished:
+    async def wait_for_action_end(self) -> ActionFinished:
         while not isinstance(event := await self.next(), ActionFinished):
             pass
         return event
 
-    async def changed(self, wanted: Callable[[Replica], bool]) -> Replica:
+    async def wait_for_replica(self, wanted: Callable[[Replica], bool]) -> Replica:
         while True:
             event = await self.next()
             if isinstance(event, ReplicaChanged) and wanted(event.replica):
@@ -122,23 +124,21 @@ class Side:
 
 
 @contextlib.asynccontextmanager
-async def both(tmp_path: Path, **kinds: Any) -> AsyncIterator[tuple[Side, ByScript]]:
-    """A conversation that has begun."""
-    daemon, side = ByScript(tmp_path / "s"), Side(tmp_path / "s", **kinds)
+async def connected(tmp_path: Path, **kinds: Any) -> AsyncIterator[tuple[HadSide, ScriptedDaemon]]:
+    daemon, side = ScriptedDaemon(tmp_path / "s"), HadSide(tmp_path / "s", **kinds)
     await daemon.start()
-    life = asyncio.create_task(side.client.keep())
+    client_task = asyncio.create_task(side.client.keep())
     try:
-        await daemon.hears("told")
+        await daemon.wait_for_message("told")
         yield side, daemon
     finally:
-        life.cancel()
-        await asyncio.gather(life, return_exceptions=True)
+        client_task.cancel()
+        await asyncio.gather(client_task, return_exceptions=True)
         await daemon.stop()
 
 
-async def test_what_the_daemon_says_of_the_copy_is_an_event(tmp_path: Path) -> None:
-    """Once per change."""
-    async with both(tmp_path) as (side, daemon):
+async def test_each_change_of_the_copy_and_each_log_line_becomes_one_event(tmp_path: Path) -> None:
+    async with connected(tmp_path) as (side, daemon):
         await daemon.say(pb.ToHad(replica=HELD))
         await daemon.say(pb.ToHad(replica=HELD))
         await daemon.say(pb.ToHad(said=pb.Said(because="a line is aside", warning=True)))
@@ -157,35 +157,35 @@ async def test_what_the_daemon_says_of_the_copy_is_an_event(tmp_path: Path) -> N
 async def test_an_action_ends_as_the_daemon_says(
     tmp_path: Path, answer: pb.ToHad, outcome: tuple[Outcome, str]
 ) -> None:
-    """It is told of the leadership before it is asked."""
-    async with both(tmp_path) as (side, daemon):
+    """The daemon must learn that this member leads before it gets the request."""
+    async with connected(tmp_path) as (side, daemon):
         side.state = leader_of(rules_of(), B).state
         side.client.run(PREPARE)
-        asked = (await daemon.hears("prepare")).prepare
+        asked = (await daemon.wait_for_message("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
         told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
         told.mark.CopyFrom(pb.StateMark(term=64, state_id=UNREPLICATED))
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
-        assert await side.ran() == ActionFinished(7, *outcome)
+        assert await side.wait_for_action_end() == ActionFinished(7, *outcome)
 
 
 async def test_a_change_of_leader_is_told_once(tmp_path: Path) -> None:
-    """What changes nothing for the daemon is not said."""
-    async with both(tmp_path) as (side, daemon):
+    async with connected(tmp_path) as (side, daemon):
         member = leader_of(rules_of(), B)
         side.client.stepped(side.state, member.state)
         side.client.stepped(member.state, member.state)
-        await daemon.until(lambda words: len(words) == 3)
+        await daemon.wait_for_messages(lambda words: len(words) == 3)
         assert daemon.heard[2].told.leads
 
 
 async def test_the_daemon_is_told_the_members(tmp_path: Path) -> None:
-    """Where each said that its own daemon listens; before that, as REPLICATION_LIST has it; and a
-    member that is not in there has our port.
+    """An address from a Hello overrides REPLICATION_LIST.
+
+    Without either, our own port is assumed.
     """
-    async with both(tmp_path) as (side, daemon):
+    async with connected(tmp_path) as (side, daemon):
         told = daemon.heard[0].daemons.daemons
         assert [(one.member, one.seat, one.address) for one in told] == [
             (A, 0, "a:41450"),
@@ -197,49 +197,49 @@ async def test_the_daemon_is_told_the_members(tmp_path: Path) -> None:
         for sender, said in ((B, silent), (C, hello), (C, silent)):
             side.client.hears(RULES, side.state, Received(sender, said), Millis(0))
         side.client.stepped(side.state, side.state)
-        await daemon.until(lambda words: words[-1].HasField("daemons") and len(words) > 2)
+        await daemon.wait_for_messages(
+            lambda words: words[-1].HasField("daemons") and len(words) > 2
+        )
         told = daemon.heard[-1].daemons.daemons
         assert [one.address for one in told] == ["a:41450", "b:41451", "elsewhere:7"]
 
 
 async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> None:
-    """The same question on the next stream; between the two nobody is to be started."""
-    async with both(tmp_path) as (side, daemon):
+    async with connected(tmp_path) as (side, daemon):
         await daemon.say(pb.ToHad(replica=HELD))
-        await side.changed(lambda copy: copy.ready)
+        await side.wait_for_replica(lambda copy: copy.ready)
         side.client.run(PREPARE)
-        await daemon.hears("prepare")
+        await daemon.wait_for_message("prepare")
         await daemon.stop()
-        lost = await side.changed(lambda copy: bool(copy.problem))
+        lost = await side.wait_for_replica(lambda copy: bool(copy.problem))
         assert lost.version == Version(Term(64), 5, DIGEST)
         assert not lost.ready
         assert "`systemctl restart hadelect-replication`" in lost.problem
         daemon.heard.clear()
         await daemon.start()
-        assert (await daemon.hears("prepare")).prepare.id == 7
+        assert (await daemon.wait_for_message("prepare")).prepare.id == 7
         kinds = [word.WhichOneof("message") for word in daemon.heard]
         assert kinds == ["daemons", "told", "prepare"]
         await daemon.say(pb.ToHad(done=pb.Done(id=7)))
-        assert (await side.ran()).outcome is Outcome.DONE
+        assert (await side.wait_for_action_end()).outcome is Outcome.DONE
 
 
 async def test_without_a_daemon_an_action_ends_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a while: it may be on its way."""
     monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
-    side = Side(tmp_path / "s")
-    life = asyncio.create_task(side.client.keep())
+    side = HadSide(tmp_path / "s")
+    client_task = asyncio.create_task(side.client.keep())
     side.client.run(PREPARE)
-    assert (await side.ran()).outcome is Outcome.UNKNOWN
-    life.cancel()
-    await asyncio.gather(life, return_exceptions=True)
+    assert (await side.wait_for_action_end()).outcome is Outcome.UNKNOWN
+    client_task.cancel()
+    await asyncio.gather(client_task, return_exceptions=True)
 
 
-async def test_a_cancel_that_is_lost_in_grpc_ends_it(
+async def test_the_client_ends_even_if_grpc_swallows_its_cancellation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One that comes while a call begins is swallowed there, and the read ends as if by itself."""
+    """That happens if the cancellation comes while a call begins."""
     reads = asyncio.Event()
 
     async def swallow(*_: Any) -> None:
@@ -248,70 +248,70 @@ async def test_a_cancel_that_is_lost_in_grpc_ends_it(
             await asyncio.sleep(3600)
 
     monkeypatch.setattr(replication_client, "connect", swallow)
-    life = asyncio.create_task(Side(tmp_path / "s").client.keep())
+    client_task = asyncio.create_task(HadSide(tmp_path / "s").client.keep())
     await reads.wait()
-    life.cancel()
-    done, _ = await asyncio.wait([life], timeout=60)
+    client_task.cancel()
+    done, _ = await asyncio.wait([client_task], timeout=60)
     assert done
 
 
-async def test_a_daemon_that_says_nothing_does_not_answer(
+async def test_a_connected_but_silent_daemon_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A frozen one keeps its connections."""
+    """A frozen daemon keeps its connections open."""
     monkeypatch.setattr(replication_client, "OVERDUE_SECONDS", 60)
     monkeypatch.setattr(replication_client, "SILENT_SECONDS", 60)
-    async with both(tmp_path) as (side, daemon):
+    async with connected(tmp_path) as (side, daemon):
         await daemon.say(pb.ToHad(replica=HELD))
-        await side.changed(lambda copy: copy.ready)
+        await side.wait_for_replica(lambda copy: copy.ready)
         monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
         await daemon.say(pb.ToHad(replica=HELD))
-        assert "does not answer" in (await side.changed(lambda copy: not copy.ready)).problem
+        assert (
+            "does not answer" in (await side.wait_for_replica(lambda copy: not copy.ready)).problem
+        )
 
 
 async def test_a_copy_is_not_ready_while_its_daemon_is_overdue(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(replication_client, "OVERDUE_SECONDS", 0.2)
     monkeypatch.setattr(replication_client, "SILENT_SECONDS", 60)
-    async with both(tmp_path) as (side, daemon):
+    async with connected(tmp_path) as (side, daemon):
         await daemon.say(pb.ToHad(replica=HELD))
-        reported = await side.changed(lambda copy: copy.ready)
+        reported = await side.wait_for_replica(lambda copy: copy.ready)
         doubted = Replica(reported.version, lag_ms=Millis(200))
         assert await side.next() == ReplicaChanged(doubted, silent=True)
         await daemon.say(pb.ToHad(counts=pb.Counts()))
         assert await side.next() == ReplicaChanged(reported)
 
 
-async def test_a_last_copy_has_its_time(tmp_path: Path) -> None:
-    """Then it failed, and the daemon is told that nobody waits."""
-    async with both(tmp_path, flush_seconds=0.1) as (side, daemon):
+async def test_a_flush_fails_and_is_cancelled_after_its_timeout(tmp_path: Path) -> None:
+    async with connected(tmp_path, flush_seconds=0.1) as (side, daemon):
         side.client.run(FLUSH)
-        assert (await daemon.hears("flush")).flush == pb.Flush(
+        assert (await daemon.wait_for_message("flush")).flush == pb.Flush(
             id=8, term=64, successor=B, patience_ms=0
         )
-        assert (await daemon.hears("cancel")).cancel.id == 8
-        ran = await side.ran()
+        assert (await daemon.wait_for_message("cancel")).cancel.id == 8
+        ran = await side.wait_for_action_end()
         assert (ran.outcome, ran.because) == (
             Outcome.FAILED,
             "not done in 0.1 s (REPLICATION_FLUSH_TIMEOUT)",
         )
 
 
-async def test_a_daemon_that_does_not_compare_holds_no_stop_up(tmp_path: Path, monkeypatch) -> None:
-    """That of 0.2.0 does not know the request."""
+async def test_a_comparison_without_an_answer_ends_as_unknown(tmp_path: Path, monkeypatch) -> None:
+    """The daemon of release 0.2.0 does not know the request, and must not block a stop."""
     monkeypatch.setattr("hadelect.had.replication_client.COMPARE_SECONDS", 0.1)
-    async with both(tmp_path) as (side, _):
+    async with connected(tmp_path) as (side, _):
         side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
-        ran = await side.ran()
+        ran = await side.wait_for_action_end()
         assert (ran.id, ran.outcome) == (9, Outcome.UNKNOWN)
 
 
-async def test_what_nobody_wants_is_not_answered(tmp_path: Path) -> None:
-    """A late answer finds nobody; who is not ours is not cancelled."""
-    async with both(tmp_path) as (side, daemon):
+async def test_the_answer_to_a_cancelled_action_is_ignored(tmp_path: Path) -> None:
+    async with connected(tmp_path) as (side, daemon):
         side.client.run(PREPARE)
         side.client.cancel(Cancel(7))
         side.client.cancel(Cancel(99))
-        assert (await daemon.hears("cancel")).cancel.id == 7
+        assert (await daemon.wait_for_message("cancel")).cancel.id == 7
         await daemon.say(pb.ToHad(done=pb.Done(id=7)))
         await daemon.say(pb.ToHad(replica=HELD))
         assert isinstance(await side.next(), ReplicaChanged)
@@ -325,23 +325,22 @@ async def test_what_nobody_wants_is_not_answered(tmp_path: Path) -> None:
         pb.ToHad(failed=pb.Failed(id=7, because="x" * 9999)),
     ],
 )
-async def test_junk_ends_the_stream_and_nothing_else(tmp_path: Path, junk: Any) -> None:
-    """The next stream is as good as new."""
-    async with both(tmp_path) as (side, daemon):
+async def test_junk_ends_the_stream_and_the_next_stream_works(tmp_path: Path, junk: Any) -> None:
+    async with connected(tmp_path) as (side, daemon):
         await daemon.say(pb.ToHad(replica=HELD))
-        await side.changed(lambda copy: copy.ready)
+        await side.wait_for_replica(lambda copy: copy.ready)
         daemon.heard.clear()
         await daemon.say(junk)
-        await side.changed(lambda copy: not copy.ready)
-        await daemon.hears("told")
-        await daemon.say(pb.ToHad())  # A later version's word.
+        await side.wait_for_replica(lambda copy: not copy.ready)
+        await daemon.wait_for_message("told")
+        await daemon.say(pb.ToHad())  # A message of a later release looks like this.
         await daemon.say(pb.ToHad(replica=HELD))
-        await side.changed(lambda copy: copy.ready)
+        await side.wait_for_replica(lambda copy: copy.ready)
 
 
-async def test_what_the_daemon_counts_goes_on_over_its_restarts(tmp_path: Path) -> None:
-    """A smaller number is a new life."""
-    async with both(tmp_path) as (side, daemon):
+async def test_the_counters_continue_over_restarts_of_the_daemon(tmp_path: Path) -> None:
+    """A smaller count means that the daemon was restarted."""
+    async with connected(tmp_path) as (side, daemon):
         for counts in (
             pb.Counts(bytes_in=10, bytes_out=3, conflicts=1, asides=1, refused={"rot": 2}),
             pb.Counts(bytes_in=15, bytes_out=3, conflicts=1, asides=1),
@@ -358,8 +357,7 @@ async def test_what_the_daemon_counts_goes_on_over_its_restarts(tmp_path: Path) 
         assert side.count("hadelect_replica_asides_alarming") == 1
 
 
-def test_who_is_told_of() -> None:
-    """A leader that is heard; nobody, once it is silent for all whom it would need."""
+def test_a_silent_leader_is_still_reported_unless_we_reach_a_majority_without_it() -> None:
     state: State = boot(RULES, None, same_boot=True, now=Millis(0)).state
     followed = replace(state, role=Role.PASSIVE, leader=Name(B), term=Term(65))
     heard = replace(followed, patience_until=Millis(state.now + 1))

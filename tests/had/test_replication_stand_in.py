@@ -1,4 +1,4 @@
-"""When HAD starts and ends its stand-in. Shell commands play the replication daemon."""
+"""When HAD starts and ends its own replication daemon, the stand-in. Shell commands play it."""
 
 import asyncio
 from pathlib import Path
@@ -24,7 +24,7 @@ async def notes_until_it_gives_up(*command: str) -> list[str]:
     [(("sh", "-c", "exit 70"), ATTEMPTS), (("sh", "-c", "exit 78"), 1), (("/missing",), ATTEMPTS)],
     ids=["crash", "configuration", "no program"],
 )
-async def test_a_stand_in_that_fails_is_not_waited_for_for_ever(
+async def test_a_failing_stand_in_is_started_a_limited_number_of_times(
     command: tuple[str, ...], starts: int
 ) -> None:
     notes = await notes_until_it_gives_up(*command)
@@ -32,13 +32,13 @@ async def test_a_stand_in_that_fails_is_not_waited_for_for_ever(
 
 
 @pytest.mark.parametrize(("needed", "answers"), [(False, False), (True, True)])
-async def test_none_is_started_without_need(*, needed: bool, answers: bool) -> None:
+async def test_no_stand_in_is_started_without_need(*, needed: bool, answers: bool) -> None:
     stand_in = StandIn(("false",), print, print)
     stand_in.follow(needed=needed, answers=answers)
     assert not stand_in.is_coming
 
 
-async def test_one_that_is_only_starting_ends_with_had() -> None:
+async def test_a_stand_in_that_is_still_starting_ends_with_had() -> None:
     notes: asyncio.Queue[str] = asyncio.Queue()
     stand_in = StandIn(("sleep", "1000"), notes.put_nowait, print)
     stand_in.follow(needed=True, answers=False)
@@ -47,13 +47,13 @@ async def test_one_that_is_only_starting_ends_with_had() -> None:
     assert "has ended: signal" in await notes.get()
 
 
-async def test_it_cannot_speak_to_systemd_for_had(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stand_in_does_not_inherit_notify_socket(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", "/nowhere")
     notes = await notes_until_it_gives_up("sh", "-c", 'test -z "$NOTIFY_SOCKET" && exit 78')
     assert "exit code 78" in notes[-1]
 
 
-def test_it_gets_the_options_of_had_but_not_its_port() -> None:
+def test_a_stand_in_gets_the_options_of_had_but_not_its_port() -> None:
     had = Arguments(51450, Path("/etc/other.conf"), ("A=1", "B=2"))
     words = command_for(had, "cm1:51450")[4:]
     assert parse(list(words)) == Arguments(None, had.config, had.sets, "cm1:51450")

@@ -12,15 +12,18 @@ KERNEL_IS_LATE_MS = 500
 
 
 @given(st.integers(2000, 3_600_000), st.floats(-1, 1))
-def test_it_ends_before_the_authority(lease_ms, share):
+def test_the_address_expires_before_the_lease(lease_ms, share):
     left_ms = int(lease_ms * share)
     seconds = lifetime(left_ms, lease_ms)
     assert not seconds or 1000 * seconds + KERNEL_IS_LATE_MS < left_ms
 
 
 @given(st.integers(100, 3_600_000))
-def test_it_outlasts_the_longest_heartbeat(lease_ms):
-    """The answer and the renewal have taken a tenth of the lease. A long one is renewed between."""
+def test_the_address_outlasts_the_longest_heartbeat_interval(lease_ms):
+    """The renewal takes a tenth of the lease.
+
+    With a long lease, it also happens between heartbeats.
+    """
     assert 1000 * lifetime(lease_ms * 9 // 10, lease_ms) > min(lease_ms / 4, 10_000)
 
 
@@ -32,7 +35,7 @@ def test_it_outlasts_the_longest_heartbeat(lease_ms):
         ("FD00:0::5/64", ("fd00::5/64", "")),
     ],
 )
-def test_as_people_write_it(text, read):
+def test_the_usual_notations_are_accepted(text, read):
     address = parse(text)
     assert (str(address.interface), address.device) == read
 
@@ -41,6 +44,6 @@ def test_as_people_write_it(text, read):
     "text",
     ["10.0.0.100", "head/24", "10.0.0.255/24", "224.0.0.1/24", "10.0.0.1/24 eth0", "10.0.0.1/33"],
 )
-def test_what_is_no_address(text):
+def test_an_invalid_address_is_refused(text):
     with pytest.raises(InvalidValue):
         parse(text)

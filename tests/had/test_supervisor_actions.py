@@ -1,4 +1,4 @@
-"""Commands that the supervisor runs for us: what becomes of them when it is gone."""
+"""What happens to a running hook or probe when the supervisor is lost."""
 
 import asyncio
 from pathlib import Path
@@ -15,8 +15,10 @@ from hadelect.had.supervision import actions as supervisor_actions
 from tests.had.members import addresses, config_of
 
 
-async def test_a_lost_action_is_over_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Nothing of it is left that could go off later and end a daemon that has to lead on."""
+async def test_an_action_ends_once_as_unknown_when_the_supervisor_is_lost(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """A timer that was left behind would raise an error later, and end the daemon."""
     monkeypatch.setattr(supervisor_actions, "ANSWER_SECONDS", 0.0)
     members = addresses(1)
     probe = ("CHECK", ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 0.0))
@@ -28,7 +30,7 @@ async def test_a_lost_action_is_over_once(monkeypatch: pytest.MonkeyPatch, tmp_p
     mine.configure(replace(config_of(members[0], members, tmp_path), actions=(probe,)))
     mine.run(Run(1, ActionKind.CHECK, Term(64), Cause.BOOT, None, None))
     mine.lose()
-    for _ in range(3):  # What is due goes off within a turn.
+    for _ in range(3):  # A timer that is due fires within these turns of the loop.
         await asyncio.sleep(0)
     assert heard == [ActionFinished(1, Outcome.UNKNOWN, "the supervisor is gone")]
     assert not wrong

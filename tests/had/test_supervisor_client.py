@@ -1,4 +1,4 @@
-"""The daemon's watch over its supervisor, with a clock of ours."""
+"""How the daemon watches its supervisor, with a clock that the test sets."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ from hadelect.had.supervision.client import SupervisorClient
 from hadelect.supervisor import packets
 
 
-class Side:
+class DaemonSide:
     """A client that has started something, and the supervisor's end of its socket."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -33,7 +33,7 @@ class Side:
         self.client.start(Start(Term(64), Millis(self.now + 3000)))
 
     def read(self) -> list[str]:
-        """What it was told."""
+        """Return the kinds of the packets that have reached the supervisor."""
         told: list[str] = []
         while True:
             try:
@@ -45,11 +45,11 @@ class Side:
 
 
 @pytest.mark.parametrize("answers", [True, False])
-async def test_a_machine_that_slept(monkeypatch: pytest.MonkeyPatch, answers: bool) -> None:
-    """The daemon is the first to run again: it lets supervisor and init run, too, before it takes
-    their silence for a failure.
-    """
-    side = Side(monkeypatch)
+async def test_after_a_suspend_the_supervisor_gets_time_to_answer(
+    monkeypatch: pytest.MonkeyPatch, answers: bool
+) -> None:
+    """The daemon may wake first, and must not take the supervisor's silence for a failure."""
+    side = DaemonSide(monkeypatch)
     side.now += 2000  # Nobody ran; the acknowledgement was due after 1000.
     side.client._on_due()
     assert side.read() == ["start"]

@@ -127,7 +127,7 @@ class User:
             elif key not in NOT_ENTERED:
                 self.add_json(f"{path}.{key}", inner)
 
-    def waits_for(self, code: int, host: Host) -> None:
+    def wait_for_status(self, code: int, host: Host) -> None:
         """Wait until `status` exits with this code."""
         wait_until(
             lambda: self.run(host, "status").returncode == code,
@@ -135,10 +135,10 @@ class User:
             lambda: self.run(host, "status").stdout,
         )
 
-    def waits_for_leader(self, host: Host) -> None:
+    def wait_for_leader(self, host: Host) -> None:
         self.lab.make_leader(host)
         for member in self.lab.hosts:
-            self.waits_for(0, member)
+            self.wait_for_status(0, member)
 
     # --- HTTP ---
 
@@ -215,7 +215,7 @@ def before_the_start(user: User) -> None:
 def without_a_leader(user: User) -> None:
     user.first.start_replication()
     user.first.start()
-    user.waits_for(2, user.first)
+    user.wait_for_status(2, user.first)
     user.types("without a leader", user.first, "status", "leader", "explain", "check pool")
     user.types("without a leader", user.first, "handover", "restart")
 
@@ -227,7 +227,7 @@ def healthy(user: User) -> None:
     user.second.start_replication()
     user.second.start()
     user.lab.switch_to_long_lease()
-    user.waits_for_leader(first)
+    user.wait_for_leader(first)
     user.types(when, first, "status", "leader", "explain", "explain SECOND", "check pool", "lost")
     user.types(when, first, "member list", "member apply --dry-run", "monitor --test")
     user.types(when, first, "member remove WITNESS --dry-run", "handover --dry-run", "retry SECOND")
@@ -247,23 +247,23 @@ def healthy(user: User) -> None:
 def moves(user: User) -> None:
     first, when = user.first, "in a healthy pool"
     user.types(when, first, "drill --yes --stay 1")
-    user.waits_for_leader(first)
+    user.wait_for_leader(first)
     (state,) = user.types(when, first, "state list")
     user.names["VERSION"] = "{term}.{sequence}".format(**state["versions"][0]["version"])
     user.names["COPY"] = Path(state["asides"][0]["path"]).name
     user.types(when, first, "state show VERSION", "state restore COPY --yes --reason r")
-    user.waits_for_leader(first)
+    user.wait_for_leader(first)
     user.types(when, first, "state forget COPY --reason r", "restart")
-    user.waits_for_leader(first)
+    user.wait_for_leader(first)
     user.types(when, first, "state backup b.tar", "state backup missing/b.tar")
     user.types(when, first, "state restore missing.tar --yes --reason r")
     user.types(when, first, "state restore b.tar --yes --reason r")
-    user.waits_for_leader(first)
+    user.wait_for_leader(first)
     (state,) = user.types(when, first, "state list")
     user.names["COPY"] = Path(state["asides"][0]["path"]).name
     user.types(when, first, "state forget COPY --pool --reason r")
     user.types(when, first, "handover --to SECOND --reason r")
-    user.waits_for_leader(user.second)
+    user.wait_for_leader(user.second)
 
 
 def maintenance(user: User) -> None:
@@ -274,9 +274,9 @@ def maintenance(user: User) -> None:
         ("while disabled", "disable --reason r", "enable"),
     ):
         user.types("in a healthy pool", leader, begin)
-        user.waits_for(1, leader)
+        user.wait_for_status(1, leader)
         user.types(when, leader, "status", "check pool", "handover", end)
-        user.waits_for(0, leader)
+        user.wait_for_status(0, leader)
     for when, value in (("after an edit", "11"), ("with a mistake in the file", "soon")):
         with user.witness.config.open("a") as file:
             file.write(f"HAD_HOOK_TIMEOUT = {value}\n")
@@ -289,7 +289,7 @@ def standby_is_down(user: User) -> None:
     user.first.replication.terminate()
     code = user.first.replication.wait(START_TIMEOUT)
     user.listing.add("exit code of `replication`, after SIGTERM", str(code))
-    user.waits_for(1, leader)
+    user.wait_for_status(1, leader)
     user.types(when, leader, "status", "explain FIRST", "check pool", "handover", "member list")
     user.types(when, leader, "history --pool", "history --moves", "monitor --since 1h", "replay")
     user.types("on a stopped member", user.first, "history")

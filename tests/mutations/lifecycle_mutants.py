@@ -173,7 +173,9 @@ MISFITS = (
         "        if hello.life == self.life:\n",
         "        if hello:\n",
         "a second daemon under the leader's name cuts the leader off",
-        test("had/network/test_peers.py::test_who_is_heard_keeps_its_name"),
+        test(
+            "had/network/test_peers.py::test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connected"
+        ),
     ),
     Mutant(
         "a majority does not mind a leader in mode none",

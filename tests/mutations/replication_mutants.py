@@ -301,7 +301,7 @@ REPLICATION = (
         "        self._on_failed(gone, lacks_state=True) if gone else self._on_locked()\n",
         "        self._on_locked()\n",
         "files that were just deleted are started on, and that becomes the state everywhere",
-        test("supervisor/test_state_lock.py::test_the_state_is_gone_in_the_moment_of_the_start"),
+        test("supervisor/test_state_lock.py::test_a_start_is_refused_while_the_state_is_gone"),
     ),
     Mutant(
         "a leader asks nobody for a state that it lost",

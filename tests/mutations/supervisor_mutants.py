@@ -9,7 +9,7 @@ KEEPER = (
         "self._report_released(tree.term, tree.stop_reason, **kill)",
         "self._report_released(tree.term, tree.stop_reason)",
         "nobody learns that the scheduler could not save everything",
-        test("supervisor/test_controllee.py::test_stop_timeout"),
+        test("supervisor/test_controllee.py::test_sigkill_follows_only_after_the_stop_timeout"),
     ),
     Mutant(
         "notice before verification",
@@ -18,7 +18,9 @@ KEEPER = (
         "        self._tree.is_orphan = True\n        self._send_death_notice()\n"
         "        self._kill(self._tree)\n",
         "a peer starts beside a tree that hangs in the kernel",
-        test("supervisor/test_unkillable_scheduler.py::test_daemon_killed"),
+        test(
+            "supervisor/test_unkillable_scheduler.py::test_the_death_notice_waits_until_the_scheduler_is_gone"
+        ),
     ),
     Mutant(
         "the service address outlives its daemon",
@@ -36,7 +38,9 @@ KEEPER = (
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",
         "        self._tree.is_orphan = True\n",
         "nobody extends it, nobody ends it before its deadline: the failover takes a lease",
-        test("supervisor/test_whole_tree.py::test_daemon_killed[forks]"),
+        test(
+            "supervisor/test_whole_tree.py::test_the_tree_is_dead_before_the_notice_reveals_the_secret[forks]"
+        ),
     ),
     Mutant(
         "a start beside a dying tree",
@@ -44,7 +48,9 @@ KEEPER = (
         '        if tree and tree.kill_loop:\n            return "the previous',
         '        if tree and not tree:\n            return "the previous',
         "two on one host",
-        test("supervisor/test_unkillable_scheduler.py::test_asked_stop"),
+        test(
+            "supervisor/test_unkillable_scheduler.py::test_a_failed_stop_blocks_the_secret_and_the_next_start"
+        ),
     ),
     Mutant(
         "a start after its deadline",
@@ -52,7 +58,7 @@ KEEPER = (
         'return "the lease has already run out" if deadline <= boottime_ms() else ""\n',
         'return ""\n',
         "a command that waited in a frozen supervisor is obeyed when another leads",
-        test("supervisor/test_commands.py::test_start_after_its_deadline"),
+        test("supervisor/test_commands.py::test_a_start_after_its_deadline_is_refused"),
     ),
     Mutant(
         "the secret is revealed when the stop is asked",
@@ -62,7 +68,9 @@ KEEPER = (
         "            self._terms.release(term)\n"
         "            self._report_released(term, because)\n",
         "peers start while the controllee still stops",
-        test("supervisor/test_unkillable_scheduler.py::test_asked_stop"),
+        test(
+            "supervisor/test_unkillable_scheduler.py::test_a_failed_stop_blocks_the_secret_and_the_next_start"
+        ),
     ),
     Mutant(
         "nobody but the init holds the deadline",
@@ -70,7 +78,9 @@ KEEPER = (
         "        self._loop.at(tree.deadline + _GUARD_MS, check)\n",
         "        self._loop.at(tree.deadline + 60_000, check)\n",
         "daemon and init frozen: the tree runs on",
-        test("supervisor/test_daemon_failures.py::test_frozen_daemon_and_init"),
+        test(
+            "supervisor/test_daemon_failures.py::test_the_supervisor_kills_if_daemon_and_init_are_frozen"
+        ),
     ),
     Mutant(
         "what an earlier life left is not looked for",
@@ -78,7 +88,9 @@ KEEPER = (
         "    left = recorded_leftover(spec.state_dir, reaper)\n",
         "    left = None\n",
         "a controllee of an earlier life runs beside the next one",
-        test("supervisor/test_previous_run.py::test_killed"),
+        test(
+            "supervisor/test_previous_run.py::test_a_recorded_process_is_killed_before_the_supervisor_is_ready"
+        ),
     ),
 )
 
@@ -89,7 +101,7 @@ SUPERVISOR_ITSELF = (
         "        if packet is None:\n            return None\n",
         "        if packet is None:\n            break\n",
         "a controllee starts whose death is announced",
-        test("supervisor/test_commands.py::test_nothing_that_waited_before_the_end_is_obeyed"),
+        test("supervisor/test_commands.py::test_the_unread_orders_of_a_dead_daemon_are_dropped"),
     ),
     Mutant(
         "a start that was taken back is obeyed",
@@ -113,7 +125,10 @@ SUPERVISOR_ITSELF = (
         "        self.secret = os.urandom(32).hex()\n        return secret\n",
         "        return secret\n",
         "the proof of the first one's end ends the second, which lives",
-        test("supervisor/test_terms.py", "supervisor/test_whole_tree.py::test_stop[forks]"),
+        test(
+            "supervisor/test_terms.py",
+            "supervisor/test_whole_tree.py::test_a_stop_reveals_the_secret_and_ends_the_term[forks]",
+        ),
     ),
     Mutant(
         "a leadership goes on under a lower term",
@@ -129,7 +144,9 @@ SUPERVISOR_ITSELF = (
         "            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)\n",
         "            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)\n",
         "two supervisors of one member start two controllees",
-        test("supervisor/test_previous_run.py::test_locked"),
+        test(
+            "supervisor/test_previous_run.py::test_a_second_had_on_the_same_state_directory_names_the_first_and_exits"
+        ),
     ),
     Mutant(
         "a process is killed for its pid alone",
@@ -137,7 +154,9 @@ SUPERVISOR_ITSELF = (
         "    if started and start_time(pid) == started:",
         "    if started:",
         "a stranger that has the pid now is killed",
-        test("supervisor/test_previous_run.py::test_pid_in_use_again"),
+        test(
+            "supervisor/test_previous_run.py::test_another_process_with_the_recorded_pid_is_left_alone"
+        ),
     ),
 )
 
@@ -148,7 +167,7 @@ INIT = (
         '            body["killed_at"] = boottime_ms()\n',
         "",
         "nobody can tell whether the kill came in time",
-        test("supervisor/test_kill_time.py::test_the_first_kill_counts"),
+        test("supervisor/test_kill_time.py::test_the_time_of_the_first_kill_is_reported"),
     ),
     Mutant(
         "does not wait for the prelude",
@@ -165,7 +184,9 @@ INIT = (
         "        self._deadline = self._loop.at(at_ms, self._on_deadline)\n",
         "        self._deadline = self._loop.at(at_ms + 60_000, self._on_deadline)\n",
         "authority is over, the tree lives",
-        test("supervisor/test_daemon_failures.py::test_frozen_daemon_and_supervisor"),
+        test(
+            "supervisor/test_daemon_failures.py::test_the_init_kills_if_daemon_and_supervisor_are_frozen"
+        ),
     ),
     Mutant(
         "an extend is acknowledged, not obeyed",
@@ -182,7 +203,9 @@ INIT = (
         "        if crashed or not (self._daemonised or in_grace):\n",
         "        if not (self._daemonised or in_grace):\n",
         "a crash that leaves helpers behind is taken for a daemon that went to the background",
-        test("supervisor/test_controllee.py::test_crash_with_others_left"),
+        test(
+            "supervisor/test_controllee.py::test_a_crash_of_the_first_process_ends_the_whole_tree"
+        ),
     ),
     Mutant(
         "a script's child is reported during the stop",
@@ -203,7 +226,7 @@ DAEMON = (
         "    os.fdatasync(fd)\n",
         "",
         "a vote is said that a loss of power forgets",
-        test("state_dir/test_record_file.py::test_a_write_has_happened_once_it_is_synced"),
+        test("state_dir/test_record_file.py::test_a_write_fails_if_it_cannot_be_synced"),
     ),
     Mutant(
         "the newest record is written over",
@@ -230,7 +253,9 @@ DAEMON = (
         '                failed = f"{self.path}: {error}"\n',
         '                failed = ""\n',
         "votes leave that are on no disk",
-        test("state_dir/test_record_file.py::test_a_full_disk_is_said_and_a_later_success_too"),
+        test(
+            "state_dir/test_record_file.py::test_a_failed_write_is_reported_and_a_later_write_succeeds"
+        ),
     ),
     Mutant(
         "a failed write lets go what waited for it",
@@ -239,7 +264,9 @@ DAEMON = (
         "            return\n        carry_out(",
         "            self.hear(PersistFailed(serial, failed))\n        carry_out(",
         "votes leave that are on no disk",
-        test("had/test_driver.py::test_what_waits_for_the_disk_leaves_after_it"),
+        test(
+            "had/test_driver.py::test_a_message_that_depends_on_a_write_is_sent_only_after_it_succeeds"
+        ),
     ),
     Mutant(
         "no watch over supervisor and init",
@@ -247,7 +274,9 @@ DAEMON = (
         "            return min(self.end_due, ",
         "            return max(self.end_due, ",
         "a frozen supervisor is noticed when it is too late",
-        test("supervisor/test_daemon_failures.py::test_frozen_supervisor_and_init"),
+        test(
+            "supervisor/test_daemon_failures.py::test_the_daemon_kills_if_supervisor_and_init_are_frozen"
+        ),
     ),
     Mutant(
         "who wakes first takes the others for dead",
@@ -255,7 +284,9 @@ DAEMON = (
         "        elif now > self._acks.due + LATE_MS and not was_asleep:\n",
         "        elif now < 0:\n",
         "a machine that slept a second kills its controllee without need",
-        test("had/test_supervisor_client.py::test_a_machine_that_slept"),
+        test(
+            "had/test_supervisor_client.py::test_after_a_suspend_the_supervisor_gets_time_to_answer"
+        ),
     ),
     Mutant(
         "a look that failed is not repeated",
@@ -272,7 +303,9 @@ DAEMON = (
         "        self._stop_watching()\n",
         "        self._stop_watching()\n",
         "it starts what the daemon has reported as dead",
-        test("supervisor/test_daemon_failures.py::test_start_at_a_frozen_supervisor"),
+        test(
+            "supervisor/test_daemon_failures.py::test_a_start_that_timed_out_at_a_frozen_supervisor_is_never_carried_out"
+        ),
     ),
     Mutant(
         "the daemon says STOPPED without a look",
@@ -281,7 +314,9 @@ DAEMON = (
         "        if self._fence:\n            return self._on_killed(because)\n"
         "        if self._fence is None:\n",
         "it resigns beside a living tree",
-        test("supervisor/test_daemon_failures.py::test_frozen_supervisor_and_init"),
+        test(
+            "supervisor/test_daemon_failures.py::test_the_daemon_kills_if_supervisor_and_init_are_frozen"
+        ),
     ),
 )
 

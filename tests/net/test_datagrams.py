@@ -1,4 +1,4 @@
-"""The UDP port: what is ours is heard, what is not is counted."""
+"""The UDP port passes valid datagrams to the core, and counts all others."""
 
 import socket
 from collections.abc import AsyncIterator
@@ -19,8 +19,8 @@ from tests.ports import free_ports
 from tests.waiting import async_wait_until
 
 
-class End:
-    """A member's UDP port and what it brought."""
+class UdpMember:
+    """The UDP port of one member. It records the events for the core."""
 
     def __init__(self, me: Name, identity: Identity, port: int, peer: Address) -> None:
         self.heard: list[Event] = []
@@ -40,15 +40,15 @@ class End:
 
 
 @pytest.fixture(params=["127.0.0.1", "::"])
-async def ends(request: pytest.FixtureRequest) -> AsyncIterator[tuple[End, End]]:
-    """Two members; on one address, and on all addresses of both families."""
+async def ends(request: pytest.FixtureRequest) -> AsyncIterator[tuple[UdpMember, UdpMember]]:
+    """Two members that listen on one address, or on all addresses of IPv4 and IPv6."""
     ports = free_ports(2)
     names = tuple(Name(f"127.0.0.1:{port}") for port in ports)
     identity = Identity("pool", names, (), Arbitration.NONE, "N")
     both = []
     for mine, its in ((0, 1), (1, 0)):
         peer = Address(names[its], "127.0.0.1", ports[its])
-        end = End(names[mine], identity, ports[mine], peer)
+        end = UdpMember(names[mine], identity, ports[mine], peer)
         await end.book.refresh(names[its], 30)
         await end.datagrams.listen(udp_socket(ListenAddress(request.param, ports[mine])))
         both.append(end)
@@ -57,8 +57,7 @@ async def ends(request: pytest.FixtureRequest) -> AsyncIterator[tuple[End, End]]
         end.datagrams.close()
 
 
-async def test_a_probe_and_its_answer_arrive(ends: tuple[End, End]) -> None:
-    """What one sends is what the other's core hears."""
+async def test_a_probe_and_its_answer_arrive(ends: tuple[UdpMember, UdpMember]) -> None:
     one, two = ends
     a, b = (Name(f"127.0.0.1:{end.port}") for end in ends)
     one.datagrams.send(SendDatagram(b, Probe(Term(64), Millis(5))))
@@ -69,22 +68,25 @@ async def test_a_probe_and_its_answer_arrive(ends: tuple[End, End]) -> None:
     assert one.heard == [Received(b, ProbeReply(Millis(5), Term(64)))]
 
 
-async def test_a_death_notice_is_heard(ends: tuple[End, End]) -> None:
-    """As the supervisor sends it, from a socket of its own."""
+async def test_a_death_notice_from_another_socket_reaches_the_core(
+    ends: tuple[UdpMember, UdpMember],
+) -> None:
+    """The supervisor sends the notice from a socket of its own."""
     one, two = ends
     leader = Name(f"127.0.0.1:{two.port}")
-    pour(one, death_notice.released("pool", leader, 65, "ab" * 32))
+    send_raw(one, death_notice.released("pool", leader, 65, "ab" * 32))
     await async_wait_until(lambda: one.heard)
     assert one.heard == [DeathNotice(DeathProof(Term(65), leader, "ab" * 32))]
 
 
-def pour(end: End, data: bytes) -> None:
+def send_raw(end: UdpMember, data: bytes) -> None:
     with socket.socket(type=socket.SOCK_DGRAM) as sock:
         sock.sendto(data, ("127.0.0.1", end.port))
 
 
-async def test_junk_is_counted_and_nothing_else(ends: tuple[End, End]) -> None:
-    """Noise, another pool, a stranger, a notice about nobody we know."""
+async def test_junk_is_counted_and_does_not_reach_the_core(
+    ends: tuple[UdpMember, UdpMember],
+) -> None:
     one, two = ends
     peer = f"127.0.0.1:{two.port}"
     junk = [
@@ -98,15 +100,14 @@ async def test_junk_is_counted_and_nothing_else(ends: tuple[End, End]) -> None:
         death_notice.probe("pool", f"127.0.0.1:{one.port}", 1, 1),  # In our own name.
     ]
     for data in junk:
-        pour(one, data)
+        send_raw(one, data)
     await async_wait_until(lambda: one.refused() == len(junk))
     assert one.heard == []
 
 
-async def test_a_datagram_to_nowhere_is_lost_and_counted() -> None:
-    """The peer's name does not resolve (yet)."""
+async def test_a_datagram_to_an_unresolved_peer_is_dropped_and_counted() -> None:
     a, b = Name("a:1"), Name("b:1")
     identity = Identity("pool", (a, b), (), Arbitration.NONE, "N")
-    end = End(a, identity, 1, Address("b:1", "b.invalid", 1))
+    end = UdpMember(a, identity, 1, Address("b:1", "b.invalid", 1))
     end.datagrams.send(SendDatagram(b, Probe(Term(1), Millis(1))))
     assert end.metrics.messages.labels("Probe", "out", "dropped")._value.get() == 1

@@ -31,7 +31,7 @@ async def member(home: Path, tls: TlsSpec | None) -> AsyncIterator[Endpoint]:
         yield Endpoint("127.0.0.1", pool[0].config.me.port)
 
 
-async def test_a_member_with_tls(tmp_path: Path) -> None:
+async def test_a_member_with_tls_is_recognised_by_its_authority(tmp_path: Path) -> None:
     """HAD_TLS_CA may hold several authorities, a key, and comments."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     ours, other = tls.ca.read_bytes(), authority(tmp_path, "other").read_bytes()
@@ -43,7 +43,7 @@ async def test_a_member_with_tls(tmp_path: Path) -> None:
         assert await found_at(endpoint, None) is PortAnswer.OTHER_AUTHORITY
 
 
-async def test_a_member_without_tls(tmp_path: Path) -> None:
+async def test_a_member_without_tls_is_recognised_and_tells_its_settings(tmp_path: Path) -> None:
     async with member(tmp_path, None) as endpoint:
         assert await found_at(endpoint, None) is PortAnswer.WITHOUT_TLS
         assert (
@@ -67,7 +67,7 @@ async def test_only_a_certificate_that_it_accepts_gets_an_answer(tmp_path: Path)
 
 
 @pytest.mark.parametrize("listens", [False, True])
-async def test_a_closed_or_silent_port(listens: bool) -> None:
+async def test_no_member_is_found_at_a_closed_or_silent_port(listens: bool) -> None:
     with socket.socket() as port:
         port.bind(("127.0.0.1", 0))
         if listens:
@@ -75,7 +75,7 @@ async def test_a_closed_or_silent_port(listens: bool) -> None:
         assert await found_at(Endpoint(*port.getsockname()), None, 0.05) is PortAnswer.NOBODY
 
 
-async def test_another_grpc_server() -> None:
+async def test_another_grpc_server_is_not_taken_for_a_member() -> None:
     server = grpc.aio.server()
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -86,7 +86,9 @@ async def test_another_grpc_server() -> None:
 
 
 @pytest.mark.parametrize("protocol", ["http/1.1", "h2"])
-async def test_a_server_that_ends_after_one_handshake(tmp_path: Path, protocol: str) -> None:
+async def test_a_server_that_ends_after_one_handshake_is_not_taken_for_a_member(
+    tmp_path: Path, protocol: str
+) -> None:
     """It is another program, or a member of our own pool that is going down."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

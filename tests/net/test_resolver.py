@@ -17,11 +17,11 @@ NAME = Name("cm1:51450")
 
 @pytest.fixture
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is known already is waited for, too, however busy the thread that asks."""
+    """Wait for a slow look-up on a busy machine, even if an older address is known."""
     monkeypatch.setattr(resolver_module, "KNOWN_SECONDS", 30)
 
 
-class System:
+class StandInLookup:
     """Stands in for the system's resolver, which no test can make hang."""
 
     def __init__(self, *addresses: str) -> None:
@@ -39,17 +39,15 @@ class System:
 
 
 async def test_an_address_needs_no_resolver() -> None:
-    """Literal addresses are never looked up."""
-    system = System()
+    system = StandInLookup()
     resolver = Resolver(system)
     assert await resolver.resolve("10.0.0.1", 1) == ("10.0.0.1",)
     assert await resolver.resolve("::1", 1) == ("::1",)
     assert system.asked == 0
 
 
-async def test_a_hung_resolver_costs_its_time_limit_once() -> None:
-    """Who waits gives up in time; one thread per host, however many ask; the answer is kept."""
-    system = System("10.0.0.1")
+async def test_a_hung_lookup_times_out_and_is_shared_by_all_callers() -> None:
+    system = StandInLookup("10.0.0.1")
     system.answers.clear()
     resolver = Resolver(system)
     for _ in range(3):
@@ -61,9 +59,8 @@ async def test_a_hung_resolver_costs_its_time_limit_once() -> None:
     assert await resolver.resolve("cm1", 5) == ("10.0.0.1",)
 
 
-async def test_the_last_known_address_stays_in_use() -> None:
-    """The resolver fails or hangs after an answer: the answer is still good, and at once."""
-    system = System("10.0.0.1")
+async def test_the_last_known_address_is_used_if_the_resolver_fails_or_hangs() -> None:
+    system = StandInLookup("10.0.0.1")
     resolver = Resolver(system)
     assert await resolver.resolve("cm1", 5) == ("10.0.0.1",)
     system.addresses = ()
@@ -74,9 +71,10 @@ async def test_the_last_known_address_stays_in_use() -> None:
 
 
 @pytest.mark.usefixtures("_patient")
-async def test_a_host_without_room_for_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The last known address stays in use, the look-up is tried again, and nothing else happens."""
-    system = System("10.0.0.1")
+async def test_a_lookup_that_gets_no_thread_uses_the_last_address_and_is_tried_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    system = StandInLookup("10.0.0.1")
     resolver = Resolver(system)
     assert await resolver.resolve("cm1", 5) == ("10.0.0.1",)
 
@@ -94,15 +92,13 @@ async def test_a_host_without_room_for_a_thread(monkeypatch: pytest.MonkeyPatch)
 
 
 async def test_a_name_without_an_address_is_unresolvable() -> None:
-    """The reason is the system's."""
     with pytest.raises(Unresolvable, match="cm1 does not resolve: Name or service not known"):
-        await Resolver(System()).resolve("cm1", 5)
+        await Resolver(StandInLookup()).resolve("cm1", 5)
 
 
 @pytest.mark.usefixtures("_patient")
-async def test_a_changed_address_is_told() -> None:
-    """The book tells once per change, and hands the new endpoint out."""
-    system = System("10.0.0.1")
+async def test_each_change_of_an_address_is_reported_once() -> None:
+    system = StandInLookup("10.0.0.1")
     changes: list[Endpoint | None] = []
     book = AddressBook((CM1,), Resolver(system), lambda: changes.append(book.endpoint(NAME)))
     assert book.endpoint(NAME) is None
@@ -115,11 +111,9 @@ async def test_a_changed_address_is_told() -> None:
 
 @pytest.mark.usefixtures("_patient")
 async def test_the_next_address_is_tried_when_one_does_not_answer() -> None:
-    """A name with two addresses: each in turn, and the one from which the peer has come. What is
-    never answered, such as a death notice, goes to both.
-    """
+    """A death notice gets no answer, so it goes to all addresses."""
     told: list[list[Endpoint]] = []
-    system = System("10.0.0.1", "fd00::1")
+    system = StandInLookup("10.0.0.1", "fd00::1")
     book = AddressBook((CM1,), Resolver(system), lambda: told.append(book.everywhere()))
     tried = []
     for _ in range(3):
@@ -137,9 +131,7 @@ async def test_the_next_address_is_tried_when_one_does_not_answer() -> None:
     assert targets == ["ipv4:10.0.0.1:51450", "ipv6:[fd00::1]:51450", "ipv4:10.0.0.1:51450"]
 
 
-async def test_all_peers_are_known_soon_after_the_start() -> None:
-    """Also those that dial us; one that does not resolve does not stop the others."""
-
+async def test_a_name_that_does_not_resolve_does_not_block_the_other_peers() -> None:
     def look(host: str) -> tuple[str, ...]:
         if host == "cm2":
             raise OSError("no")

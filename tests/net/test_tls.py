@@ -38,7 +38,6 @@ from tests.waiting import async_wait_until
 
 @pytest.mark.full
 async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> None:
-    """The streams, and a command forwarded between members, go through mutual TLS."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
         leader = await wait_for_stable_leader(pool)
@@ -49,8 +48,7 @@ async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> 
 
 
 @pytest.mark.ci
-async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
-    """Not even the status: with TLS on, TCP is for holders of a certificate."""
+async def test_a_caller_without_a_certificate_gets_no_status(tmp_path: Path) -> None:
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as pool:
         await wait_for_stable_leader(pool)
@@ -66,10 +64,7 @@ async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None:
-    """A member whose certificate names another host is told apart, and why is said.
-
-    Nothing else that it says of itself counts.
-    """
+    """The peer's mode differs, too, but the refusal must name the certificate."""
     members = addresses(2)
     right, wrong = certify(tmp_path, "IP:127.0.0.1"), certify(tmp_path, "DNS:cm9.example")
 
@@ -79,7 +74,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
     other = replace(config(1, right), arbitration="none")
     senior, junior = RunningMember(config(0, right)), RunningMember(other)
     assert junior.prepared.tls is not None
-    junior.prepared.tls.renew(read(wrong))  # With which it would not have started.
+    junior.prepared.tls.renew(read(wrong))  # A start would refuse this certificate.
     await senior.start()
     await junior.start()
     log = senior.config.log.path
@@ -91,8 +86,10 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
 
 
 @pytest.mark.ci
-async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
-    """Log and status say that it is TLS, also to who had heard that nothing runs there."""
+async def test_members_with_different_authorities_report_a_failed_tls_handshake(
+    tmp_path: Path,
+) -> None:
+    """This reason must replace the earlier reason, which was a refused connection."""
     members = addresses(2)
     running = []
     for number, member in enumerate(members):
@@ -112,8 +109,8 @@ async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
     await second.vanish()
 
 
-async def test_the_words_of_this_grpcio(tmp_path: Path) -> None:
-    """A failed handshake is told from a dead host by gRPC's text alone: another one fails here."""
+async def test_the_error_texts_of_the_installed_grpcio_are_recognised(tmp_path: Path) -> None:
+    """Only gRPC's text tells a failed handshake from a dead host."""
     (tmp_path / "other").mkdir()
     homes = (tmp_path, tmp_path / "other")
     ours, theirs = (credentials(certify(x, "IP:127.0.0.1"), "127.0.0.1") for x in homes)
@@ -168,12 +165,9 @@ async def test_each_port_takes_a_renewed_certificate_once(tmp_path, monkeypatch)
 async def test_a_certificate_that_peers_would_refuse_stops_the_start(
     tmp_path: Path, spoil: Callable[[TlsSpec, Path], TlsSpec], words: str
 ) -> None:
-    """With what is wrong and what to install, beside all other problems; HAD's start and the
-    replication daemon's.
-    """
     tls = spoil(certify(tmp_path, "IP:127.0.0.1"), tmp_path)
     me = addresses(1)
-    for name, start_of in (("had", prepare), ("replication", replicates)):
+    for name, start_of in (("had", prepare), ("replication", prepare_replication)):
         taken = replace(config_of(me[0], me, tmp_path), tls=tls, log=LogSpec(path=tmp_path))
         with pytest.raises(ConfigError) as refused:
             start_of(taken)
@@ -183,18 +177,16 @@ async def test_a_certificate_that_peers_would_refuse_stops_the_start(
         assert others
 
 
-def replicates(config: Config) -> daemon.PreparedConfig:
-    """The replication daemon of a member."""
+def prepare_replication(config: Config) -> daemon.PreparedConfig:
     return daemon.prepare(replicating(config))
 
 
-# --- what only gRPC refuses ---
+# --- Keys that only gRPC refuses ---
 
 only_grpc_refuses = pytest.mark.parametrize("key", ["ed25519", f"{CURVE}P-521", "rsa-pss"])
 
 
-def pair_of(home: Path, tls: TlsSpec, count: int = 2) -> Config:
-    """The first of so many members."""
+def first_member_config(home: Path, tls: TlsSpec, count: int = 2) -> Config:
     members = addresses(count)
     return replace(config_of(members[0], members, home), tls=tls)
 
@@ -202,11 +194,9 @@ def pair_of(home: Path, tls: TlsSpec, count: int = 2) -> Config:
 @pytest.mark.full
 @only_grpc_refuses
 async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: str) -> None:
-    """OpenSSL accepts it; members would not hear each other. HAD's start and the replication
-    daemon's, with the kinds of key that work.
-    """
-    config = pair_of(tmp_path, certify(tmp_path, "IP:127.0.0.1", key=key))
-    for start_of in (prepare, replicates):
+    """OpenSSL accepts such a key, but the members could not connect."""
+    config = first_member_config(tmp_path, certify(tmp_path, "IP:127.0.0.1", key=key))
+    for start_of in (prepare, prepare_replication):
         with pytest.raises(ConfigError) as refused:
             start_of(replace(config, log=LogSpec(path=tmp_path)))
         problem, _ = refused.value.problems  # The other one is the log's.
@@ -217,8 +207,7 @@ async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: s
 @pytest.mark.full
 @only_grpc_refuses
 def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: str) -> None:
-    """The old one stays in use."""
-    old = pair_of(tmp_path, certify(tmp_path, "IP:127.0.0.1"))
+    old = first_member_config(tmp_path, certify(tmp_path, "IP:127.0.0.1"))
     new = replace(old, tls=certify(tmp_path, "IP:127.0.0.1", key=key))
     with pytest.raises(ConfigError, match="gRPC"):
         reload.read_all(lambda: new, old, UsedBy.HAD, alone=False)
@@ -226,16 +215,15 @@ def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: 
 
 @pytest.mark.full
 @pytest.mark.parametrize("key", [f"{CURVE}P-384", "rsa:2048"])
-def test_other_keys_that_work(tmp_path: Path, key: str) -> None:
-    """Those that the refusal and the manual name, besides P-256."""
+def test_the_kinds_of_key_that_the_refusal_recommends_work(tmp_path: Path, key: str) -> None:
     tls = credentials(certify(tmp_path, "IP:127.0.0.1", key=key), "127.0.0.1")
     assert tls is not None
     assert not tls.warnings
 
 
 @pytest.mark.ci
-async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> None:
-    """It starts and reloads with a warning: its scheduler is worth more than its certificate."""
+async def test_a_pool_of_one_only_warns_about_a_key_that_grpc_cannot_use(tmp_path: Path) -> None:
+    """The member has no peer to connect to, and its scheduler must run."""
     tls = certify(tmp_path, "IP:127.0.0.1", key="ed25519")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         await wait_for_stable_leader([running])
@@ -247,40 +235,39 @@ async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> N
         assert said in found.merged.warnings
 
 
-def test_no_proxy_stands_between_a_member_and_itself(
+def test_the_trial_handshake_ignores_http_proxy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The handshake stays on this machine, whatever the environment says."""
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
     tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
     assert tls is not None
     assert not tls.warnings
 
 
-def test_a_machine_too_busy_to_try_it_is_no_refusal(
+def test_a_trial_handshake_that_times_out_is_only_a_warning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It goes on, and says how to try it again."""
     monkeypatch.setattr(
         "hadelect.net.tls.PATIENCE_SECONDS", -1
-    )  # Over, however quick the answer is.
+    )  # Even the quickest answer is too late.
     tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
     assert tls is not None
     (said,) = tls.warnings
     assert "hadelect check config tries it again" in said
 
 
-# --- a key for everybody ---
+# --- A key that everybody can read ---
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(("mode", "is_open"), [(0o600, False), (0o640, False), (0o644, True)])
-def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool) -> None:
-    """A warning with the command that mends it, at the start of both daemons and at a reload."""
+def test_a_key_that_everybody_can_read_is_a_warning_at_start_and_reload(
+    tmp_path: Path, mode: int, is_open: bool
+) -> None:
     tls = certify(tmp_path, "IP:127.0.0.1")
     tls.key.chmod(mode)
-    config = pair_of(tmp_path, tls)
-    member, daemon = prepare(config), replicates(config)
+    config = first_member_config(tmp_path, tls)
+    member, daemon = prepare(config), prepare_replication(config)
     member.udp.close()
     member.store.close(1.0)
     found = reload.read_all(lambda: config, config, UsedBy.HAD, alone=False)
@@ -293,7 +280,7 @@ def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool)
 
 @pytest.mark.ci
 async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path: Path) -> None:
-    """Also if nobody waits for its answer, as with a signal."""
+    """After SIGHUP, there is no command that could print the warning."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         tls.key.chmod(0o644)
@@ -303,7 +290,7 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
         await async_wait_until(lambda: "chmod o=" in log.read_text())
 
 
-# --- the end in sight ---
+# --- Expiry ---
 
 
 @pytest.mark.parametrize(
@@ -317,8 +304,9 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
         (NEVER, ""),
     ],
 )
-def test_two_weeks_before_its_end_it_is_said(left: float, words: str) -> None:
-    """With the day, what happens then, and what to do."""
+def test_the_warning_begins_two_weeks_before_the_certificate_expires(
+    left: float, words: str
+) -> None:
     text = expiry_warning(1_782_000_000 + left, 1_782_000_000)
     assert words in text
     assert bool(text) == bool(words)
@@ -326,8 +314,10 @@ def test_two_weeks_before_its_end_it_is_said(left: float, words: str) -> None:
 
 
 @pytest.mark.ci
-def test_the_first_end_of_a_chain_counts_and_the_last_of_the_authorities(tmp_path: Path) -> None:
-    """An old authority may stay in the file after its end."""
+def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authority(
+    tmp_path: Path,
+) -> None:
+    """An expired authority may stay in the file beside a valid one."""
     tls = certify(tmp_path, "IP:127.0.0.1", 40)  # Its authority: 99 days.
     old, new = (authority(tmp_path, f"for-{days}-days", days) for days in (9, 10_000))
 
@@ -350,10 +340,9 @@ def test_the_first_end_of_a_chain_counts_and_the_last_of_the_authorities(tmp_pat
     assert days_left([long.cert], [tls.ca, new]) == 9_000
 
 
-async def test_the_log_has_the_end_once_a_day_and_status_has_it_until_it_is_renewed(
+async def test_a_near_expiry_is_logged_and_stays_in_the_status_until_the_renewal(
     tmp_path: Path,
 ) -> None:
-    """A reload with a new one, and the warning is gone."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         log = running.config.log.path
@@ -366,8 +355,7 @@ async def test_the_log_has_the_end_once_a_day_and_status_has_it_until_it_is_rene
         assert not [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]
 
 
-async def test_each_day_that_is_left_is_said_once(tmp_path: Path) -> None:
-    """However often it is looked at; another end is said anew."""
+async def test_the_expiry_is_logged_once_for_each_remaining_day(tmp_path: Path) -> None:
     tls = credentials(certify(tmp_path, "IP:127.0.0.1", 5), "127.0.0.1")
     assert tls is not None
     said: list[str] = []
@@ -380,8 +368,7 @@ async def test_each_day_that_is_left_is_said_once(tmp_path: Path) -> None:
     assert ["in 4 days" in said[0], "in 3 days" in said[1], len(said)] == [True, True, 2]
 
 
-def test_which_names_admit_a_host() -> None:
-    """Exactly, whatever the case, or by a wildcard of one label."""
+def test_a_name_admits_a_host_in_any_case_and_a_wildcard_covers_one_label() -> None:
     assert admits({"cm1.example"}, "CM1.example")
     assert admits({"*.example"}, "cm1.example")
     assert not admits({"*.example"}, "a.cm1.example")
@@ -389,8 +376,8 @@ def test_which_names_admit_a_host() -> None:
     assert not admits(set(), "cm1.example")
 
 
-def test_a_certificate_for_an_ipv6_address(tmp_path: Path) -> None:
-    """OpenSSL writes ::1 in full, gRPC in short, HAD_LIST either way: one address."""
+def test_a_certificate_for_an_ipv6_address_fits_every_notation(tmp_path: Path) -> None:
+    """OpenSSL writes the address in full, gRPC shortens it, and HAD_LIST may do either."""
     for host in ("::1", "0:0::1"):
         tls = credentials(certify(tmp_path, "IP:::1"), host)
         assert tls is not None

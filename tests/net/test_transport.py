@@ -32,8 +32,8 @@ STRANGER = (
         ("Stream removed (Socket closed)", "the connection broke"),
     ],
 )
-def test_the_cause_is_told(details: str, said: str) -> None:
-    """What gRPC 1.7x says, and what of it reaches the log."""
+def test_an_error_of_grpc_is_shortened_to_its_cause(details: str, said: str) -> None:
+    """The texts are those of gRPC 1.7x."""
     nothing = grpc.aio.Metadata()
     error = grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, nothing, nothing, details)
     assert reason(error).startswith(said)

@@ -1,4 +1,4 @@
-"""The wire: every message survives the journey, nothing else gets through."""
+"""Every valid message is decoded as it was sent, and every invalid message is refused."""
 
 import typing
 from unittest.mock import AsyncMock, Mock
@@ -36,8 +36,9 @@ from tests.net.message_strategies import (
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_every_message_survives_the_journey(kind: type[core.Message], data: st.DataObject) -> None:
-    """What one member says is what the other hears, and who said it."""
+def test_every_message_is_decoded_as_it_was_encoded(
+    kind: type[core.Message], data: st.DataObject
+) -> None:
     message = data.draw(any_of(kind))
     opened = THEIRS.decode(OURS.encode(message))
     assert opened.message == message
@@ -48,7 +49,6 @@ def test_every_message_survives_the_journey(kind: type[core.Message], data: st.D
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=300))
 def test_noise_is_refused_with_a_reason(noise: bytes) -> None:
-    """Random bytes are a ProtocolError, never another exception."""
     with pytest.raises(ProtocolError, match=r"\w"):
         OURS.decode(noise)
 
@@ -57,7 +57,6 @@ def test_noise_is_refused_with_a_reason(noise: bytes) -> None:
 @settings(max_examples=200, deadline=None)
 @given(st.data())
 def test_a_damaged_message_is_refused_or_still_a_message(data: st.DataObject) -> None:
-    """One flipped byte gives a ProtocolError or a well-formed message, nothing in between."""
     kind = data.draw(st.sampled_from(KINDS))
     encoded = bytearray(OURS.encode(data.draw(any_of(kind))))
     encoded[data.draw(st.integers(0, len(encoded) - 1))] ^= 1 << data.draw(st.integers(0, 7))
@@ -83,8 +82,8 @@ PEER_STATE = pb.Standing(
 A_LATER_MESSAGE = b"\xa2\x06\x00"  # Field 100, empty.
 
 
-def claim(**fields: typing.Any) -> replication_pb2.Replica:
-    """Of a version that is right but for these fields."""
+def replica_with(**fields: typing.Any) -> replication_pb2.Replica:
+    """Return a Replica whose version is valid except for these fields."""
     right = {"term": 1, "sequence": 1, "digest": "0" * 64}
     return replication_pb2.Replica(version=replication_pb2.Version(**{**right, **fields}))
 
@@ -95,14 +94,14 @@ nameless = replication_pb2.Replica(unreachable=[replication_pb2.Unreachable()])
 countless = replication_pb2.Replica(unreachable=[replication_pb2.Unreachable(member="x")] * 999)
 
 
-def configured(**fields: typing.Any) -> pb.PoolConfig:
-    """An agreed configuration that is right but for these fields."""
+def pool_config_with(**fields: typing.Any) -> pb.PoolConfig:
+    """Return a configuration that is valid except for these fields."""
     right = {"members": ["a:1", "b:1", "c:1"], "seats": [0, 1, 2], "lease_ms": 3000}
     now = pb.PoolSettings(**{**right, **fields})
     return pb.PoolConfig(id=pb.ConfigId(term=64, number=1), now=now)
 
 
-def changed(**fields: typing.Any) -> pb.Standing:
+def standing_with(**fields: typing.Any) -> pb.Standing:
     copy = pb.Standing(hears=fields.pop("hears", ()), replica=fields.pop("replica", None))
     copy.MergeFrom(PEER_STATE)
     for name, value in fields.items():
@@ -115,28 +114,49 @@ def changed(**fields: typing.Any) -> pb.Standing:
     [
         ({}, "does not know this kind of message"),
         ({"report": pb.Report()}, "standing: missing"),
-        ({"report": pb.Report(standing=changed(role=0))}, "role: 0"),
-        ({"report": pb.Report(standing=changed(leader="a\nb"))}, "leader: 'a.nb'"),
-        ({"report": pb.Report(standing=changed(hears=["x" * 300]))}, "hears: 300 characters"),
-        ({"report": pb.Report(standing=changed(hears=[NAMES[0]] * 129))}, "hears: 129 names"),
+        ({"report": pb.Report(standing=standing_with(role=0))}, "role: 0"),
+        ({"report": pb.Report(standing=standing_with(leader="a\nb"))}, "leader: 'a.nb'"),
+        ({"report": pb.Report(standing=standing_with(hears=["x" * 300]))}, "hears: 300 characters"),
+        ({"report": pb.Report(standing=standing_with(hears=[NAMES[0]] * 129))}, "hears: 129 names"),
         ({"offers_config": pb.PoolConfig()}, "config: without a term"),
-        ({"offers_config": configured(members=["a:1", "a:1"])}, "config: no list of members"),
-        ({"offers_config": configured(seats=[1, 1, 2])}, "config: no list of members"),
-        ({"offers_config": configured(seats=[0, 1, 64])}, "config: term offsets"),
-        ({"offers_config": configured(machines=[{"member": "x:1"}])}, "that is not a member"),
-        ({"offers_config": configured(machines=[{"machine": "?"}])}, "machine: at most 16"),
-        ({"offers_config": configured(lease_ms=0)}, "lease_ms: missing"),
-        ({"report": pb.Report(standing=changed(unfit_because="x" * 3000))}, "unfit_because: 3000"),
+        ({"offers_config": pool_config_with(members=["a:1", "a:1"])}, "config: no list of members"),
+        ({"offers_config": pool_config_with(seats=[1, 1, 2])}, "config: no list of members"),
+        ({"offers_config": pool_config_with(seats=[0, 1, 64])}, "config: term offsets"),
+        ({"offers_config": pool_config_with(machines=[{"member": "x:1"}])}, "that is not a member"),
+        ({"offers_config": pool_config_with(machines=[{"machine": "?"}])}, "machine: at most 16"),
+        ({"offers_config": pool_config_with(lease_ms=0)}, "lease_ms: missing"),
+        (
+            {"report": pb.Report(standing=standing_with(unfit_because="x" * 3000))},
+            "unfit_because: 3000",
+        ),
         ({"vote": pb.Vote(term=2**64 - 1)}, "term: "),
-        ({"vote": pb.Vote(term=1, replica=claim(term=2**60))}, "term of a version: "),
-        ({"vote": pb.Vote(term=1, replica=claim(sequence=2**60))}, "sequence of a version: "),
-        ({"vote": pb.Vote(term=1, replica=claim(sequence=0))}, "sequence and digest are needed"),
-        ({"vote": pb.Vote(term=1, replica=claim(digest=""))}, "sequence and digest are needed"),
-        ({"vote": pb.Vote(term=1, replica=claim(digest="x" * 64))}, "digest of a version: 64"),
-        ({"report": pb.Report(standing=changed(replica=late))}, "lag_ms: "),
-        ({"report": pb.Report(standing=changed(replica=wordy))}, "problem: 3000"),
-        ({"report": pb.Report(standing=changed(replica=nameless))}, "unreachable: 0 characters"),
-        ({"report": pb.Report(standing=changed(replica=countless))}, "unreachable: 999 is more"),
+        ({"vote": pb.Vote(term=1, replica=replica_with(term=2**60))}, "term of a version: "),
+        (
+            {"vote": pb.Vote(term=1, replica=replica_with(sequence=2**60))},
+            "sequence of a version: ",
+        ),
+        (
+            {"vote": pb.Vote(term=1, replica=replica_with(sequence=0))},
+            "sequence and digest are needed",
+        ),
+        (
+            {"vote": pb.Vote(term=1, replica=replica_with(digest=""))},
+            "sequence and digest are needed",
+        ),
+        (
+            {"vote": pb.Vote(term=1, replica=replica_with(digest="x" * 64))},
+            "digest of a version: 64",
+        ),
+        ({"report": pb.Report(standing=standing_with(replica=late))}, "lag_ms: "),
+        ({"report": pb.Report(standing=standing_with(replica=wordy))}, "problem: 3000"),
+        (
+            {"report": pb.Report(standing=standing_with(replica=nameless))},
+            "unreachable: 0 characters",
+        ),
+        (
+            {"report": pb.Report(standing=standing_with(replica=countless))},
+            "unreachable: 999 is more",
+        ),
         ({"leader": pb.Leader(term=1)}, "lease_ms: missing"),
         ({"leader": pb.Leader(term=1, lease_ms=2**40)}, "lease_ms: "),
         ({"leader": pb.Leader(term=1, lease_ms=1, secret_hash="xyz")}, "secret_hash: 64"),
@@ -146,16 +166,15 @@ def changed(**fields: typing.Any) -> pb.Standing:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_is_wrong_is_named(message: dict[str, typing.Any], reason: str) -> None:
-    """Enums, numbers, names, lengths and missing parts are refused by name."""
+def test_an_invalid_field_is_refused_by_name(message: dict[str, typing.Any], reason: str) -> None:
     with pytest.raises(ProtocolError, match=reason):
         OURS.decode(envelope(**message))
 
 
-def test_a_later_version_is_understood() -> None:
-    """Members are upgraded one by one: what this version does not know breaks nothing. A value
-    counts as the one that allows least, a message is passed over.
-    """
+def test_an_unknown_enum_value_gets_the_safest_meaning_and_an_unknown_message_its_own_error() -> (
+    None
+):
+    """A later release may send them during a rolling upgrade."""
     controllee = pb.Controllee(state=99)  # type: ignore[arg-type]
     newer = pb.Standing(role=99, controllee=controllee)  # type: ignore[arg-type]
     refused = pb.Refused(term=1, refusal=99, standing=newer)  # type: ignore[arg-type]
@@ -169,7 +188,6 @@ def test_a_later_version_is_understood() -> None:
 
 
 async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
-    """What comes after it is heard."""
     vote = core.Vote(Term(1), Millis(1))
     stream = Mock()
     stream.read = AsyncMock(side_effect=[envelope() + A_LATER_MESSAGE, THEIRS.encode(vote), None])
@@ -180,14 +198,12 @@ async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
 
 
 def test_a_stranger_is_refused() -> None:
-    """A message of somebody who is not in the voters' list does not reach the core."""
     stranger = Wire(Name("cm9:1"), IDENTITY, "")
     with pytest.raises(ProtocolError, match="not a member of this pool"):
         OURS.decode(stranger.encode(core.Withdraw(Term(1))))
 
 
-def test_another_pool_is_heard_through_hello_only() -> None:
-    """A member of another pool may introduce itself, and nothing else."""
+def test_only_a_hello_is_accepted_from_another_pool() -> None:
     other = replace(IDENTITY, pool="other")
     theirs = Wire(NAMES[1], other, "")
     hello = core.Hello(other, "1", "2")
@@ -197,12 +213,10 @@ def test_another_pool_is_heard_through_hello_only() -> None:
 
 
 def test_an_oversized_message_is_refused() -> None:
-    """What is longer than any message of ours is not even parsed."""
     with pytest.raises(ProtocolError, match="at most"):
         OURS.decode(b"\0" * 70_000)
 
 
-def test_words_cannot_forge_a_log_line() -> None:
-    """Line breaks in a peer's reason arrive as escapes."""
+def test_a_line_break_in_the_text_of_a_peer_is_escaped() -> None:
     opened = OURS.decode(THEIRS.encode(core.Goodbye("bye\nLEADER term 9")))
     assert opened.message == core.Goodbye("bye\\nLEADER term 9")

@@ -9,8 +9,7 @@ from hadelect.net.wire import MAX_BYTES, MAX_WARNINGS, put_replica, take_replica
 from hadelect.pb import replication_pb2 as pb
 
 
-def test_warnings_arrive() -> None:
-    """As they were."""
+def test_warnings_arrive_unchanged() -> None:
     replica = Replica(warnings=("a mount: unmount it", "größer"))
     assert take_replica(put_replica(replica)) == replica
 
@@ -19,14 +18,12 @@ def test_warnings_arrive() -> None:
 @given(st.lists(st.text(st.characters(codec=None), max_size=20), max_size=20), st.integers(1, 999))
 @example(["\U0001f600", "\udcff", "\n"] * 9, 999)
 def test_any_warnings_fit_into_a_heartbeat(texts: list[str], times: int) -> None:
-    """Whatever their number, length and characters. Passing them on changes nothing more."""
     sent = put_replica(Replica(warnings=tuple(text * times for text in texts)))
     assert sent.ByteSize() < MAX_BYTES / 10
     assert put_replica(take_replica(sent)) == sent
 
 
-def test_a_peer_that_sends_too_much_is_not_refused() -> None:
-    """Cause and remedy of a long text stay, and the rest is counted."""
+def test_too_many_or_too_long_warnings_are_shortened_instead_of_refused() -> None:
     taken = take_replica(pb.Replica(warnings=[f"cause {'x' * 3000} remedy"] * 20)).warnings
     assert len(taken) == MAX_WARNINGS
     assert taken[0].startswith("cause ")

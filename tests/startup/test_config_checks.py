@@ -19,10 +19,10 @@ from tests.certificates import certify
 from tests.mounting import bound
 from tests.ports import free_ports
 from tests.processes import command_line, completed, configure
-from tests.startup.prepared_members import led_once, put_away
+from tests.startup.prepared_members import close_prepared, record_leadership
 
 
-class Machine:
+class MemberSetup:
     """The first of two members that replicate. Each method makes one mistake."""
 
     def __init__(self, home: Path) -> None:
@@ -59,13 +59,13 @@ class Machine:
         def start_replication() -> None:
             daemon.prepare(load_replication(path)).log.close()
 
-        return problems(lambda: put_away(prepare(load(path)))), problems(start_replication)
+        return problems(lambda: close_prepared(prepare(load(path)))), problems(start_replication)
 
     def damaged_record(self) -> None:
         (self.state_dir / record_file.FILE).write_bytes(b"junk")
 
     def not_in_the_list_in_force(self) -> None:
-        put_away(led_once(prepare(load(self.written()))))
+        close_prepared(record_leadership(prepare(load(self.written()))))
         renamed = f"localhost:{self.ports[0]}"
         listed = str(self.settings["HAD_LIST"]).replace(self.me, renamed)
         self.settings |= {"HAD_LIST": listed, "HAD_MEMBER": renamed}
@@ -107,27 +107,27 @@ def problems(start: Callable[[], None]) -> tuple[str, ...]:
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Machine:
-    return Machine(tmp_path)
+def machine(tmp_path: Path) -> MemberSetup:
+    return MemberSetup(tmp_path)
 
 
 @pytest.mark.parametrize(
     ("mistake", "refusal"),
     [
-        (Machine.damaged_record, Refusal.HAD_START),
-        (Machine.not_in_the_list_in_force, Refusal.HAD_START),
-        (Machine.history_is_a_directory, Refusal.HAD_START),
-        (Machine.foreign_http_address, Refusal.HAD_START),
-        (Machine.http_on_its_own_port, Refusal.HAD_START),
-        (Machine.socket_without_directory, Refusal.HAD_START),
-        (Machine.certificate_lacks_the_replication_host, Refusal.REPLICATION_START),
-        (Machine.one_member_twice, Refusal.SECOND_VOTE),
-        (Machine.address_of_a_member, Refusal.SERVICE_ADDRESS),
-        (Machine.wildcard, Refusal.REPLICATION),
+        (MemberSetup.damaged_record, Refusal.HAD_START),
+        (MemberSetup.not_in_the_list_in_force, Refusal.HAD_START),
+        (MemberSetup.history_is_a_directory, Refusal.HAD_START),
+        (MemberSetup.foreign_http_address, Refusal.HAD_START),
+        (MemberSetup.http_on_its_own_port, Refusal.HAD_START),
+        (MemberSetup.socket_without_directory, Refusal.HAD_START),
+        (MemberSetup.certificate_lacks_the_replication_host, Refusal.REPLICATION_START),
+        (MemberSetup.one_member_twice, Refusal.SECOND_VOTE),
+        (MemberSetup.address_of_a_member, Refusal.SERVICE_ADDRESS),
+        (MemberSetup.wildcard, Refusal.REPLICATION),
     ],
 )
 def test_the_daemons_do_what_check_config_says(
-    machine: Machine, mistake: Callable[[Machine], None], refusal: Refusal
+    machine: MemberSetup, mistake: Callable[[MemberSetup], None], refusal: Refusal
 ) -> None:
     """A daemon that refuses to start gives the same reason, once."""
     mistake(machine)
@@ -139,7 +139,7 @@ def test_the_daemons_do_what_check_config_says(
     )
 
 
-def test_a_bind_mount_of_the_state_refuses_no_start(machine: Machine) -> None:
+def test_a_bind_mount_of_the_state_refuses_no_start(machine: MemberSetup) -> None:
     (chroot := machine.home / "chroot").mkdir()
     with bound(machine.home / "state", chroot):
         assert machine.report().summary.endswith(Refusal.PLANNED_MOVE.value)
@@ -147,14 +147,14 @@ def test_a_bind_mount_of_the_state_refuses_no_start(machine: Machine) -> None:
 
 
 @pytest.mark.full
-def test_the_replication_daemon_refuses_a_foreign_http_address(machine: Machine) -> None:
+def test_the_replication_daemon_refuses_a_foreign_http_address(machine: MemberSetup) -> None:
     machine.settings["REPLICATION_HTTP_ADDRESS"] = "192.0.2.77:9461"
     assert machine.report().summary.endswith(Refusal.REPLICATION_START.value)
     done = completed(command_line("replication", "--config", machine.path))
     assert (done.returncode, "REPLICATION_HTTP_ADDRESS" in done.stderr) == (78, True)
 
 
-def test_errors_with_different_effects_each_name_their_own(machine: Machine) -> None:
+def test_errors_with_different_effects_each_name_their_own(machine: MemberSetup) -> None:
     """No error hides another one, and the summary has the gravest effect."""
     machine.wildcard()
     machine.damaged_record()
@@ -167,18 +167,18 @@ def test_errors_with_different_effects_each_name_their_own(machine: Machine) -> 
 
 
 def test_a_check_beside_a_running_member_finds_nothing_and_changes_nothing(
-    machine: Machine,
+    machine: MemberSetup,
 ) -> None:
     """The member has its port and the lock of its record."""
     running = prepare(load(machine.written()))
     before = {path: path.read_bytes() for path in machine.state_dir.iterdir()}
     errors = machine.report().errors
     after = {path: path.read_bytes() for path in machine.state_dir.iterdir()}
-    put_away(running)
+    close_prepared(running)
     assert (errors, after) == ((), before)
 
 
-def test_another_machine_is_not_blamed_for_its_own_addresses(machine: Machine) -> None:
+def test_another_machine_is_not_blamed_for_its_own_addresses(machine: MemberSetup) -> None:
     """The file is only checked here, so its HTTP address need not be here."""
     machine.foreign_http_address()
     machine.settings |= {"HAD_LIST": "192.0.2.77:51450 192.0.2.78:51450", "HAD_MEMBER": ""}

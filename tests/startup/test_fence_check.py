@@ -31,7 +31,7 @@ print(*(path.stem for path in map(pathlib.Path, sys.argv[1:]) if why_no_fence(lo
 """
 
 
-def written(home: Path, name: str, **more: object) -> Path:
+def write_config(home: Path, name: str, **more: object) -> Path:
     me, path = f"127.0.0.1:{free_ports(1)[0]}", home / f"{name}.conf"
     settings = {
         "HAD_MEMBER": me,
@@ -53,7 +53,7 @@ def refused_with_few_rights(*files: Path) -> list[str]:
 
 @needs.NAMESPACES.mark
 def test_both_refuse_pid_1_of_a_container(tmp_path: Path) -> None:
-    config = ("--config", written(tmp_path, "usual"))
+    config = ("--config", write_config(tmp_path, "usual"))
     check = completed([*AS_PID_1, *command_line("check", "config", "--format", "json", *config)])
     report = json.loads(check.stdout)
     assert (check.returncode, [one["refuses"] for one in report["effects"]]) == (2, ["had_start"])
@@ -69,22 +69,25 @@ def test_both_refuse_pid_1_of_a_container(tmp_path: Path) -> None:
 
 
 @needs.NAMESPACES.mark
-def test_which_members_need_a_fence(tmp_path: Path) -> None:
+def test_only_members_that_need_a_safe_fence_are_refused_without_one(tmp_path: Path) -> None:
     manager = {f"NEGOTIATOR_{word}": "/bin/true" for word in ("START", "STOP", "STATUS", "KILL")}
     others = "127.0.0.1:1 127.0.0.1:2"
     assert refused_with_few_rights(
-        written(tmp_path, "usual"),
-        written(tmp_path, "named", HAD_FENCE_TREE="namespace", HAD_ALLOW_UNFENCED=True),
-        written(tmp_path, "allowed", HAD_ALLOW_UNFENCED=True),
-        written(tmp_path, "none", HAD_ARBITRATION="none"),
-        written(tmp_path, "witness", HAD_LIST=others, HAD_WITNESS_LIST="$(HAD_MEMBER)"),
-        written(tmp_path, "managed", NEGOTIATOR="", **manager),
+        write_config(tmp_path, "usual"),
+        write_config(tmp_path, "named", HAD_FENCE_TREE="namespace", HAD_ALLOW_UNFENCED=True),
+        write_config(tmp_path, "allowed", HAD_ALLOW_UNFENCED=True),
+        write_config(tmp_path, "none", HAD_ARBITRATION="none"),
+        write_config(tmp_path, "witness", HAD_LIST=others, HAD_WITNESS_LIST="$(HAD_MEMBER)"),
+        write_config(tmp_path, "managed", NEGOTIATOR="", **manager),
     ) == ["usual", "named"]
 
 
 @needs.NAMESPACES.mark
 def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
-    files = written(tmp_path, "usual"), written(tmp_path, "other", HAD_FENCE_TREE="cgroup")
+    files = (
+        write_config(tmp_path, "usual"),
+        write_config(tmp_path, "other", HAD_FENCE_TREE="cgroup"),
+    )
     with SupervisorProcess(tmp_path / "var") as had:
         had.configure_and_wait(fence="namespace")
         assert refused_with_few_rights(*files) == ["other"]

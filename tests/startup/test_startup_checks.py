@@ -1,4 +1,4 @@
-"""What stops a start: all of it at once, one line each, with the remedy."""
+"""A refused start reports all its problems together, each on one line with its remedy."""
 
 import os
 import socket
@@ -20,11 +20,12 @@ from hadelect.state_dir.record_file import LastWrite
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.linux import Notifier
 from tests.had.members import addresses, config_of, occupied_port
-from tests.startup.prepared_members import led_once, put_away
+from tests.startup.prepared_members import close_prepared, record_leadership
 
 
-def test_everything_wrong_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """State directory, port, certificate and log: four lines."""
+def test_all_problems_are_reported_together(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
     with occupied_port(socket.SOCK_DGRAM) as port:
         me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
@@ -45,24 +46,22 @@ def test_everything_wrong_is_said_at_once(tmp_path: Path, monkeypatch: pytest.Mo
         assert words in line
 
 
-def test_a_damaged_half_of_the_record_is_said(tmp_path: Path) -> None:
-    """In the log and in the status, where all warnings of the start stand."""
+def test_a_damaged_half_of_the_record_is_a_warning(tmp_path: Path) -> None:
     (me,) = addresses(1)
     config = config_of(me, (me,), tmp_path)
-    put_away(prepare(config))
+    close_prepared(prepare(config))
     with (config.state_dir / record_file.FILE).open("r+b") as file:
         file.seek(double_slot_file.SLOT_BYTES)
         file.write(b"torn")
     prepared = prepare(config)
-    put_away(prepared)
+    close_prepared(prepared)
     assert "was damaged" in prepared.config.warnings[-1]
 
 
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
-def test_a_port_in_use(
+def test_a_port_in_use_is_refused_with_the_command_that_finds_its_owner(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: socket.SocketKind
 ) -> None:
-    """TCP or UDP: the port, and how to find who has it."""
     monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
     with occupied_port(kind) as port:
         me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
@@ -71,8 +70,9 @@ def test_a_port_in_use(
     assert not refused.value.passing
 
 
-def test_a_port_that_somebody_calls_from(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """To whom the kernel gave it: that passes, and is worth another try (exit code 75)."""
+def test_a_port_that_an_outgoing_connection_uses_is_a_temporary_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
@@ -85,8 +85,9 @@ def test_a_port_that_somebody_calls_from(tmp_path: Path, monkeypatch: pytest.Mon
     assert refused.value.passing
 
 
-async def test_the_doors_that_open_later_are_checked_too(tmp_path: Path) -> None:
-    """HTTP port in use and a control socket of another HAD: both lines at once."""
+async def test_an_occupied_http_port_and_control_socket_are_reported_together(
+    tmp_path: Path,
+) -> None:
     (me,) = addresses(1)
     sock = tmp_path / "c.sock"
     with occupied_port(socket.SOCK_STREAM) as port, socket.socket(socket.AF_UNIX) as other:
@@ -99,13 +100,12 @@ async def test_the_doors_that_open_later_are_checked_too(tmp_path: Path) -> None
         member = Member(prepared, MemberDeps(lambda: None, Notifier({})))
         with pytest.raises(PortError) as refused:
             await member.start()
-        put_away(prepared)
+        close_prepared(prepared)
     assert "HAD_CONTROL_SOCKET" in str(refused.value)
     assert f"HAD_HTTP_ADDRESS: 127.0.0.1:{port}: address already in use" in str(refused.value)
 
 
 async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: Path) -> None:
-    """A dead member's socket file is no obstacle; the new one has mode 0660."""
     (me,) = addresses(1)
     config = config_of(me, (me,), tmp_path)
     with socket.socket(socket.AF_UNIX) as dead:
@@ -118,46 +118,43 @@ async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: P
     member.datagrams.close()
     if member._http is not None:
         member._http.close()
-    put_away(prepared)
+    close_prepared(prepared)
 
 
-def test_the_list_in_force_outlives_the_configuration(tmp_path: Path) -> None:
-    """Another HAD_LIST in the file: the durable one stays; a reset takes it."""
+def test_the_stored_list_overrides_had_list_until_a_reset(tmp_path: Path) -> None:
     old = addresses(3)
-    put_away(led_once(prepare(config_of(old[0], old, tmp_path))))
+    close_prepared(record_leadership(prepare(config_of(old[0], old, tmp_path))))
     proposal = (old[0], *addresses(1))
     config = config_of(old[0], proposal, tmp_path)
     kept = prepare(config)
     assert kept.rules.identity.members == tuple(a.name for a in old)
     assert {a.name for a in kept.membership.addresses} == {a.name for a in old[1:]}
-    put_away(kept)
+    close_prepared(kept)
     old_list, new_list, _ = reset(config)
     assert old_list.members == tuple(a.name for a in old)
     taken_over = prepare(config)
     assert new_list == taken_over.membership.voters
     assert taken_over.rules.identity.members == tuple(a.name for a in proposal)
-    put_away(taken_over)
+    close_prepared(taken_over)
 
 
-def test_a_member_that_the_list_in_force_does_not_know(tmp_path: Path) -> None:
-    """Its own entry is new: refused with the remedy, which need not be to stop the whole pool."""
+def test_a_member_that_is_not_in_its_stored_list_is_refused_with_the_remedy(tmp_path: Path) -> None:
     first, second = addresses(2)
-    put_away(led_once(prepare(config_of(first, (first,), tmp_path))))
+    close_prepared(record_leadership(prepare(config_of(first, (first,), tmp_path))))
     config = replace(config_of(second, (second,), tmp_path), state_dir=tmp_path / str(first.port))
     with pytest.raises(ConfigError, match="name as in that list.* stop this one, type"):
         prepare(config)
 
 
-def test_where_to_listen() -> None:
-    """Our own address: there alone. A name, or an address behind a translation: everywhere."""
+def test_a_member_listens_on_all_addresses_unless_its_entry_is_a_local_address() -> None:
     assert place_of(Address("127.0.0.1:1", "127.0.0.1", 1)) == ListenAddress("127.0.0.1", 1)
     assert place_of(Address("cm1:1", "cm1", 1)) == ListenAddress(ANY, 1)
     assert place_of(Address("192.0.2.7:1", "192.0.2.7", 1)) == ListenAddress(ANY, 1)
     assert place_of(Address("localhost:1", "localhost", 1)).ip in ("127.0.0.1", "::1")
 
 
-def test_the_daemons_arguments() -> None:
-    """Those that `hadelect had` hands on; a supervisor of an older release says one more."""
+def test_the_daemon_accepts_the_arguments_of_hadelect_had() -> None:
+    """The supervisor of an older release also passes --reset-membership."""
     line = "-p 51450 --config /x --set A=1 --set B=2 --member a:1 --reset-membership"
     assert parse(line.split()) == Arguments(51450, Path("/x"), ("A=1", "B=2"), "a:1")
     assert parse([]) == Arguments()
@@ -165,17 +162,16 @@ def test_the_daemons_arguments() -> None:
 
 @pytest.mark.parametrize("line", ["-p x", "-p 0", "-p 70000", "--what", "stray", "--config"])
 def test_other_arguments_are_refused(line: str) -> None:
-    """With a hint where to look."""
     with pytest.raises(UsageError):
         parse(line.split())
 
 
-def test_a_backup_from_before_the_pool_grew_leads_nothing(tmp_path: Path) -> None:
-    """It knows a pool of one: it would lead alone, beside the others."""
+def test_a_record_from_before_the_pool_grew_is_refused_until_a_reset(tmp_path: Path) -> None:
+    """The record knows a pool of one, so the member would lead beside the other members."""
     entries = addresses(3)
     (one, *_) = entries
     alone = config_of(one, (one,), tmp_path)
-    put_away(led_once(prepare(alone)))
+    close_prepared(record_leadership(prepare(alone)))
     LastWrite.path_for(alone.state_dir, member_key(alone)).unlink()  # As a reboot does.
     grown = config_of(one, entries, tmp_path)
     with pytest.raises(
@@ -183,4 +179,4 @@ def test_a_backup_from_before_the_pool_grew_leads_nothing(tmp_path: Path) -> Non
     ):
         prepare(grown)
     reset(grown)
-    put_away(prepare(grown))
+    close_prepared(prepare(grown))

@@ -35,7 +35,9 @@ async def test_only_the_member_that_cuts_over_leads(tmp_path):
 
 
 @pytest.mark.ci
-async def test_only_one_member_becomes_the_home(tmp_path):
+async def test_a_deactivation_that_would_leave_the_scheduler_on_a_second_member_is_refused(
+    tmp_path,
+):
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         one, other = (running for running in pool if running is not leader)

@@ -29,7 +29,7 @@ def devices(*addresses):
     ],
     ids=["two cards", "a bond", "a bridge comes first", "the card of a BMC", "a container"],
 )
-def test_the_same_address_is_chosen(found):
+def test_the_same_address_is_chosen_however_the_devices_are_arranged(found):
     assert lasting_address(found) == FIRST
 
 

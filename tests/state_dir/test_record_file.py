@@ -1,4 +1,8 @@
-"""The store: what was said to be on disk is there after any crash, and damage is never a reset."""
+"""election.record keeps every acknowledged write through a crash, and damage never resets it.
+
+A record is current if it is the last one that the member has written since the boot. A marker file
+in /dev/shm (LastWrite) identifies that record.
+"""
 
 import contextlib
 import fcntl
@@ -32,7 +36,7 @@ RECORD = Record(serial=1, term=Term(64), vote=Name("cm1:51450"), clean=True)
 
 
 def write(store: RecordFile, *records: Record) -> None:
-    """Returns when the last one is on disk."""
+    """Write the records, and wait until all are on disk."""
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     for record in records:
         store.persist(record, lambda serial, failed: answers.put((serial, failed)))
@@ -46,15 +50,14 @@ def reopened(directory: Path, voters: Voters = VOTERS) -> RecordFile:
 
 
 def test_a_missing_file_is_a_blank_member(tmp_path: Path) -> None:
-    """A member without a file starts blank and remembers the list it started with."""
     store = reopened(tmp_path / "not" / "there" / "yet")
     assert store.found.record is None
     assert store.voters == VOTERS
 
 
-def test_a_container_without_proc_sys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is said in one line what is missing, and what for."""
-
+def test_a_missing_boot_id_is_refused_with_advice_for_containers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def boot_id() -> str:
         return Path("/proc/sys/not/there").read_text()
 
@@ -66,7 +69,6 @@ def test_a_container_without_proc_sys(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 def test_what_was_written_is_found(tmp_path: Path) -> None:
-    """The newest of several records is what a restart finds."""
     store = RecordFile(tmp_path, VOTERS)
     for serial in range(1, 6):
         write(store, replace(RECORD, serial=serial))
@@ -75,7 +77,6 @@ def test_what_was_written_is_found(tmp_path: Path) -> None:
 
 
 def test_close_writes_what_is_queued(tmp_path: Path) -> None:
-    """A record that was queued before the end is on disk after it."""
     store = RecordFile(tmp_path, VOTERS)
     for serial in range(1, 50):
         store.persist(replace(RECORD, serial=serial), lambda _serial, _failed: None)
@@ -85,8 +86,7 @@ def test_close_writes_what_is_queued(tmp_path: Path) -> None:
     assert found.serial == 49
 
 
-def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
-    """Another list in the configuration is a proposal; only a reset takes it."""
+def test_the_stored_list_changes_only_by_a_reset(tmp_path: Path) -> None:
     store = RecordFile(tmp_path, VOTERS)
     write(store, RECORD)
     store.close(60)
@@ -103,8 +103,8 @@ def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
 # --- whether the record is the newest of this boot ------------------------------------------------
 
 
-def lived(directory: Path, *serials: int) -> bytes:
-    """A life that wrote these; what its file holds in the end."""
+def write_serials(directory: Path, *serials: int) -> bytes:
+    """Open the file, write a record for each serial, close it, and return its bytes."""
     store = RecordFile(directory, VOTERS)
     write(store, *(replace(RECORD, serial=serial) for serial in serials))
     store.close(60)
@@ -112,58 +112,54 @@ def lived(directory: Path, *serials: int) -> bytes:
 
 
 def is_current(directory: Path, content: bytes | None = None) -> bool:
-    """Whether a start believes it, with this content of the file."""
+    """Return whether a start finds a current record, after the file has got `content`."""
     if content is not None:
         (directory / FILE).write_bytes(content)
     return reopened(directory).current
 
 
-def test_an_older_copy_of_this_boot_is_recognised(tmp_path: Path) -> None:
-    """A restored backup holds promises that were replaced since: it is not current, until it has
-    been written anew; and then no copy of the time before is.
-    """
-    older = lived(tmp_path, 1, 2)
-    newer = lived(tmp_path, 3)
+def test_a_restored_older_copy_is_not_current_until_it_is_written_again(tmp_path: Path) -> None:
+    """The copy lacks the promises that the member has made since."""
+    older = write_serials(tmp_path, 1, 2)
+    newer = write_serials(tmp_path, 3)
     assert is_current(tmp_path)
     assert not is_current(tmp_path, older)
-    assert not is_current(tmp_path, newer), "a life has begun without it"
+    assert not is_current(tmp_path, newer), "HAD has since started without this record"
     (tmp_path / FILE).write_bytes(older)
-    lived(tmp_path, 9)
+    write_serials(tmp_path, 9)
     assert is_current(tmp_path)
     assert not is_current(tmp_path, newer)
     assert not is_current(tmp_path, older)
 
 
-def test_a_copy_in_a_new_directory_of_the_same_name(tmp_path: Path) -> None:
-    """The directory was removed and unpacked again, or a link was turned."""
+def test_an_older_copy_in_a_new_directory_of_the_same_name_is_not_current(tmp_path: Path) -> None:
     state = tmp_path / "state"
-    older = lived(state, 1)
-    lived(state, 2)
+    older = write_serials(state, 1)
+    write_serials(state, 2)
     state.rename(tmp_path / "kept")
     state.mkdir()
     assert not is_current(state, older)
 
 
-def test_two_directories_do_not_meet(tmp_path: Path) -> None:
-    """Each has a memory of its own; a copy that a second HAD starts on is none of it."""
-    content = lived(tmp_path / "a", 1)
+def test_each_directory_has_its_own_marker(tmp_path: Path) -> None:
+    content = write_serials(tmp_path / "a", 1)
     (tmp_path / "b").mkdir()
     assert not is_current(tmp_path / "b", content)
-    lived(tmp_path / "b", 2)
+    write_serials(tmp_path / "b", 2)
     assert is_current(tmp_path / "a")
 
 
 def test_a_refusal_keeps_nothing_open(tmp_path: Path) -> None:
-    """Else the next try would be told that another HAD runs here."""
-    lived(tmp_path, 1)
+    """Otherwise the next attempt would report that another HAD uses the directory."""
+    write_serials(tmp_path, 1)
     (tmp_path / FILE).write_bytes(b"?" * 8192)
     for _ in range(2):
         with pytest.raises(StateDirError, match="is damaged"):
             RecordFile(tmp_path, VOTERS)
 
 
-def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None:
-    """HAD_STATE_DIR was changed and changed back: what it promised meanwhile is elsewhere."""
+def test_the_record_in_an_earlier_state_directory_is_not_current(tmp_path: Path) -> None:
+    """The promises that the member has made meanwhile are in the other directory."""
     key = str(tmp_path)  # It names a file in /dev/shm, which all runs on this machine share.
     for number, name in enumerate(("a", "b", "a")):
         store = RecordFile(tmp_path / name, VOTERS, key)
@@ -175,8 +171,8 @@ def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None
     store.close(60)
 
 
-def test_a_life_in_mode_none_writes_no_memory_for_mode_majority(tmp_path: Path) -> None:
-    """It began with whatever it found, also a backup."""
+def test_a_record_is_not_current_after_a_change_of_the_mode(tmp_path: Path) -> None:
+    """A member in mode none starts with any record, even with one from a backup."""
     for number, mode in enumerate(("majority", "none", "majority")):
         store = RecordFile(tmp_path, VOTERS, f"cm1 {mode}")
         assert not store.current
@@ -184,18 +180,18 @@ def test_a_life_in_mode_none_writes_no_memory_for_mode_majority(tmp_path: Path) 
         store.close(60)
 
 
-def test_a_record_of_another_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is not current, whatever is left in memory."""
-    lived(tmp_path, 1)
+def test_a_record_of_another_boot_is_not_current(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_serials(tmp_path, 1)
     monkeypatch.setattr(record_file, "boot_id", lambda: "another")
     assert not is_current(tmp_path)
 
 
 def test_a_new_list_makes_no_old_record_current(tmp_path: Path) -> None:
-    """--reset-membership writes the record that it found: what that is worth stays as it was."""
     other = Voters((Name("cm1:51450"), Name("cm9:51450")))
-    older = lived(tmp_path, 1)
-    lived(tmp_path, 2)
+    older = write_serials(tmp_path, 1)
+    write_serials(tmp_path, 2)
     RecordFile(tmp_path, other, reset_voters=True).close(60)
     assert is_current(tmp_path)
     (tmp_path / FILE).write_bytes(older)
@@ -204,19 +200,17 @@ def test_a_new_list_makes_no_old_record_current(tmp_path: Path) -> None:
 
 
 class Killed(BaseException):
-    """As by SIGKILL: nothing after it is done."""
+    """Interrupts a write as SIGKILL would."""
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("steps", range(4))
-def test_killed_while_it_writes(
+def test_the_record_is_current_after_a_kill_at_any_step_of_a_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, steps: int
 ) -> None:
-    """Wherever it is killed, what is on disk is current; and a copy of the record before it is
-    only as long as nobody was told of the new one.
-    """
-    oldest = lived(tmp_path, 1)
-    before = lived(tmp_path, 2)
+    """A copy of the previous record is current only until the new one is acknowledged."""
+    oldest = write_serials(tmp_path, 1)
+    before = write_serials(tmp_path, 2)
     left, really = [steps], os.pwrite
 
     def pwrite(fd: int, data: bytes, offset: int) -> int:
@@ -233,15 +227,14 @@ def test_killed_while_it_writes(
             store._write(Memory(VOTERS, store._boot_id, replace(RECORD, serial=3)))
             told = True
     store.close(60)
-    assert told == (steps == 3), "memory, disk, memory"
+    assert told == (steps == 3), "a write has three steps: marker, record, marker"
     assert is_current(tmp_path)
     assert is_current(tmp_path, before) == (not told)
     assert not is_current(tmp_path, oldest)
 
 
-def test_a_full_disk_makes_nothing_old(tmp_path: Path) -> None:
-    """What could not be written was said to nobody: the record before it is the newest."""
-    lived(tmp_path, 1)
+def test_the_record_stays_current_after_a_failed_write(tmp_path: Path) -> None:
+    write_serials(tmp_path, 1)
     store = RecordFile(tmp_path, VOTERS)
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
@@ -253,63 +246,63 @@ def test_a_full_disk_makes_nothing_old(tmp_path: Path) -> None:
     assert is_current(tmp_path)
 
 
-def memory_of(directory: Path) -> Path:
+def marker_of(directory: Path) -> Path:
     return LastWrite.path_for(directory)
 
 
-def test_without_a_word_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Removed, damaged, another user's, no such file system or one that is not in memory: the
-    record counts as older, and the member goes on as ever.
-    """
-    lived(tmp_path, 1)
-    memory_of(tmp_path).unlink()
+def test_a_record_is_not_current_without_a_valid_marker(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_serials(tmp_path, 1)
+    marker_of(tmp_path).unlink()
     assert not is_current(tmp_path)
-    lived(tmp_path, 2)
+    write_serials(tmp_path, 2)
     assert is_current(tmp_path)
-    memory_of(tmp_path).write_text("")
+    marker_of(tmp_path).write_text("")
     assert not is_current(tmp_path)
     for place in ("/not/there", "/proc/self"):
         monkeypatch.setattr(record_file, "IN_MEMORY", place)
-        lived(tmp_path, 3)
+        write_serials(tmp_path, 3)
         assert not is_current(tmp_path)
 
 
 @needs.OTHER_USERS.mark
-def test_another_users_word_is_not_believed(tmp_path: Path) -> None:
+def test_a_marker_that_another_user_owns_is_ignored(tmp_path: Path) -> None:
     """Anybody may write to /dev/shm."""
-    lived(tmp_path, 1)
-    os.chown(memory_of(tmp_path), 65534, 65534)
+    write_serials(tmp_path, 1)
+    os.chown(marker_of(tmp_path), 65534, 65534)
     assert not is_current(tmp_path)
-    lived(tmp_path, 2)
+    write_serials(tmp_path, 2)
     assert is_current(tmp_path)
 
 
 @needs.OTHER_USERS.mark
 @pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
-def test_what_a_user_puts_into_memory_changes_nothing(tmp_path: Path, monkeypatch, make) -> None:
-    """A pipe blocked the start for ever, and a directory cost the vote after each restart."""
+def test_a_pipe_or_directory_of_a_user_in_place_of_the_marker_does_no_harm(
+    tmp_path: Path, monkeypatch, make
+) -> None:
+    """A pipe could block the start, and a directory could cost the vote after each restart."""
     with tempfile.TemporaryDirectory(dir=record_file.IN_MEMORY) as memory:
         monkeypatch.setattr(record_file, "IN_MEMORY", memory)
-        make(memory_of(tmp_path))
-        os.chown(memory_of(tmp_path), 65534, 65534)
-        lived(tmp_path, 1)
+        make(marker_of(tmp_path))
+        os.chown(marker_of(tmp_path), 65534, 65534)
+        write_serials(tmp_path, 1)
         assert is_current(tmp_path)
 
 
 def test_a_reader_of_the_directory_cannot_prevent_the_start(tmp_path: Path) -> None:
     reader = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(reader, fcntl.LOCK_EX)
-    lived(tmp_path, 1)
+    write_serials(tmp_path, 1)
     os.close(reader)
 
 
-def test_no_word_outlives_its_directory(tmp_path: Path) -> None:
-    """The next start anywhere removes it."""
-    lived(tmp_path / "a", 1)
+def test_the_marker_of_a_removed_directory_is_deleted_at_the_next_start(tmp_path: Path) -> None:
+    write_serials(tmp_path / "a", 1)
     shutil.rmtree(tmp_path / "a")
-    assert memory_of(tmp_path / "a").exists()
-    lived(tmp_path / "b", 1)
-    assert not memory_of(tmp_path / "a").exists()
+    assert marker_of(tmp_path / "a").exists()
+    write_serials(tmp_path / "b", 1)
+    assert not marker_of(tmp_path / "a").exists()
 
 
 # --- damage --------------------------------------------------------------------------------------
@@ -317,7 +310,7 @@ def test_no_word_outlives_its_directory(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("torn", [0, 1])
 def test_a_torn_slot_leaves_the_other(tmp_path: Path, torn: int) -> None:
-    """One damaged slot: the other one holds, which is said; a clean stop is no longer believed."""
+    """The record loses its mark of a clean stop, because the torn slot may have been newer."""
     store = RecordFile(tmp_path, VOTERS)
     for serial in (1, 2):
         write(store, replace(RECORD, serial=serial))
@@ -326,7 +319,7 @@ def test_a_torn_slot_leaves_the_other(tmp_path: Path, torn: int) -> None:
     store = reopened(tmp_path)
     assert store.found.record == replace(RECORD, serial=1 if torn == 0 else 2, clean=False)
     assert f"one half of {tmp_path / FILE} was damaged" in store.warnings[0]
-    assert store.current == (torn == 1), "whether the newest record is left"
+    assert store.current == (torn == 1), "only the newest record is current"
 
 
 def damage(path: Path, *offsets: int) -> None:
@@ -347,7 +340,6 @@ def damage(path: Path, *offsets: int) -> None:
     ids=["empty", "zeros", "garbage", "short"],
 )
 def test_a_damaged_file_is_refused_and_kept(tmp_path: Path, content: bytes) -> None:
-    """No whole slot: the start is refused with the path, and the file is not touched."""
     (tmp_path / FILE).write_bytes(content)
     with pytest.raises(StateDirError, match=f"{FILE} is damaged"):
         RecordFile(tmp_path, VOTERS)
@@ -365,7 +357,6 @@ def test_a_damaged_file_is_refused_and_kept(tmp_path: Path, content: bytes) -> N
     ],
 )
 def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) -> None:
-    """A slot that is whole but does not hold a record is damage, too."""
     block = double_slot_file.pack(double_slot_file.Slot(7, body))
     (tmp_path / FILE).write_bytes(bytes(double_slot_file.SLOT_BYTES) + block)
     with pytest.raises(StateDirError, match="is damaged"):
@@ -376,7 +367,7 @@ def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) 
 @pytest.mark.parametrize("field", ["term", "led", "promised_term"])
 @pytest.mark.parametrize("value", [-1, 2**53 + 1, 2**63 - 1, 2**64])
 def test_a_term_that_no_peer_could_read_is_damage(tmp_path: Path, field: str, value: int) -> None:
-    """A member that went on from it would be refused by all the others, for ever."""
+    """All peers would refuse a member that went on from such a term."""
     highest = replace(RECORD, **{field: Term(2**53)})  # type: ignore[arg-type]
     store = RecordFile(tmp_path, VOTERS)
     write(store, highest)
@@ -389,18 +380,16 @@ def test_a_term_that_no_peer_could_read_is_damage(tmp_path: Path, field: str, va
         RecordFile(tmp_path, VOTERS)
 
 
-def test_one_state_directory_one_member(tmp_path: Path) -> None:
-    """A second daemon on the same directory is refused with the remedy."""
+def test_a_second_had_on_the_same_state_directory_is_refused(tmp_path: Path) -> None:
     first = RecordFile(tmp_path, VOTERS)
     with pytest.raises(StateDirError, match="used by another HAD"):
         RecordFile(tmp_path, VOTERS)
     first.close(60)
 
 
-def test_one_member_begins_in_a_new_directory(
+def test_a_second_had_is_refused_while_the_first_creates_the_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A second one starts while the first makes the file: it must not make another."""
     replaced = os.replace
 
     def replace_later(old: str, new: str) -> None:
@@ -415,20 +404,17 @@ def test_one_member_begins_in_a_new_directory(
 
 @pytest.mark.parametrize("directory", ["/proc/hadelect", "/etc/passwd/state"])
 def test_a_directory_that_cannot_be_written_is_refused(directory: str) -> None:
-    """The path and the remedy are in the one line."""
     with pytest.raises(StateDirError, match=directory):
         RecordFile(Path(directory), VOTERS)
 
 
-def test_a_list_too_long_is_refused(tmp_path: Path) -> None:
-    """More names than a slot can hold: said at the start, not at the first write."""
+def test_a_list_that_does_not_fit_into_a_slot_is_refused_at_the_start(tmp_path: Path) -> None:
     names = tuple(Name("x" * 200 + f"{n}:1") for n in range(60))
     with pytest.raises(StateDirError, match="HAD_LIST"):
         RecordFile(tmp_path, Voters(names))
 
 
-def test_a_full_disk_is_said_and_a_later_success_too(tmp_path: Path) -> None:
-    """A failed write is told with its reason; the next good one replaces nothing newer."""
+def test_a_failed_write_is_reported_and_a_later_write_succeeds(tmp_path: Path) -> None:
     store = RecordFile(tmp_path, VOTERS)
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
@@ -442,8 +428,8 @@ def test_a_full_disk_is_said_and_a_later_success_too(tmp_path: Path) -> None:
     assert reopened(tmp_path).found.record == replace(RECORD, serial=2)
 
 
-def test_a_write_has_happened_once_it_is_synced() -> None:
-    """What takes every byte and cannot sync (/dev/null) has written nothing."""
+def test_a_write_fails_if_it_cannot_be_synced() -> None:
+    """/dev/null accepts every write, but refuses a sync."""
     fd = os.open("/dev/null", os.O_RDWR)
     try:
         with pytest.raises(OSError, match="Invalid argument"):
@@ -468,8 +454,7 @@ sys.stdin.read()
 
 
 @pytest.mark.parametrize("writes", [1, 2, 7, 40])
-def test_kill_9_between_slots_loses_nothing_that_was_said(tmp_path: Path, writes: int) -> None:
-    """After SIGKILL in the middle of writing, the newest record is not older than the last ack."""
+def test_sigkill_during_writes_loses_no_acknowledged_record(tmp_path: Path, writes: int) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", WRITER, str(tmp_path)],
         stdin=subprocess.PIPE,

@@ -22,11 +22,13 @@ def test_the_sample_is_read_and_written_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b"7", b'{"format": 2}'])
-def test_a_file_that_cannot_be_understood_counts(tmp_path: Path, content: bytes) -> None:
+def test_a_damaged_file_still_means_that_a_restore_is_unfinished(
+    tmp_path: Path, content: bytes
+) -> None:
     (tmp_path / "state.restoring").write_bytes(content)
     assert unfinished_restore.read(tmp_path) == UnfinishedRestore()
 
 
-def test_an_odd_name_can_be_pasted() -> None:
+def test_the_advised_command_quotes_its_arguments() -> None:
     command = "hadelect state restore 'my copy' --reason WHY --from '[::1]:51450'"
     assert restore_command("my copy", "[::1]:51450") == command

@@ -17,7 +17,7 @@ def had(tmp_path: Path) -> Iterator[SupervisorProcess]:
 
 @pytest.fixture(params=GUARDS)
 def managed(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalSetup]:
-    """A supervisor and another manager; the sure way is the unit's cgroup, or the KILL command."""
+    """A supervisor with an external manager. It kills through the unit's cgroup, or with KILL."""
     with external_setup(tmp_path, str(request.param)) as both:
         yield both
 

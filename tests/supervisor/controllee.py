@@ -1,6 +1,6 @@
-"""Controllees of every kind: python controllee.py KIND. Each says `up` once it is what it is.
+"""Schedulers for the tests: `python controllee.py KIND`. Most print `up` when they are set up.
 
-Hundreds are started: what one kind alone needs is imported there.
+The tests start hundreds of them, so a module that only one kind needs is imported there.
 """
 
 import os
@@ -52,7 +52,7 @@ def daemonises() -> None:
 
 
 def daemonises_when_told() -> None:
-    """By SIGUSR1; until then it stays in the foreground."""
+    """Stay in the foreground until SIGUSR1 arrives."""
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})
     print("up", os.getpid(), flush=True)
     signal.sigwait({signal.SIGUSR1})
@@ -60,7 +60,7 @@ def daemonises_when_told() -> None:
 
 
 def sets_uid() -> None:
-    """As a daemon that drops root by itself: the parent-death signal would be lost."""
+    """Drop root as a daemon does. This clears the parent-death signal."""
     child(lambda: (os.setgid(65534), os.setuid(65534), run()))  # type: ignore[func-returns-value, arg-type]
     os.setgid(65534)
     os.setuid(65534)
@@ -139,13 +139,14 @@ def daemonises_and_obeys() -> None:
 
 
 def daemonises_with_a_helper() -> None:
-    """The helper outlives it."""
+    """Become a daemon whose child would outlive it."""
     child(lambda: (child(run), up_and_run()))
 
 
 def replaces_itself() -> None:
-    """As slurmctld 23.11 without -D at a reconfigure, here SIGUSR1: its child takes over. Each one
-    has a helper that ends after it.
+    """Let a child take over at SIGUSR1, as slurmctld 23.11 without -D does at a reconfigure.
+
+    Each of these processes has a helper that ends after it.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})
 
@@ -169,7 +170,7 @@ def replaces_itself() -> None:
 
 
 def tells() -> None:
-    """Its environment, user and descriptors."""
+    """Print the environment, the user, the descriptors, the session and the signal settings."""
     from pathlib import Path  # noqa: PLC0415
 
     for name in sorted(os.environ):

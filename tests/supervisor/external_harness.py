@@ -1,4 +1,4 @@
-"""A supervisor whose scheduler another manager runs: the two, and what the host shows of them."""
+"""A supervisor whose scheduler is run by an external manager, such as systemd."""
 
 import os
 import subprocess
@@ -21,7 +21,7 @@ GUARDS = [pytest.param("unit", marks=needs.CGROUP.mark), "kill"]
 
 
 class ExternalManager:
-    """The other manager: a daemon with one service."""
+    """Runs and controls other_manager.py."""
 
     def __init__(self, directory: Path, *, with_unit: bool) -> None:
         directory.mkdir(parents=True)
@@ -43,11 +43,12 @@ class ExternalManager:
         fence.remove_cgroup(self.cgroup)
 
     def run_by_hand(self, word: str) -> int:
-        """As an administrator would, by hand; the manners do not apply."""
+        """End all misbehaviour, and run the command as an administrator would."""
         (self.directory / "manners").unlink(missing_ok=True)
         return subprocess.run([*MANAGER, word, str(self.directory)], check=False).returncode
 
     def misbehave(self, **manners: object) -> None:
+        """Set how each command misbehaves (see other_manager.py). Without arguments, all work."""
         lines = "".join(f"{word} {manner}\n" for word, manner in manners.items())
         (self.directory / "new").write_text(lines)
         (self.directory / "new").rename(self.directory / "manners")
@@ -65,7 +66,7 @@ class ExternalManager:
         return [pid for pid, words in found if words[:2] == service and is_alive(pid)]
 
     def spec(self, *, kill: bool, **other: object) -> dict[str, object]:
-        """What the supervisor is told; `kill`: with the KILL command."""
+        """Return the supervisor's settings for this manager, with or without a KILL command."""
         commands = {
             word: [*MANAGER, word, str(self.directory)] for word in ("start", "stop", "status")
         }
@@ -73,7 +74,7 @@ class ExternalManager:
             **commands,
             "kill": [*MANAGER, "kill", str(self.directory)] if kill else [],
             "cgroup": self.cgroup,
-            "kill_timeout": 20.0,  # A busy machine starts no Python within a margin.
+            "kill_timeout": 20.0,  # Python starts slowly on a busy machine.
             "status_timeout": 20.0,
             "status_interval": 0.2,
             **other,
@@ -114,11 +115,9 @@ class ExternalSetup:
 
     def start_scheduler(self, term: int = 1, for_ms: int = FAR_MS) -> Report:
         self.had.order("start", term=term, for_ms=for_ms)
-        said = self.had.wait_for("ControlleeChanged", state="running", term=term)
-        wait_until(
-            lambda: len(self.manager.scheduler_pids()) == 1
-        )  # A shim may be about to become it.
-        return said
+        report = self.had.wait_for("ControlleeChanged", state="running", term=term)
+        wait_until(lambda: len(self.manager.scheduler_pids()) == 1)  # The exec may be late.
+        return report
 
     def configure_and_start(self, **other: object) -> Report:
         self.configure_and_wait(**other)  # type: ignore[arg-type]
@@ -127,12 +126,12 @@ class ExternalSetup:
 
 @contextmanager
 def external_setup(home: Path, guard: str) -> Iterator[ExternalSetup]:
-    """`guard`: unit, kill, or both."""
+    """`guard` says how the scheduler can be killed: "unit", "kill" or "both"."""
     manager = ExternalManager(home / "outside", with_unit=guard != "kill")
     try:
         with SupervisorProcess(home / "state") as had:
             yield ExternalSetup(had, manager, kill=guard != "unit")
-            manager.misbehave()  # What is left must be able to end.
+            manager.misbehave()  # The clean-up needs commands that work.
     finally:
         manager.close()
 

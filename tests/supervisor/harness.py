@@ -1,4 +1,9 @@
-"""One supervisor with a stand-in daemon, as a process of its own, seen from outside."""
+"""Runs a real supervisor with a stand-in for its daemon, and observes it from outside.
+
+The supervisor starts the daemon and an init. The init starts the scheduler, whose processes are
+called the tree. The supervisor reveals the secret of a term only when the tree is dead, so that
+secret proves the death. If the daemon has died, the peers get the secret in a death notice.
+"""
 
 import contextlib
 import ctypes
@@ -24,7 +29,7 @@ from tests.waiting import PATIENCE_S, wait_until
 HERE = Path(__file__).parent
 BARE_PYTHON = (sys.executable, "-I", "-S", "-E")  # Starts twice as fast.
 PIDFD_GETFD = 438  # On every architecture; see pidfd_getfd(2).
-FAR_MS = 600_000  # A deadline that no test lives to see.
+FAR_MS = 600_000  # A deadline that no test reaches.
 NAMESPACE = pytest.param("namespace", marks=needs.NAMESPACE_FENCE.mark)
 CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
 # How many processes each of these kinds of controllee.py has.
@@ -34,7 +39,7 @@ Report = dict[str, Any]
 
 
 def unread_packets(pid: int) -> list[bytes]:
-    """What waits first in each socket of a process, left where it is; root may look."""
+    """Peek at the first unread packet in each socket of a process. This needs ptrace rights."""
     syscall = ctypes.CDLL(None, use_errno=True).syscall
     pidfd = pidfd_open(pid)
     found = []
@@ -50,7 +55,7 @@ def unread_packets(pid: int) -> list[bytes]:
 
 
 def remove_cgroup(state_dir: Path) -> None:
-    """A supervisor that was killed leaves an empty one to the next life."""
+    """Remove the empty cgroup that a killed supervisor leaves behind."""
     try:
         cgroup = packets.text(previous_run.read(str(state_dir / previous_run.FILE)), "cgroup")
     except (OSError, ValueError):
@@ -65,8 +70,10 @@ def remove_cgroup(state_dir: Path) -> None:
 
 
 class SupervisorProcess:
-    """The process under test. Every process of its scheduler carries `member` in its environment,
-    so that the host sees which of them live.
+    """A supervisor whose daemon takes orders from the test, and reports every event.
+
+    `daemon` and `init` are pids, which `wait_for` updates from the reports. The scheduler's
+    processes are found by the unique name `member` in their environment.
     """
 
     def __init__(
@@ -101,7 +108,6 @@ class SupervisorProcess:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Whatever the test did: nothing of it stays."""
         for pid in (self.process.pid, self.daemon):
             if pid and is_alive(pid):
                 self.kill(pid)
@@ -111,7 +117,7 @@ class SupervisorProcess:
             pipe.close()
         self.inbox.close()
         if self.init and is_alive(self.init):
-            self.kill(self.init, signal.SIGCONT)  # Frozen, it does not see that it is alone.
+            self.kill(self.init, signal.SIGCONT)  # A frozen init would never exit.
         wait_until(lambda: not self.scheduler_pids())
         wait_until(lambda: not self.init or not is_alive(self.init))
         remove_cgroup(self.state_dir)
@@ -119,20 +125,20 @@ class SupervisorProcess:
     # --- orders and answers ---
 
     def order(self, do: str, **order: object) -> None:
-        """Lost if the process has ended: what it said and its exit code tell why."""
+        """Send an order to the stand-in daemon. If no process reads it any more, it is dropped."""
         assert self.process.stdin
         with contextlib.suppress(BrokenPipeError):
             self.process.stdin.write(json.dumps({"do": do, **order}).encode() + b"\n")
 
     def wait_for(self, event: str, patience_s: float = PATIENCE_S, **fields: object) -> Report:
-        """The next line of this event with these fields; others before it are skipped."""
+        """Return the next report of this event with these fields, and discard earlier reports."""
 
         def find() -> Report | None:
             self.read_reports()
-            for place, said in enumerate(self.reports):
-                if said["event"] == event and fields.items() <= said.items():
+            for place, report in enumerate(self.reports):
+                if report["event"] == event and fields.items() <= report.items():
                     del self.reports[: place + 1]
-                    return said
+                    return report
             return None
 
         found = wait_until(find, patience_s)
@@ -144,7 +150,7 @@ class SupervisorProcess:
         return found
 
     def wait_for_reports_up_to(self, event: str, **fields: object) -> list[Report]:
-        """As `expect`, but return the lines before it, too."""
+        """Like `wait_for`, but return the earlier reports, too."""
 
         def is_there() -> bool:
             self.read_reports()
@@ -155,9 +161,12 @@ class SupervisorProcess:
         return before[: before.index(self.wait_for(event, **fields)) + 1]
 
     def wait_for_death_proof(self) -> Report:
-        """That it was stopped, with the secret; a supervisor that is late proves it afterwards."""
-        said = self.wait_for("ControlleeChanged", state="stopped")
-        return said if said["secret"] else self.wait_for("ControlleeChanged", state="stopped")
+        """Return the report of the stop with the secret.
+
+        A late supervisor sends a second report.
+        """
+        report = self.wait_for("ControlleeChanged", state="stopped")
+        return report if report["secret"] else self.wait_for("ControlleeChanged", state="stopped")
 
     def read_reports(self) -> None:
         assert self.process.stdout
@@ -190,39 +199,40 @@ class SupervisorProcess:
         self.order("peers", peers=[["127.0.0.1", self.inbox.getsockname()[1]]])
 
     def configure_and_wait(self, kind: str = "runs", **given: object) -> Report:
+        """Wait for a new daemon, configure it, and wait until the supervisor is ready."""
         self.wait_for("born")
         self.configure(kind, **given)
         return self.wait_for("SupervisorReady")
 
     def configure_and_start(self, kind: str = "runs", term: int = 1, **given: object) -> Report:
-        """Started and seen to run, its whole tree; its deadline is far away."""
+        """Also start the scheduler with a distant deadline, and wait until it prints `up`."""
         self.configure_and_wait(kind, **given)
         self.order("start", term=term, for_ms=FAR_MS)
         return self.wait_for_scheduler(term)
 
     def extend_and_wait(self, term: int, for_ms: int) -> None:
-        """And acknowledged: whoever is frozen next, the others hold this deadline."""
+        """Set the deadline, and wait until the supervisor and the init have acknowledged it."""
         self.order("extend", term=term, for_ms=for_ms)
         self.order("settle")
 
         def settled() -> list[Report]:
             self.read_reports()
-            return [said for said in self.reports if said["event"] == "settled"]
+            return [report for report in self.reports if report["event"] == "settled"]
 
-        (said,) = wait_until(settled)
-        self.reports.remove(said)
+        (report,) = wait_until(settled)
+        self.reports.remove(report)
 
     def wait_for_scheduler(self, term: int) -> Report:
         running = self.wait_for("ControlleeChanged", state="running", term=term)
 
         def says_up() -> bool:
             self.read_reports()
-            return any(said.get("line", "").startswith("up") for said in self.reports)
+            return any(report.get("line", "").startswith("up") for report in self.reports)
 
         wait_until(says_up)
         return running
 
-    # --- the world ---
+    # --- processes and death notices ---
 
     def scheduler_pids(self) -> list[int]:
         """Host pids of all living processes of the scheduler."""
@@ -230,19 +240,19 @@ class SupervisorProcess:
         return [pid for pid, words in processes("environ") if mark in words and is_alive(pid)]
 
     def kill(self, pid: int, number: int = signal.SIGKILL) -> None:
-        """Nothing happens when it has ended already, as those do who see the end of another."""
+        """Send a signal, unless the process has already ended."""
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
     def notices(self) -> list[death_notice.Datagram]:
-        """All that have arrived."""
+        """Return the death notices that have arrived since the last call."""
         found = []
         while is_readable(self.inbox, 0):
             found.append(death_notice.decode(self.inbox.recv(2048)))
         return found
 
     def wait_for_three_notices(self) -> list[int]:
-        """The terms of three: a tree that takes long to die is announced after the next birth."""
+        """Return the terms of the next three notices. Each notice is sent three times."""
         return [self.wait_for_notice().term for _ in range(3)]
 
     def wait_for_notice(self) -> death_notice.Datagram:

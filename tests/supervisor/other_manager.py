@@ -1,12 +1,16 @@
-"""Another manager, as systemd is one: a daemon that runs one service, and the command that asks it.
+"""A stand-in for systemd: a daemon that runs one service, and a command like systemctl.
 
     other_manager.py serve DIRECTORY CGROUP SERVICE…   the daemon; CGROUP: a directory, or "-"
     other_manager.py start|stop|status|kill DIRECTORY  the command: exits as systemctl would
 
-The service is the daemon's child, never the asker's. DIRECTORY/manners may hold one line for each
-command, which then behaves so: `status 3` exits 3 whatever is true, `stop hang` hangs, `stop deaf`
-exits 0 and does nothing, `start late` exits 0 and the service comes half a second later, `status
-flap` says 3 every second time. DIRECTORY/asked gets a line per command: its name and its term.
+The service is a child of the daemon. Each command appends its name and term to DIRECTORY/asked.
+A line in DIRECTORY/manners makes one command misbehave:
+
+    status 3     always exits with 3
+    status flap  exits with 3 every second time
+    stop hang    hangs
+    stop deaf    exits with 0, and does nothing
+    start late   exits with 0, and acts after LATE_S
 """
 
 import contextlib
@@ -41,7 +45,7 @@ class Service:
             case "stop":
                 with self._lock:
                     return self._end(signal.SIGTERM)
-            case "kill":  # Also while a stop waits for one that hangs.
+            case "kill":  # Without the lock, because a stop may hang.
                 return self._end(signal.SIGKILL)
             case "status":
                 return 0 if self._runs() else 3
@@ -70,7 +74,7 @@ class Service:
         return 0
 
     def _tidy(self, process: subprocess.Popen[bytes]) -> None:
-        """As systemd: the cgroup goes with its last process."""
+        """Remove the cgroup when the service has ended, as systemd does."""
         process.wait()
         if self._cgroup:
             with contextlib.suppress(OSError):
@@ -106,7 +110,7 @@ def ask(directory: Path, word: str, after: float = 0.0) -> int:
 
 
 def misbehave(directory: Path, word: str) -> int | None:
-    """By the manner that this command has now; None = it behaves."""
+    """Follow this command's line in `manners`. Return the exit code, or None to act normally."""
     try:
         lines = (directory / "manners").read_text().splitlines()
     except FileNotFoundError:

@@ -137,7 +137,7 @@ class StandIn:
                 self.client.actions.cancel(Cancel(order["id"]))
             case "retitle":
                 self.client.change_term(ChangeTerm(term, Term(order["to"])))
-            case "raw":  # Whatever it is, as one packet.
+            case "raw":  # Send any text as one packet.
                 os.write(self.fd, order["packet"].encode("latin-1"))
             case "start-and-die":  # The start is queued when the supervisor sees our end.
                 self.client.start(Start(term, deadline))
@@ -163,12 +163,12 @@ class StandIn:
             await asyncio.sleep(0.1)
 
     def wait_no_longer(self, ms: int) -> None:
-        """For what is not acknowledged, from its sending on."""
+        """Set how long the client waits for the acknowledgement of an order."""
         self.client._acks.patience_ms = ms
         self.client._arm()
 
     async def settle(self) -> None:
-        """Says when supervisor and init have acknowledged all."""
+        """Report when the supervisor and the init have acknowledged all orders."""
         while self.client._acks._unacknowledged:
             await asyncio.sleep(0.005)
         self.say(event="settled")

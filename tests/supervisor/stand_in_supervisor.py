@@ -1,6 +1,6 @@
-"""The supervisor as it is, with the stand-in for its daemon.
+"""Runs the real supervisor with the stand-in daemon.
 
-`--patient`: see be_patient; then `--stuck FILE`: see StuckFence.
+The options are `--patient` (see be_patient) and `--stuck FILE` (see StuckFence), in this order.
 """
 
 import os
@@ -15,9 +15,7 @@ DAEMON = [sys.executable, "-P", str(Path(__file__).with_name("stand_in_daemon.py
 
 
 class StuckFence:
-    """A tree in state D, as far as anybody can see: it dies, but not verifiably before FILE is
-    there.
-    """
+    """Kills the scheduler, but reports it as alive until FILE exists, like a process in state D."""
 
     def __init__(self, fence, file: str) -> None:
         self._fence = fence
@@ -31,7 +29,7 @@ class StuckFence:
 
 
 def be_patient() -> None:
-    """A minute for what has a limit of seconds: the test may be off the CPU meanwhile."""
+    """Raise the short time limits to a minute, so that a stall of the test does not exceed them."""
     limits = ("_TREE_LIMIT_MS", "_FINAL_TREE_LIMIT_MS", "_DAEMON_LIMIT_MS", "_BACKOFF_MS")
     for name in (*limits, "_BACKOFF_MAX_MS"):
         setattr(supervisor, name, 60_000)

@@ -1,4 +1,4 @@
-"""btrfs copies what is overwritten, for which a full disk has no room: our records are exempt."""
+"""Our records turn off btrfs's copy-on-write, so that they can be overwritten on a full disk."""
 
 import fcntl
 import os
@@ -27,8 +27,8 @@ def disk() -> Iterator[Disk]:
     made.close()
 
 
-def persisted(directory: Path, serial: int) -> tuple[RecordFile, str]:
-    """The store of a life that writes once, and why it could not."""
+def write_once(directory: Path, serial: int) -> tuple[RecordFile, str]:
+    """Write one record. Return the closed file, and the error text if the write has failed."""
     store = RecordFile(directory, VOTERS)
     answers: queue.Queue[str] = queue.Queue()
     store.persist(Record(serial=serial), lambda _, failed: answers.put(failed))
@@ -37,71 +37,69 @@ def persisted(directory: Path, serial: int) -> tuple[RecordFile, str]:
     return store, failed
 
 
-def record(directory: Path) -> None:
+def record_tree(directory: Path) -> None:
     previous_run.record(str(directory), "namespace", os.getpid(), "", None)
 
 
-def copied_at_every_write(path: Path, content: bytes) -> None:
-    """As an earlier release made it."""
+def create_with_copy_on_write(path: Path, content: bytes) -> None:
+    """Create the file as an earlier release did."""
     path.write_bytes(content)
 
 
 @pytest.mark.full
 def test_a_full_disk_stops_no_write(disk: Disk) -> None:
-    """Votes go on, and a scheduler can be started again."""
     state = disk.state
-    persisted(state, 1)
-    record(state)
+    write_once(state, 1)
+    record_tree(state)
     disk.fail(Failure.FULL)
     for serial in range(2, 9):
-        assert persisted(state, serial)[1] == ""
-        record(state)
+        assert write_once(state, serial)[1] == ""
+        record_tree(state)
 
 
-def test_files_of_an_earlier_release_are_made_anew(disk: Disk, tmp_path: Path) -> None:
-    """With what they hold; from then on a full disk stops no write."""
-    persisted(tmp_path, 1)
-    record(tmp_path)
+def test_files_of_an_earlier_release_are_converted_with_their_content_and_owner(
+    disk: Disk, tmp_path: Path
+) -> None:
+    write_once(tmp_path, 1)
+    record_tree(tmp_path)
     disk.state.mkdir()
     for name in (FILE, previous_run.FILE):
-        copied_at_every_write(disk.state / name, (tmp_path / name).read_bytes())
+        create_with_copy_on_write(disk.state / name, (tmp_path / name).read_bytes())
     os.chown(disk.state / FILE, 65534, 65534)
-    store, _ = persisted(disk.state, 2)
+    store, _ = write_once(disk.state, 2)
     assert store.found.record == Record(serial=1)
     assert not store.warnings
-    assert (disk.state / FILE).stat().st_uid == 65534, "whoever it belonged to can open it"
-    record(disk.state)
+    assert (disk.state / FILE).stat().st_uid == 65534, "the owner must stay the same"
+    record_tree(disk.state)
     disk.fail(Failure.FULL)
-    assert persisted(disk.state, 3)[1] == ""
-    record(disk.state)
+    assert write_once(disk.state, 3)[1] == ""
+    record_tree(disk.state)
 
 
 @pytest.mark.full
-def test_no_room_to_make_it_anew(disk: Disk, tmp_path: Path) -> None:
-    """The old file goes on, and it is said what a full disk does."""
-    persisted(tmp_path, 1)
+def test_a_file_that_cannot_be_converted_on_a_full_disk_is_used_with_a_warning(
+    disk: Disk, tmp_path: Path
+) -> None:
+    write_once(tmp_path, 1)
     disk.state.mkdir()
-    copied_at_every_write(disk.state / FILE, (tmp_path / FILE).read_bytes())
+    create_with_copy_on_write(disk.state / FILE, (tmp_path / FILE).read_bytes())
     disk.fail(Failure.FULL)
-    store, _ = persisted(disk.state, 2)
+    store, _ = write_once(disk.state, 2)
     assert store.found.record == Record(serial=1)
     assert "make room" in store.warnings[0]
     assert sorted(path.name for path in disk.state.iterdir()) == [FILE, LOCK]
     disk.repair()
-    store, failed = persisted(disk.state, 3)
+    store, failed = write_once(disk.state, 3)
     assert (store.warnings, failed) == ((), "")
 
 
-def test_never_two_while_it_is_made_anew(
+def test_the_old_and_the_new_file_are_both_locked_during_the_conversion(
     disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Another HAD opens the file at any moment of the change, by its old name or by its new one:
-    it is locked.
-    """
-    persisted(tmp_path, 1)
+    write_once(tmp_path, 1)
     disk.state.mkdir()
     path = disk.state / FILE
-    copied_at_every_write(path, (tmp_path / FILE).read_bytes())
+    create_with_copy_on_write(path, (tmp_path / FILE).read_bytes())
     opened: list[int] = []
     replace = os.replace
 
@@ -134,8 +132,8 @@ def is_locked(fd: int) -> bool:
     return False
 
 
-def test_a_directory_that_compresses(disk: Disk) -> None:
-    """What is compressed cannot be overwritten in place: our records are not."""
+def test_a_record_in_a_compressed_directory_can_be_written_on_a_full_disk(disk: Disk) -> None:
+    """Compressed data cannot be overwritten in place."""
     disk.state.mkdir()
     subprocess.run(["chattr", "+c", disk.state], check=True)
     path = str(disk.state / "record")

@@ -13,8 +13,9 @@ from tests.waiting import wait_until
 
 
 @pytest.mark.ci
-def test_start_queued_before_the_end_is_not_obeyed(had: SupervisorProcess) -> None:
-    """A start that the daemon sent just before it was killed is never carried out."""
+def test_a_start_just_before_the_death_of_the_daemon_leaves_no_scheduler(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait()
     for term in (1, 65, 129):
         had.order("start-and-die", term=term, for_ms=30_000)
@@ -22,13 +23,12 @@ def test_start_queued_before_the_end_is_not_obeyed(had: SupervisorProcess) -> No
         had.configure()
         had.wait_for("SupervisorReady")
         assert not had.scheduler_pids()
-        # Either it was read before the end, then it was killed and announced; or never.
+        # If the supervisor has read the start in time, it has also sent a death notice.
         assert all(told.term <= term for told in had.notices())
 
 
 @pytest.mark.full
-def test_released_by_notice(had: SupervisorProcess) -> None:
-    """No term up to an announced one starts again, whatever a new daemon says; a later one does."""
+def test_after_a_death_notice_only_a_later_term_can_start(had: SupervisorProcess) -> None:
     had.configure_and_start(term=65)
     had.kill(had.daemon)
     had.wait_for_notice()
@@ -43,16 +43,15 @@ def test_released_by_notice(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_start_after_its_deadline(had: SupervisorProcess) -> None:
-    """A start whose deadline has passed starts nothing."""
+def test_a_start_after_its_deadline_is_refused(had: SupervisorProcess) -> None:
     had.configure_and_wait()
-    had.order("raw", packet='{"do":"start","term":1,"deadline":1}')  # The daemon gives it up, too.
+    had.order("raw", packet='{"do":"start","term":1,"deadline":1}')  # This bypasses the client.
     had.wait_for("output", stream="supervisor", line="start refused: the lease has already run out")
     assert not had.scheduler_pids()
 
 
 def test_a_start_that_was_taken_back_is_not_obeyed() -> None:
-    """Of what waited in a frozen supervisor, a start that a later stop takes back is left out."""
+    """Both orders may wait in the socket while the supervisor is frozen."""
     waited = [
         Packet({"do": "start", "term": 1}, [], 0),
         Packet({"do": "start", "term": 65}, [], 0),
@@ -61,8 +60,7 @@ def test_a_start_that_was_taken_back_is_not_obeyed() -> None:
     assert [packet.body["term"] for packet in drop_cancelled_starts(waited)] == [65, 1]
 
 
-def test_nothing_that_waited_before_the_end_is_obeyed() -> None:
-    """A start is still readable after the hang-up: read together with the end, nothing counts."""
+def test_the_unread_orders_of_a_dead_daemon_are_dropped() -> None:
     ours, theirs = packets.pair()
     packets.send(theirs, {"do": "start", "term": 1, "deadline": boottime_ms() + 30_000})
     theirs.close()
@@ -72,8 +70,9 @@ def test_nothing_that_waited_before_the_end_is_obeyed() -> None:
 
 
 @pytest.mark.ci
-def test_another_term(had: SupervisorProcess) -> None:
-    """While a term runs no other is started, extended, stopped or retitled."""
+def test_orders_for_another_term_are_refused_while_the_scheduler_runs(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start(term=5)
     before = had.scheduler_pids()
     for order in (
@@ -91,8 +90,9 @@ def test_another_term(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_retitle(had: SupervisorProcess) -> None:
-    """The same tree goes on under a higher term, with the same secret; the old one is over."""
+def test_a_running_scheduler_can_change_to_a_higher_term_which_ends_the_old_term(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start(term=5)
     had.order("retitle", term=5, to=9)
     had.order("end", term=9)
@@ -105,7 +105,6 @@ def test_retitle(had: SupervisorProcess) -> None:
 
 @pytest.mark.ci
 def test_extend_moves_the_deadline(had: SupervisorProcess) -> None:
-    """An extended tree outlives its first deadline; acknowledged, nobody kills it."""
     had.configure_and_wait()
     had.order("start", term=1, for_ms=5_000)
     had.extend_and_wait(1, for_ms=FAR_MS)
@@ -118,8 +117,9 @@ def test_extend_moves_the_deadline(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_local_restart(had: SupervisorProcess) -> None:
-    """A tree that ended by itself is told with its exit code, and its term may start again."""
+def test_a_scheduler_that_exits_by_itself_can_start_again_in_the_same_term(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait("exits")
     for _ in range(3):
         had.order("start", term=1, for_ms=30_000)
@@ -134,8 +134,7 @@ def test_local_restart(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_stop_asked_twice(had: SupervisorProcess) -> None:
-    """The second answer is the same secret, not the next one."""
+def test_a_repeated_stop_reveals_the_same_secret(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.order("stop", term=1, kill=True)
     first = had.wait_for("ControlleeChanged", state="stopped")
@@ -148,8 +147,9 @@ def test_stop_asked_twice(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_stop_of_what_never_started(had: SupervisorProcess) -> None:
-    """A won term that is given up before its start is released like any other."""
+def test_a_stop_before_the_start_reveals_the_secret_and_ends_the_term(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait()
     had.order("stop", term=7, kill=False)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
@@ -177,8 +177,7 @@ JUNK = (
 
 
 @pytest.mark.ci
-def test_junk(had: SupervisorProcess) -> None:
-    """Junk is refused with a reason and touches nothing."""
+def test_junk_is_refused_and_does_not_disturb_the_scheduler(had: SupervisorProcess) -> None:
     had.configure_and_start()
     before = had.scheduler_pids()
     for packet in JUNK:
@@ -192,8 +191,9 @@ def test_junk(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_late_answer_about_an_earlier_term(had: SupervisorProcess) -> None:
-    """A second answer about a released term does not hide the tree that runs by now."""
+def test_a_late_answer_about_an_old_term_does_not_hide_the_new_scheduler(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start(term=1)
     had.order("stop", term=1, kill=True)
     had.wait_for("ControlleeChanged", state="stopped")

@@ -19,15 +19,15 @@ from tests.had.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
 from tests.waiting import wait_until
 
-# Standard streams; the loop's four and the daemon's five; lock, notices; the init's five.
-WARM = 3 + 4 + 5 + 2 + 5
+# For the standard streams, the event loop, the daemon, the lock and the notices, and the init.
+IDLE_DESCRIPTORS = 3 + 4 + 5 + 2 + 5
 
-CONDORS = ("_CONDOR_", "CONDOR_")  # HTCondor's variables.
-LONG_STOP = {"stop_timeout": 600.0}  # What ends sooner was not killed for it.
+CONDOR_PREFIXES = ("_CONDOR_", "CONDOR_")
+LONG_STOP = {"stop_timeout": 600.0}  # No test reaches this timeout.
 
 
-def lines(had: SupervisorProcess) -> list[str]:
-    """What `tells` tells."""
+def wait_for_output(had: SupervisorProcess) -> list[str]:
+    """Return the lines of the scheduler's stdout, up to the line `done`."""
     found: list[str] = []
     while "done" not in found:
         found.append(had.wait_for("output", stream="stdout")["line"])
@@ -35,10 +35,9 @@ def lines(had: SupervisorProcess) -> list[str]:
 
 
 @pytest.mark.ci
-def test_environment_and_descriptors(tmp_path: Path) -> None:
-    """It gets its term, member and name and what is configured; nothing of systemd's and no
-    descriptor of ours; default signals and a session of its own. The daemon keeps NOTIFY_SOCKET.
-    """
+def test_the_scheduler_gets_its_variables_but_nothing_of_systemd_or_of_the_supervisor(
+    tmp_path: Path,
+) -> None:
     leaked = os.open(os.devnull, os.O_RDONLY)
     os.set_inheritable(leaked, True)
     systemd = {"NOTIFY_SOCKET": "/x", "WATCHDOG_USEC": "1", "WATCHDOG_PID": "1", "LISTEN_FDS": "1"}
@@ -49,7 +48,7 @@ def test_environment_and_descriptors(tmp_path: Path) -> None:
         )
         had.wait_for("SupervisorReady")
         had.order("start", term=71, for_ms=30_000)
-        told = lines(had)
+        told = wait_for_output(had)
     os.close(leaked)
     assert {
         "env HADELECT_TERM 71",
@@ -85,30 +84,29 @@ NEGOTIATOR = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator", "-f"))
         ),
     ],
 )
-def test_a_negotiator_is_no_child_of_condor_master(
+def test_a_condor_daemon_inherits_no_session_of_condor_master(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, controllee: ControlleeSpec, expected: object
 ) -> None:
-    """It asks for no session of a family that it does not belong to, unless the administrator says
-    so; what condor_master has told us stays here.
-    """
+    """It is not a child of condor_master, so the family session is off unless it is configured."""
     monkeypatch.setenv("CONDOR_INHERIT", "1 <127.0.0.1:9618>")
     monkeypatch.setenv("CONDOR_PRIVATE_INHERIT", "SessionKey:x")
     me = Address("cm1:51450", "cm1", 51450)
     config = replace(config_of(me, (me,), tmp_path), controllee=controllee)
     given = Spec(configure_body(config)).environment_of(64)
-    assert {k: v for k, v in given.items() if k.upper().startswith(CONDORS)} == expected
+    assert {k: v for k, v in given.items() if k.upper().startswith(CONDOR_PREFIXES)} == expected
 
 
 @pytest.mark.ci
 @needs.OTHER_USERS.mark
-def test_user(had: SupervisorProcess) -> None:
-    """NEGOTIATOR_USER runs it as that user, with its groups and home, and its own stdout."""
+def test_the_scheduler_runs_with_the_ids_groups_and_home_of_its_user(
+    had: SupervisorProcess,
+) -> None:
     nobody = pwd.getpwnam("nobody")
-    # A shell: the interpreter of these tests may be out of reach of others.
+    # This is a shell script, because another user may not be allowed to run our Python.
     script = "echo user $(id -u) $(id -g) $(id -G); echo $HOME; echo x >/dev/stdout; echo done"
     had.configure_and_wait(controllee={"user": "nobody", "argv": ["/bin/sh", "-c", script]})
     had.order("start", term=1, for_ms=30_000)
-    told = lines(had)
+    told = wait_for_output(had)
     groups = " ".join(map(str, os.getgrouplist("nobody", nobody.pw_gid)))
     assert f"user {nobody.pw_uid} {nobody.pw_gid} {groups}" in told
     assert nobody.pw_dir in told
@@ -124,8 +122,9 @@ def test_user(had: SupervisorProcess) -> None:
         ("BAD", "this machine cannot execute it"),
     ],
 )
-def test_exec_fails(had: SupervisorProcess, tmp_path: Path, path: str, words: str) -> None:
-    """An exec that fails is told as that, with the remedy; nothing ran."""
+def test_a_failed_exec_is_reported_with_the_remedy(
+    had: SupervisorProcess, tmp_path: Path, path: str, words: str
+) -> None:
     if path == "BAD":
         bad = tmp_path / "bad"
         bad.write_bytes(b"\x00\x01")
@@ -139,8 +138,7 @@ def test_exec_fails(had: SupervisorProcess, tmp_path: Path, path: str, words: st
 
 
 @pytest.mark.ci
-def test_unknown_user(had: SupervisorProcess) -> None:
-    """A user that does not exist is the operator's mistake, named with the line to correct."""
+def test_an_unknown_user_ends_had_and_names_the_variable(had: SupervisorProcess) -> None:
     had.wait_for("born")
     had.configure(controllee={"user": "no-such-user"})
     assert had.process.wait(PATIENCE_S) != 0
@@ -149,18 +147,16 @@ def test_unknown_user(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_host_pid(had: SupervisorProcess) -> None:
-    """The pid that is shown is the host's."""
+def test_the_reported_pid_is_that_of_the_host(had: SupervisorProcess) -> None:
     running = had.configure_and_start()
     assert had.scheduler_pids() == [running["pid"]]
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(("kind", "living"), [("daemonises", 1), ("daemonises-with-a-helper", 2)])
-def test_daemonised(had: SupervisorProcess, kind: str, living: int) -> None:
-    """A first process that exits 0 and leaves another has become a daemon: the tree goes on, under
-    the other's pid. That one's crash ends the tree, a helper too.
-    """
+def test_a_scheduler_that_daemonises_is_followed_and_its_crash_ends_the_tree(
+    had: SupervisorProcess, kind: str, living: int
+) -> None:
     had.configure_and_wait(kind)
     had.order("start", term=1, for_ms=FAR_MS)
     first = had.wait_for("ControlleeChanged", state="running")["pid"]
@@ -176,10 +172,10 @@ def test_daemonised(had: SupervisorProcess, kind: str, living: int) -> None:
 
 
 @pytest.mark.ci
-def test_a_daemon_that_replaces_itself(had: SupervisorProcess) -> None:
-    """As slurmctld does at a reconfigure: the tree goes on under the successor's pid, and the
-    successor's crash is its end.
-    """
+def test_a_scheduler_that_replaces_itself_is_followed_to_its_new_pid(
+    had: SupervisorProcess,
+) -> None:
+    """A reconfigure makes slurmctld do this."""
 
     def main() -> int:
         """The process that has a helper, once there are only these two."""
@@ -205,8 +201,8 @@ def test_a_daemon_that_replaces_itself(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_one_of_two_equal_daemons_crashes(had: SupervisorProcess) -> None:
-    """Nobody knows which of them is the scheduler: the tree goes on."""
+def test_the_tree_goes_on_if_one_of_two_equal_daemons_crashes(had: SupervisorProcess) -> None:
+    """The init cannot know which of them is the scheduler."""
     had.configure_and_wait("daemonises-and-obeys")
     had.order("start", term=1, for_ms=FAR_MS)
     had.wait_for("ControlleeChanged", state="running")
@@ -217,8 +213,7 @@ def test_one_of_two_equal_daemons_crashes(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_exit_0_alone(had: SupervisorProcess) -> None:
-    """A first process that exits 0 and leaves nobody has ended."""
+def test_exit_code_0_without_other_processes_is_a_clean_end(had: SupervisorProcess) -> None:
     had.configure_and_wait(controllee={"argv": ["/bin/true"]})
     had.order("start", term=1, for_ms=30_000)
     ended = had.wait_for("ControlleeChanged", state="stopped")
@@ -234,8 +229,7 @@ def test_a_crash_is_no_clean_exit(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_crash_with_others_left(had: SupervisorProcess) -> None:
-    """A first process that crashes takes the others with it."""
+def test_a_crash_of_the_first_process_ends_the_whole_tree(had: SupervisorProcess) -> None:
     had.configure_and_wait("crashes-and-leaves")
     had.order("start", term=1, for_ms=30_000)
     ended = had.wait_for("ControlleeChanged", state="stopped")
@@ -244,8 +238,7 @@ def test_crash_with_others_left(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_exit_0_after_the_grace(had: SupervisorProcess) -> None:
-    """After the start grace an exit 0 is the end, too, whoever is left."""
+def test_exit_code_0_after_the_start_grace_ends_the_whole_tree(had: SupervisorProcess) -> None:
     had.configure_and_wait("daemonises", controllee={"start_grace": 0.0})
     had.order("start", term=1, for_ms=30_000)
     ended = had.wait_for("ControlleeChanged", state="stopped")
@@ -255,8 +248,7 @@ def test_exit_0_after_the_grace(had: SupervisorProcess) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("kind", ["runs", "daemonises-and-obeys"])
-def test_graceful_stop(had: SupervisorProcess, kind: str) -> None:
-    """SIGTERM to the first process, to all of a daemonised tree; its end is the end of the stop."""
+def test_a_graceful_stop_ends_the_tree_without_sigkill(had: SupervisorProcess, kind: str) -> None:
     had.configure_and_start(kind, controllee=LONG_STOP)
     if kind != "runs":
         had.wait_for("ControlleeChanged", state="running")  # Its first process has exited.
@@ -266,8 +258,7 @@ def test_graceful_stop(had: SupervisorProcess, kind: str) -> None:
 
 
 @pytest.mark.ci
-def test_graceful_stop_of_a_frozen_one(had: SupervisorProcess) -> None:
-    """A scheduler frozen by SIGSTOP is woken up to hear its SIGTERM."""
+def test_a_graceful_stop_wakes_a_frozen_scheduler(had: SupervisorProcess) -> None:
     had.configure_and_start("stops-itself", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.wait_for("ControlleeChanged", state="stopped", asked=True)
@@ -275,8 +266,7 @@ def test_graceful_stop_of_a_frozen_one(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_stop_timeout(had: SupervisorProcess) -> None:
-    """Who ignores SIGTERM gets SIGKILL after NEGOTIATOR_STOP_TIMEOUT, not before."""
+def test_sigkill_follows_only_after_the_stop_timeout(had: SupervisorProcess) -> None:
     had.configure_and_start("ignores-sigterm", controllee={"stop_timeout": 1.0})
     asked = boottime_ms()
     had.order("stop", term=1, kill=False)
@@ -287,8 +277,7 @@ def test_stop_timeout(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_deadline_during_a_graceful_stop(had: SupervisorProcess) -> None:
-    """A stop that takes longer than the authority ends with it."""
+def test_the_deadline_also_applies_during_a_graceful_stop(had: SupervisorProcess) -> None:
     had.configure_and_start("ignores-sigterm", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.order("extend", term=1, for_ms=300)
@@ -298,7 +287,6 @@ def test_deadline_during_a_graceful_stop(had: SupervisorProcess) -> None:
 
 @pytest.mark.ci
 def test_kill_overtakes_a_graceful_stop(had: SupervisorProcess) -> None:
-    """A kill asked while a graceful stop is under way is obeyed at once."""
     had.configure_and_start("ignores-sigterm", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.order("stop", term=1, kill=True)
@@ -315,8 +303,9 @@ def test_kill_overtakes_a_graceful_stop(had: SupervisorProcess) -> None:
         ("leaves-a-helper", ""),
     ],
 )
-def test_how_a_stop_has_ended(had: SupervisorProcess, kind: str, killed: str) -> None:
-    """A crash is no orderly stop. If a script dies of the signal, its children get that, too."""
+def test_a_stop_is_reported_as_killed_only_if_the_scheduler_dies_of_another_signal(
+    had: SupervisorProcess, kind: str, killed: str
+) -> None:
     had.configure_and_start(kind, controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     stopped = had.wait_for("ControlleeChanged", state="stopped", asked=True)
@@ -337,8 +326,9 @@ def test_only_the_children_of_a_script_get_its_stop_signal(had: SupervisorProces
 
 
 @pytest.mark.ci
-def test_output(had: SupervisorProcess) -> None:
-    """Lines come named by stream; long ones in pieces; bytes that are no text do not hurt."""
+def test_output_is_passed_on_by_stream_even_if_it_is_long_or_no_text(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait("speaks")
     had.order("start", term=1, for_ms=30_000)
     assert had.wait_for("output", stream="stdout")["line"] == "one"
@@ -351,10 +341,9 @@ def test_output(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_last_words(had: SupervisorProcess) -> None:
-    """Why it ended goes with the last lines of its stderr: three at most, none too long, and none
-    that could move a cursor. Not if it was ended by order.
-    """
+def test_the_report_of_a_crash_has_the_last_lines_of_stderr_shortened_and_escaped(
+    had: SupervisorProcess,
+) -> None:
     words = "for n in 1 2 3; do echo line $n >&2; done; printf 'fatal: \\033[2J%0400d' 0 >&2; "
     script = {"argv": ["/bin/sh", "-c", words + "[ $HADELECT_TERM = 2 ] && exec sleep 60; exit 1"]}
     had.configure_and_wait(controllee=script)
@@ -371,8 +360,7 @@ def test_last_words(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_output_flood(had: SupervisorProcess) -> None:
-    """A scheduler that writes without end delays neither commands nor its own deadline."""
+def test_endless_output_does_not_prevent_the_kill_at_the_deadline(had: SupervisorProcess) -> None:
     had.configure_and_start("floods")
     had.extend_and_wait(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)  # Nobody reads the flood.
@@ -383,8 +371,7 @@ def test_output_flood(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_descriptors_do_not_leak(had: SupervisorProcess) -> None:
-    """Thirty restarts later the supervisor has no more descriptors than after the first."""
+def test_restarts_leak_no_descriptors(had: SupervisorProcess) -> None:
     had.configure_and_wait(controllee={"argv": ["/bin/true"]})
 
     def one_life() -> None:
@@ -395,7 +382,7 @@ def test_descriptors_do_not_leak(had: SupervisorProcess) -> None:
         return len(list(Path(f"/proc/{had.process.pid}/fd").iterdir()))
 
     one_life()
-    wait_until(lambda: descriptors() <= WARM)
+    wait_until(lambda: descriptors() <= IDLE_DESCRIPTORS)
     for _ in range(30):
         one_life()
-    wait_until(lambda: descriptors() <= WARM)
+    wait_until(lambda: descriptors() <= IDLE_DESCRIPTORS)

@@ -1,4 +1,4 @@
-"""The daemon's lives: who is restarted, who is passed on, and what a frozen one of us does."""
+"""What happens when the daemon ends, and when the daemon, the supervisor or the init is frozen."""
 
 import os
 import signal
@@ -16,16 +16,18 @@ pytestmark = pytest.mark.ci
 
 @pytest.mark.full
 @pytest.mark.parametrize("code", [0, 1, 78])
-def test_exit_before_configure(had: SupervisorProcess, code: int) -> None:
-    """A daemon that ends before it ever configured never took part: its code is passed on."""
+def test_a_daemon_that_exits_before_configure_ends_the_supervisor_with_its_code(
+    had: SupervisorProcess, code: int
+) -> None:
     had.wait_for("born")
     had.order("exit", code=code)
     assert had.process.wait(PATIENCE_S) == code
 
 
 @pytest.mark.full
-def test_exit_on_purpose(had: SupervisorProcess) -> None:
-    """0 is passed on; a tree that still ran is killed, and announced, first."""
+def test_exit_code_0_of_the_daemon_kills_the_scheduler_and_ends_the_supervisor(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start()
     had.order("exit", code=0)
     assert had.process.wait(PATIENCE_S) == 0
@@ -34,9 +36,12 @@ def test_exit_on_purpose(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_a_configuration_that_worked(tmp_path: Path) -> None:
-    """Whatever is in its way now may pass (a name server, a disk, an address, somebody's edit): the
-    next daemon is tried again and again, and systemd's watchdog does not end that.
+def test_a_daemon_is_restarted_after_exit_code_78_if_its_configuration_has_worked_before(
+    tmp_path: Path,
+) -> None:
+    """The cause may be temporary, such as a name server that is down.
+
+    The watchdog is fed meanwhile.
     """
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
@@ -52,10 +57,9 @@ def test_a_configuration_that_worked(tmp_path: Path) -> None:
             had.wait_for("SupervisorReady")
 
 
-def test_crash(had: SupervisorProcess) -> None:
-    """A crashed daemon is replaced, again and again; each time one notice goes out, three times.
-    The next one can log what became of it.
-    """
+def test_a_crashed_daemon_is_replaced_and_its_death_notice_is_sent_three_times(
+    had: SupervisorProcess,
+) -> None:
     had.wait_for("born")
     crashed = ""
     for term in (1, 65):
@@ -71,26 +75,24 @@ def test_crash(had: SupervisorProcess) -> None:
     had.wait_for("output", stream="supervisor", line=crashed)
 
 
-def test_signals_are_passed_on(had: SupervisorProcess) -> None:
-    """They reach the daemon, once, and nobody else."""
+def test_signals_are_passed_on_once_and_only_to_the_daemon(had: SupervisorProcess) -> None:
     had.configure_and_start()
 
     def answered() -> bool:
         had.read_reports()
-        return any(said["event"] == "pong" for said in had.reports)
+        return any(report["event"] == "pong" for report in had.reports)
 
     for number in (signal.SIGHUP, signal.SIGQUIT, signal.SIGINT, signal.SIGTERM):
         had.kill(had.process.pid, number)
         had.wait_for(number.name)
         had.order("ping")
         wait_until(answered)
-        assert [said["event"] for said in had.reports] == ["pong"]
+        assert [report["event"] for report in had.reports] == ["pong"]
         had.reports.clear()
     assert had.scheduler_pids()
 
 
-def test_a_stopped_daemon_is_asked_to_end(had: SupervisorProcess) -> None:
-    """It wakes up for that: `kill` ends the supervisor, whoever has stopped its daemon."""
+def test_sigterm_reaches_a_frozen_daemon(had: SupervisorProcess) -> None:
     had.configure_and_wait()
     had.kill(had.daemon, signal.SIGSTOP)
     had.kill(had.process.pid, signal.SIGTERM)
@@ -98,8 +100,7 @@ def test_a_stopped_daemon_is_asked_to_end(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_killed_after_sigterm(had: SupervisorProcess) -> None:
-    """Asked to end, a daemon that is killed is not replaced: 137, as a shell says it."""
+def test_a_daemon_that_is_killed_after_sigterm_is_not_replaced(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.kill(had.process.pid, signal.SIGTERM)
     had.wait_for("SIGTERM")
@@ -109,11 +110,8 @@ def test_killed_after_sigterm(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_sigterm_between_two_lives(tmp_path: Path) -> None:
-    """While no daemon lives, SIGTERM ends the supervisor with 0."""
-    with SupervisorProcess(
-        tmp_path / "state", "--patient"
-    ) as had:  # The next one is born in a minute.
+def test_sigterm_while_no_daemon_runs_ends_the_supervisor_with_0(tmp_path: Path) -> None:
+    with SupervisorProcess(tmp_path / "state", "--patient") as had:  # It delays the restart.
         had.configure_and_wait()
         had.kill(had.daemon)
         assert had.process.stderr
@@ -124,13 +122,14 @@ def test_sigterm_between_two_lives(tmp_path: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_asked_to_end_while_a_tree_is_dying(tmp_path: Path, number: int) -> None:
-    """Its daemon is dead; its end is still verified and announced before ours."""
+def test_the_supervisor_exits_only_after_it_has_verified_and_announced_the_death(
+    tmp_path: Path, number: int
+) -> None:
     gone = tmp_path / "gone"
     with SupervisorProcess(tmp_path / "state", "--patient", "--stuck", str(gone)) as had:
         had.configure_and_start()
         had.kill(had.daemon)
-        wait_until(lambda: not os.path.exists(f"/proc/{had.daemon}"))  # noqa: PTH110 - it has seen it.
+        wait_until(lambda: not os.path.exists(f"/proc/{had.daemon}"))  # noqa: PTH110 - It is reaped.
         had.kill(had.process.pid, number)
         with pytest.raises(TimeoutExpired):
             had.process.wait(0.3)
@@ -139,10 +138,9 @@ def test_asked_to_end_while_a_tree_is_dying(tmp_path: Path, number: int) -> None
         assert len(had.notices()) == 3
 
 
-def test_frozen_supervisor(had: SupervisorProcess) -> None:
-    """A frozen supervisor acknowledges nothing: the daemon kills the tree and says so, without a
-    proof; the supervisor adds it when it wakes up, and is ready for the next term only.
-    """
+def test_the_daemon_kills_for_a_frozen_supervisor_which_adds_the_proof_when_it_wakes(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start()
     had.kill(had.process.pid, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=FAR_MS)
@@ -164,10 +162,9 @@ def test_frozen_supervisor(had: SupervisorProcess) -> None:
     had.wait_for_scheduler(2)
 
 
-def test_start_at_a_frozen_supervisor(had: SupervisorProcess) -> None:
-    """A start that waits at a frozen supervisor, and that the daemon has taken back since, is never
-    carried out, though its deadline is far away.
-    """
+def test_a_start_that_timed_out_at_a_frozen_supervisor_is_never_carried_out(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait()
     had.kill(had.process.pid, signal.SIGSTOP)
     had.order("start", term=1, for_ms=FAR_MS)
@@ -181,8 +178,7 @@ def test_start_at_a_frozen_supervisor(had: SupervisorProcess) -> None:
     assert not had.scheduler_pids()
 
 
-def test_frozen_supervisor_and_init(had: SupervisorProcess) -> None:
-    """Both frozen: the daemon kills all the same."""
+def test_the_daemon_kills_if_supervisor_and_init_are_frozen(had: SupervisorProcess) -> None:
     had.configure_and_start("forks")
     had.kill(had.process.pid, signal.SIGSTOP)
     had.kill(had.init, signal.SIGSTOP)
@@ -195,8 +191,7 @@ def test_frozen_supervisor_and_init(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_frozen_daemon(had: SupervisorProcess) -> None:
-    """A frozen daemon extends nothing: its tree dies at the deadline; it hears so when it wakes."""
+def test_the_scheduler_of_a_frozen_daemon_dies_at_its_deadline(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.extend_and_wait(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)
@@ -206,8 +201,7 @@ def test_frozen_daemon(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_frozen_daemon_and_supervisor(had: SupervisorProcess) -> None:
-    """The init alone holds its deadline."""
+def test_the_init_kills_if_daemon_and_supervisor_are_frozen(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.extend_and_wait(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)
@@ -219,8 +213,7 @@ def test_frozen_daemon_and_supervisor(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_frozen_daemon_and_init(had: SupervisorProcess) -> None:
-    """The supervisor, too, holds the deadline: for an init that is frozen."""
+def test_the_supervisor_kills_if_daemon_and_init_are_frozen(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.extend_and_wait(1, for_ms=3_000)
     had.kill(had.daemon, signal.SIGSTOP)

@@ -23,17 +23,17 @@ NUMBERS = st.integers(min_value=0, max_value=death_notice.MAX_NUMBER)
 
 @pytest.mark.full
 @given(pool=NAMES, sender=NAMES, term=NUMBERS)
-def test_released(pool: str, sender: str, term: int) -> None:
-    """A death notice names its pool, its leader and its term, and shows its secret."""
-    told = death_notice.decode(death_notice.released(pool, sender, term, SECRET))
-    assert (told.kind, told.pool, told.sender) == ("released", pool, sender)
-    assert (told.term, told.leader, told.secret) == (term, sender, SECRET)
+def test_a_death_notice_is_decoded_as_it_was_encoded(pool: str, sender: str, term: int) -> None:
+    notice = death_notice.decode(death_notice.released(pool, sender, term, SECRET))
+    assert (notice.kind, notice.pool, notice.sender) == ("released", pool, sender)
+    assert (notice.term, notice.leader, notice.secret) == (term, sender, SECRET)
 
 
 @pytest.mark.ci
 @given(pool=NAMES, sender=NAMES, term=NUMBERS, sent_at=NUMBERS)
-def test_probe(pool: str, sender: str, term: int, sent_at: int) -> None:
-    """A probe and its answer carry what the core put into them."""
+def test_a_probe_and_its_reply_are_decoded_as_they_were_encoded(
+    pool: str, sender: str, term: int, sent_at: int
+) -> None:
     asked = death_notice.decode(death_notice.probe(pool, sender, term, sent_at))
     assert (asked.kind, asked.term, asked.sent_at) == ("probe", term, sent_at)
     answered = death_notice.decode(death_notice.probe_reply(pool, sender, sent_at, term))
@@ -41,8 +41,7 @@ def test_probe(pool: str, sender: str, term: int, sent_at: int) -> None:
 
 
 @given(st.binary(max_size=2000))
-def test_any_bytes(junk: bytes) -> None:
-    """Any bytes are decoded or refused with ValueError, nothing else."""
+def test_random_bytes_raise_only_value_error(junk: bytes) -> None:
     with contextlib.suppress(ValueError):
         assert death_notice.decode(junk).pool
 
@@ -78,8 +77,7 @@ GOOD: dict[str, object] = {
         ({"secret": SECRET.upper()}, "secret: "),
     ],
 )
-def test_wrong_field(wrong: dict[str, object], reason: str) -> None:
-    """One wrong field is enough, and it is named."""
+def test_an_invalid_field_is_refused_by_name(wrong: dict[str, object], reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         death_notice.decode(json.dumps(GOOD | wrong).encode())
 
@@ -94,19 +92,17 @@ def test_wrong_field(wrong: dict[str, object], reason: str) -> None:
         (b" " * 1025, "1025 bytes"),
     ],
 )
-def test_no_object(junk: bytes, reason: str) -> None:
-    """What is no object of ours is refused before anybody looks inside."""
+def test_a_datagram_that_is_not_a_short_json_object_is_refused(junk: bytes, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         death_notice.decode(junk)
 
 
-def test_unknown_fields() -> None:
-    """A later version may say more."""
+def test_unknown_fields_are_ignored() -> None:
+    """A later release may add fields."""
     assert death_notice.decode(json.dumps(GOOD | {"more": [1]}).encode()).term == 7
 
 
-def test_a_slow_end_takes_no_notice_back() -> None:
-    """Who ends on purpose sends all three, however long the machine keeps it from running."""
+def test_all_three_notices_are_sent_before_the_exit_even_on_a_slow_machine() -> None:
     waiting: list[Callable[[], None]] = []
 
     def turn() -> None:
@@ -115,18 +111,17 @@ def test_a_slow_end_takes_no_notice_back() -> None:
 
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
         peer.bind(("127.0.0.1", 0))
-        will = NoticeSender(Mock(after=lambda _, act: waiting.append(act), run_once=turn))
-        will.set_peers([list(peer.getsockname())])
-        will.send(b"told")
-        will.finish()
+        notices = NoticeSender(Mock(after=lambda _, act: waiting.append(act), run_once=turn))
+        notices.set_peers([list(peer.getsockname())])
+        notices.send(b"told")
+        notices.finish()
         heard = [peer.recv(9) for _ in range(3) if is_readable(peer, 0)]
-        for sock in will._sockets.values():
+        for sock in notices._sockets.values():
             sock.close()
     assert heard == [b"told"] * 3
 
 
-def test_a_host_without_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Peers with such an address get no notice from it; the others do, and nothing ends."""
+def test_a_host_without_ipv6_skips_only_the_ipv6_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     real = socket.socket
 
     def without_ipv6(family: int, kind: int) -> socket.socket:

@@ -17,23 +17,21 @@ from tests.waiting import wait_until
 
 
 @pytest.mark.ci
-def test_notice_before_the_end(tmp_path: Path) -> None:
-    """The tree of a daemon whose main thread is gone is killed and told at once, while its socket
-    is still open and its process still there.
-    """
+def test_the_notice_is_sent_as_soon_as_the_main_thread_of_the_daemon_is_gone(
+    tmp_path: Path,
+) -> None:
     with SupervisorProcess(
         tmp_path / "state", "--patient"
     ) as had:  # It kills such a daemon after a while.
         had.configure_and_start("forks")
         had.order("half-die")
         assert had.wait_for_notice().term == 1
-        assert Path(f"/proc/{had.daemon}").exists(), "seen by its end only"
+        assert Path(f"/proc/{had.daemon}").exists(), "the notice came only after the daemon's exit"
         assert not had.scheduler_pids()
 
 
 @pytest.mark.ci
-def test_frozen_is_not_dying(had: SupervisorProcess) -> None:
-    """A daemon that is stopped lives: its tree goes on until the deadline."""
+def test_a_frozen_daemon_is_not_taken_for_dead(had: SupervisorProcess) -> None:
     had.configure_and_start()
     had.kill(had.daemon, signal.SIGSTOP)
     had.kill(had.daemon, signal.SIGCONT)
@@ -45,10 +43,10 @@ def test_frozen_is_not_dying(had: SupervisorProcess) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("marks", [True, False])
-def test_next_daemon_is_watched_too(had: SupervisorProcess, *, marks: bool) -> None:
-    """Each daemon has a page and a thread of its own; nothing is left of the one before, not even
-    of one that had unmapped its page and so ended without a mark.
-    """
+def test_the_watch_over_an_ended_daemon_leaves_no_thread_or_descriptor(
+    had: SupervisorProcess, *, marks: bool
+) -> None:
+    """Without `marks`, the daemon unmaps its mutex, so the kernel cannot mark its death there."""
 
     def held() -> tuple[int, int]:
         threads = Path(f"/proc/{had.process.pid}/task").iterdir()
@@ -56,7 +54,7 @@ def test_next_daemon_is_watched_too(had: SupervisorProcess, *, marks: bool) -> N
 
     had.configure_and_wait()
     had.order("stop", term=1, kill=False)
-    had.wait_for("ControlleeChanged", state="stopped")  # All that was said before is obeyed by now.
+    had.wait_for("ControlleeChanged", state="stopped")  # All earlier orders are done.
     threads, descriptors = held()
     assert threads == 2
     if marks:
@@ -71,40 +69,43 @@ def descriptors_of(pid: int | str) -> int:
     return len(list(Path(f"/proc/{pid}/fd").iterdir()))
 
 
-def said(*fds: int) -> Packet:
-    """A `mortal` as it arrives."""
+def mortal_packet(*fds: int) -> Packet:
+    """Return the packet in which the daemon sends the page with its mutex."""
     return Packet({"do": death_watch.MORTAL}, list(fds), 0)
 
 
-def test_what_is_no_page_is_refused() -> None:
-    """Without a descriptor, or with one that may shrink under us, it is junk."""
+def test_a_packet_without_exactly_one_sealed_memory_file_is_refused() -> None:
     loop = EventLoop()
     unsealed = memory_file("test")
     os.ftruncate(unsealed, mmap.PAGESIZE)
     ours, theirs = socket.socketpair()
     with ours, theirs:
-        for packet in (said(), said(unsealed, unsealed), said(unsealed), said(ours.fileno())):
+        for packet in (
+            mortal_packet(),
+            mortal_packet(unsealed, unsealed),
+            mortal_packet(unsealed),
+            mortal_packet(ours.fileno()),
+        ):
             with pytest.raises(JunkError, match="mortal"):
                 death_watch.DeathWatch(loop, packet, lambda: None)
     os.close(unsealed)
 
 
-def test_no_thread_to_be_had() -> None:
-    """The supervisor goes on without: the closing socket will say the same."""
+def test_a_watch_that_gets_no_thread_is_refused_and_leaks_no_descriptor() -> None:
+    """The supervisor still learns of the daemon's death when the socket closes."""
     page = memory_file("test", mmap.PAGESIZE)
     loop, before = EventLoop(), descriptors_of("self")
     size = _thread.stack_size(1 << 46)  # More than there is room for.
     try:
         with pytest.raises(JunkError, match="can't start new thread"):
-            death_watch.DeathWatch(loop, said(page), lambda: None)
+            death_watch.DeathWatch(loop, mortal_packet(page), lambda: None)
     finally:
         _thread.stack_size(size)
         os.close(page)
-    assert descriptors_of("self") < before  # The page is closed; more may be by the collector.
+    assert descriptors_of("self") < before  # The descriptor `page` is closed by now.
 
 
-def test_a_life_is_told_with_its_page() -> None:
-    """The daemon's side: one packet with one descriptor, held by this very thread."""
+def test_the_daemon_locks_its_mutex_and_sends_the_page() -> None:
     ours, theirs = packets.pair()
     with ours, theirs:
         life = death_watch.LifeMutex(theirs.fileno())

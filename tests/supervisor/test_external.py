@@ -1,4 +1,4 @@
-"""A scheduler that another manager runs: what is asked of that manager and what it does."""
+"""How the supervisor starts and stops a scheduler through an external manager."""
 
 import hashlib
 import os
@@ -12,7 +12,7 @@ from tests.supervisor.harness import FAR_MS
 from tests.supervisor.other_manager import ask
 from tests.waiting import wait_until
 
-# What does not depend on the sure way to kill: the other one is for `make test-all`.
+# For tests in which the way to kill does not matter.
 kill_first = pytest.mark.parametrize(
     "managed",
     ["kill", pytest.param("unit", marks=[needs.CGROUP.mark, pytest.mark.full])],
@@ -21,10 +21,9 @@ kill_first = pytest.mark.parametrize(
 
 
 @pytest.mark.ci
-def test_start_and_graceful_stop(managed: ExternalSetup) -> None:
-    """START with the term, then STOP; nothing is killed, the secret is revealed once it is stopped,
-    and the next term starts.
-    """
+def test_start_and_stop_each_run_once_with_the_term_and_nothing_is_killed(
+    managed: ExternalSetup,
+) -> None:
     ready = managed.configure_and_wait()
     running = managed.start_scheduler(term=71)
     if managed.manager.cgroup:
@@ -44,10 +43,7 @@ def test_start_and_graceful_stop(managed: ExternalSetup) -> None:
 
 
 @pytest.mark.full
-def test_killed_by_command(managed: ExternalSetup) -> None:
-    """A stop that must not wait asks no STOP. If KILL takes longer than the daemon's patience, the
-    daemon verifies it, too.
-    """
+def test_a_kill_does_not_run_the_stop_command(managed: ExternalSetup) -> None:
     managed.configure_and_start()
     managed.had.order("stop", term=1, kill=True)
     managed.had.wait_for("ControlleeChanged", state="stopped", asked=True)
@@ -57,10 +53,10 @@ def test_killed_by_command(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("by_hand", [True, False])
-def test_ends_by_itself(managed: ExternalSetup, by_hand: bool) -> None:
-    """A crash, or an administrator who stops it by the other manager: an end by itself, and the
-    same term starts it again. A manager that might do so, too, is told not to.
-    """
+def test_an_end_that_hadelect_did_not_order_is_reported_and_the_term_can_start_again(
+    managed: ExternalSetup, by_hand: bool
+) -> None:
+    """Without a unit, KILL still runs, so that the manager does not restart the scheduler."""
     managed.configure_and_start()
     if by_hand:
         managed.manager.run_by_hand("stop")
@@ -75,8 +71,7 @@ def test_ends_by_itself(managed: ExternalSetup, by_hand: bool) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_restarted_in_its_term(managed: ExternalSetup) -> None:
-    """STOP, and once nothing is left, START: the leadership goes on."""
+def test_a_restart_within_a_term_uses_stop_and_no_kill(managed: ExternalSetup) -> None:
     managed.configure_and_start()
     managed.had.order("end", term=1)
     stopped = managed.had.wait_for("ControlleeChanged", state="stopped")
@@ -87,8 +82,9 @@ def test_restarted_in_its_term(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_started_on_a_standby(managed: ExternalSetup) -> None:
-    """Whoever starts it where nobody leads: it is killed and said, and this member is as before."""
+def test_a_scheduler_that_is_started_on_a_standby_is_killed_and_logged(
+    managed: ExternalSetup,
+) -> None:
     managed.configure_and_wait()
     managed.manager.run_by_hand("start")
     wait_until(lambda: not managed.manager.scheduler_pids())
@@ -99,8 +95,9 @@ def test_started_on_a_standby(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_running_at_the_start(managed: ExternalSetup) -> None:
-    """What an administrator started before is killed before this member takes part."""
+def test_a_scheduler_that_already_runs_is_killed_before_the_supervisor_is_ready(
+    managed: ExternalSetup,
+) -> None:
     managed.manager.run_by_hand("start")
     wait_until(managed.manager.scheduler_pids)
     managed.configure_and_wait()
@@ -109,8 +106,9 @@ def test_running_at_the_start(managed: ExternalSetup) -> None:
 
 
 @pytest.mark.full
-def test_cannot_be_removed_at_the_start(with_kill: ExternalSetup) -> None:
-    """What cannot be killed keeps the member out, and it says what it hears."""
+def test_the_supervisor_is_not_ready_while_an_earlier_scheduler_cannot_be_killed(
+    with_kill: ExternalSetup,
+) -> None:
     managed = with_kill
     managed.manager.run_by_hand("start")
     managed.manager.misbehave(kill="5")
@@ -132,8 +130,9 @@ def test_cannot_be_removed_at_the_start(with_kill: ExternalSetup) -> None:
         ("deaf", "START succeeded, but nothing runs after 8 s"),
     ],
 )
-def test_start_fails(managed: ExternalSetup, manner: str, words: str) -> None:
-    """A START that fails, hangs or does nothing is an end with its reason; the next may work."""
+def test_a_start_command_that_fails_hangs_or_does_nothing_is_reported(
+    managed: ExternalSetup, manner: str, words: str
+) -> None:
     managed.configure_and_wait(start_grace=8.0)
     managed.manager.misbehave(start=manner)
     managed.had.order("start", term=1, for_ms=30_000)
@@ -146,8 +145,7 @@ def test_start_fails(managed: ExternalSetup, manner: str, words: str) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_start_cannot_be_run(managed: ExternalSetup) -> None:
-    """A START that is no program counts as an exec that failed, with the reason."""
+def test_a_missing_start_command_is_reported_as_a_failed_exec(managed: ExternalSetup) -> None:
     managed.configure_and_wait(start=["/no/such/program"])
     managed.had.order("start", term=1, for_ms=30_000)
     stopped = managed.had.wait_for("ControlleeChanged", state="stopped")
@@ -157,8 +155,9 @@ def test_start_cannot_be_run(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_slow_start(managed: ExternalSetup) -> None:
-    """A manager that starts it later than it says is waited for."""
+def test_a_scheduler_that_appears_after_the_start_command_has_ended_is_awaited(
+    managed: ExternalSetup,
+) -> None:
     managed.configure_and_wait()
     managed.manager.misbehave(start="late")
     managed.start_scheduler()
@@ -166,10 +165,9 @@ def test_slow_start(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @kill_first
-def test_stopped_while_it_starts(managed: ExternalSetup) -> None:
-    """A stop in the middle of a start that is still to come: the secret comes after both, and
-    nothing comes to life afterwards without being killed.
-    """
+def test_a_stop_during_a_hanging_start_ends_the_term_without_a_scheduler(
+    managed: ExternalSetup,
+) -> None:
     managed.configure_and_wait()
     managed.manager.misbehave(start="hang")
     managed.had.order("start", term=1, for_ms=30_000)
@@ -183,8 +181,9 @@ def test_stopped_while_it_starts(managed: ExternalSetup) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("manner", ["hang", "deaf", "1"])
-def test_stop_does_not_work(managed: ExternalSetup, manner: str) -> None:
-    """A STOP that hangs, fails or does nothing: the sure way after the stop timeout."""
+def test_the_scheduler_is_killed_if_the_stop_command_does_not_end_it_in_time(
+    managed: ExternalSetup, manner: str
+) -> None:
     managed.configure_and_start(stop_timeout=0.5)
     managed.manager.misbehave(stop=manner)
     managed.had.order("stop", term=1, kill=False)
@@ -195,8 +194,7 @@ def test_stop_does_not_work(managed: ExternalSetup, manner: str) -> None:
 
 
 @pytest.mark.full
-def test_extend(with_kill: ExternalSetup) -> None:
-    """Its deadline is moved by the daemon's word, as for a program of ours."""
+def test_extend_moves_the_deadline(with_kill: ExternalSetup) -> None:
     managed = with_kill
     managed.configure_and_start()
     managed.had.order("extend", term=1, for_ms=4_000)
@@ -207,10 +205,9 @@ def test_extend(with_kill: ExternalSetup) -> None:
 
 
 @pytest.mark.full
-def test_cannot_be_removed_from_a_standby(with_kill: ExternalSetup) -> None:
-    """What somebody started where nobody leads, and what KILL does not kill: the member is unfit
-    and says why, until it is gone.
-    """
+def test_a_start_is_refused_while_a_foreign_scheduler_cannot_be_killed(
+    with_kill: ExternalSetup,
+) -> None:
     managed = with_kill
     managed.configure_and_wait()
     managed.manager.misbehave(kill="5")

@@ -1,4 +1,4 @@
-"""Who guards whom when another manager runs the scheduler: whoever of us is killed or frozen."""
+"""An external manager's scheduler dies, whichever of HAD's processes are killed or frozen."""
 
 import contextlib
 import os
@@ -20,23 +20,22 @@ pytestmark = pytest.mark.full
 
 PARTS = ("daemon", "supervisor", "init")
 SOME = [chosen for size in (1, 2) for chosen in combinations(PARTS, size)]
-some_of_us = pytest.mark.parametrize("parts", SOME, ids="+".join)
+one_or_two_parts = pytest.mark.parametrize("parts", SOME, ids="+".join)
 
 
-def hit(had: SupervisorProcess, parts: tuple[str, ...], number: int) -> None:
+def signal_parts(had: SupervisorProcess, parts: tuple[str, ...], number: int) -> None:
     pids = {"daemon": had.daemon, "supervisor": had.process.pid, "init": had.init}
     for part in parts:
         with contextlib.suppress(ProcessLookupError):  # A frozen init that was killed meanwhile.
             os.kill(pids[part], number)
 
 
-@some_of_us
-def test_killed(managed: ExternalSetup, parts: tuple[str, ...]) -> None:
-    """Any one or two of daemon, supervisor and init are killed: the one that is left kills the
-    unit, long before its deadline; a notice goes out only when it is dead.
-    """
+@one_or_two_parts
+def test_the_scheduler_dies_if_one_or_two_processes_of_had_are_killed(
+    managed: ExternalSetup, parts: tuple[str, ...]
+) -> None:
     managed.configure_and_start()
-    hit(managed.had, parts, signal.SIGKILL)
+    signal_parts(managed.had, parts, signal.SIGKILL)
     if "daemon" in parts and "supervisor" not in parts:
         assert managed.had.wait_for_notice().term == 1
         assert not managed.manager.scheduler_pids()
@@ -51,49 +50,50 @@ def test_killed(managed: ExternalSetup, parts: tuple[str, ...]) -> None:
     wait_until(lambda: not managed.manager.scheduler_pids() or parts == ("init",))
 
 
-@some_of_us
-def test_frozen(managed: ExternalSetup, parts: tuple[str, ...]) -> None:
-    """Any one or two of them are frozen and nobody extends: it is dead soon after its deadline."""
+@one_or_two_parts
+def test_the_scheduler_dies_if_one_or_two_processes_of_had_are_frozen(
+    managed: ExternalSetup, parts: tuple[str, ...]
+) -> None:
     managed.configure_and_start()
     managed.had.extend_and_wait(1, for_ms=3_000)
-    hit(managed.had, parts, signal.SIGSTOP)
+    signal_parts(managed.had, parts, signal.SIGSTOP)
     wait_until(lambda: not managed.manager.scheduler_pids())
-    hit(managed.had, parts, signal.SIGCONT)
+    signal_parts(managed.had, parts, signal.SIGCONT)
     managed.had.wait_for("ControlleeChanged", state="stopped")
 
 
-def test_deadline(managed: ExternalSetup) -> None:
-    """Nobody extends: it is killed at its deadline and not before, in the sure way, not by STOP."""
+def test_the_scheduler_is_killed_at_its_deadline_without_the_stop_command(
+    managed: ExternalSetup,
+) -> None:
     managed.configure_and_start()
     asked = boottime_ms()
     managed.had.order("extend", term=1, for_ms=2_000)
-    said = managed.had.wait_for("ControlleeChanged", state="stopped")
-    assert "the lease was not renewed" in said["because"]
-    assert said["at"] >= asked + 2_000
+    report = managed.had.wait_for("ControlleeChanged", state="stopped")
+    assert "the lease was not renewed" in report["because"]
+    assert report["at"] >= asked + 2_000
     assert not managed.manager.scheduler_pids()
     assert not [line for line in managed.manager.commands_run() if line.startswith("stop")]
 
 
-def test_unacknowledged_extend(managed: ExternalSetup) -> None:
-    """A frozen init acknowledges nothing: the daemon kills what the other manager runs by its own
-    fence; the supervisor, which is awake, adds the proof.
-    """
+def test_the_scheduler_is_killed_if_the_init_does_not_acknowledge_an_extend(
+    managed: ExternalSetup,
+) -> None:
     managed.configure_and_start()
-    hit(managed.had, ("init",), signal.SIGSTOP)
+    signal_parts(managed.had, ("init",), signal.SIGSTOP)
     managed.had.order("extend", term=1, for_ms=FAR_MS)
     managed.had.order("patience", ms=300)
     managed.had.wait_for("ControlleeChanged", state="stopped", asked=True)
     assert not managed.manager.scheduler_pids()
 
 
-def test_an_earlier_life(managed: ExternalSetup, tmp_path: Path) -> None:
-    """All three killed at once: it runs on (see docs/admin/external.md), and the next life kills it
-    before it takes part.
-    """
+def test_the_next_had_kills_a_scheduler_that_has_survived_all_three_processes(
+    managed: ExternalSetup, tmp_path: Path
+) -> None:
+    """docs/admin/external.md explains why the scheduler survives."""
     managed.configure_and_start()
-    hit(managed.had, PARTS, signal.SIGSTOP)
-    hit(managed.had, PARTS, signal.SIGKILL)
-    managed.had.process.wait(PATIENCE_S)  # With it ends its lock.
+    signal_parts(managed.had, PARTS, signal.SIGSTOP)
+    signal_parts(managed.had, PARTS, signal.SIGKILL)
+    managed.had.process.wait(PATIENCE_S)  # Its exit releases the lock.
     assert managed.manager.scheduler_pids()
     with SupervisorProcess(tmp_path / "state") as had:
         later = ExternalSetup(had, managed.manager, kill=not managed.manager.cgroup)
@@ -101,17 +101,16 @@ def test_an_earlier_life(managed: ExternalSetup, tmp_path: Path) -> None:
         assert not managed.manager.scheduler_pids()
 
 
-def test_an_earlier_life_with_another_unit(managed: ExternalSetup, tmp_path: Path) -> None:
-    """What the record of an earlier life names is killed, too, though the configuration says
-    something else by now.
-    """
+def test_the_next_had_kills_the_recorded_scheduler_even_with_another_configuration(
+    managed: ExternalSetup, tmp_path: Path
+) -> None:
     managed.configure_and_start()
-    hit(managed.had, PARTS, signal.SIGSTOP)
-    hit(managed.had, PARTS, signal.SIGKILL)
-    managed.had.process.wait(PATIENCE_S)  # With it ends its lock.
+    signal_parts(managed.had, PARTS, signal.SIGSTOP)
+    signal_parts(managed.had, PARTS, signal.SIGKILL)
+    managed.had.process.wait(PATIENCE_S)  # Its exit releases the lock.
     assert managed.manager.scheduler_pids()
     with SupervisorProcess(tmp_path / "state") as had:
-        had.configure_and_wait()  # A program of ours.
+        had.configure_and_wait()  # Without an external manager.
         assert not managed.manager.scheduler_pids()
 
 

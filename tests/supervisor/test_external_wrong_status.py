@@ -1,4 +1,4 @@
-"""STATUS says what is not so: with a unit the cgroup is believed; else: what a lie can do."""
+"""The STATUS command gives wrong answers. If there is a unit, its cgroup decides instead."""
 
 import os
 import signal
@@ -13,13 +13,18 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
-LIES = ["0", "3", "1", "hang", "flap"]  # Runs, stopped, unknown, no answer, every second time.
-every_lie = pytest.mark.parametrize("lie", LIES)
+WRONG_ANSWERS = [
+    "0",
+    "3",
+    "1",
+    "hang",
+    "flap",
+]  # Runs, stopped, unknown, no answer, every second time.
+each_wrong_answer = pytest.mark.parametrize("lie", WRONG_ANSWERS)
 
 
-@every_lie
-def test_unit_runs_and_stops(with_unit: ExternalSetup, lie: str) -> None:
-    """Whatever STATUS says of a unit, it starts, runs on, and is stopped and proved dead."""
+@each_wrong_answer
+def test_a_unit_runs_and_stops_whatever_status_says(with_unit: ExternalSetup, lie: str) -> None:
     managed = with_unit
     managed.configure_and_wait()
     managed.manager.misbehave(status=lie)
@@ -31,9 +36,10 @@ def test_unit_runs_and_stops(with_unit: ExternalSetup, lie: str) -> None:
     assert not managed.manager.scheduler_pids()
 
 
-@every_lie
-def test_unit_dies_at_its_deadline(with_unit: ExternalSetup, lie: str) -> None:
-    """Whatever STATUS says of a unit, nobody extends: it is dead at its deadline."""
+@each_wrong_answer
+def test_a_unit_dies_at_its_deadline_whatever_status_says(
+    with_unit: ExternalSetup, lie: str
+) -> None:
     managed = with_unit
     managed.configure_and_wait()
     managed.manager.misbehave(status=lie)
@@ -43,9 +49,8 @@ def test_unit_dies_at_its_deadline(with_unit: ExternalSetup, lie: str) -> None:
     assert not managed.manager.scheduler_pids()
 
 
-@every_lie
-def test_unit_ends_by_itself(with_unit: ExternalSetup, lie: str) -> None:
-    """Whatever STATUS says of a unit, its end is seen, and it is started again."""
+@each_wrong_answer
+def test_the_end_of_a_unit_is_seen_whatever_status_says(with_unit: ExternalSetup, lie: str) -> None:
     managed = with_unit
     managed.configure_and_wait()
     managed.manager.misbehave(status=lie)
@@ -55,8 +60,9 @@ def test_unit_ends_by_itself(with_unit: ExternalSetup, lie: str) -> None:
     managed.start_scheduler()
 
 
-def test_said_against_the_unit(with_unit: ExternalSetup) -> None:
-    """A STATUS of "stopped" against a unit that has a process is told; so is an unknown one."""
+def test_a_status_that_contradicts_the_unit_or_is_unknown_is_logged(
+    with_unit: ExternalSetup,
+) -> None:
     managed = with_unit
     managed.configure_and_start()
     managed.manager.misbehave(status="3")
@@ -68,8 +74,9 @@ def test_said_against_the_unit(with_unit: ExternalSetup) -> None:
     assert managed.manager.scheduler_pids()
 
 
-def test_unit_runs_where_nobody_leads(with_unit: ExternalSetup) -> None:
-    """A standby's STATUS that says "running" of an empty unit disturbs nobody."""
+def test_status_running_for_an_empty_unit_matters_only_at_the_start_of_had(
+    with_unit: ExternalSetup,
+) -> None:
     managed = with_unit
     managed.manager.misbehave(status="0")
     managed.had.wait_for("born")
@@ -82,10 +89,9 @@ def test_unit_runs_where_nobody_leads(with_unit: ExternalSetup) -> None:
         managed.had.wait_for("OrphanStillRunning", patience_s=1.0)
 
 
-def test_another_unit(with_unit: ExternalSetup) -> None:
-    """A unit that is not the one that START starts: the start has failed, with the remedy, and
-    because STATUS says that it runs, an empty cgroup is no proof: stop_failed until it is stopped.
-    """
+def test_a_wrong_unit_fails_the_start_and_its_empty_cgroup_proves_no_death(
+    with_unit: ExternalSetup,
+) -> None:
     managed = with_unit
     managed.configure_and_wait(cgroup="/sys/fs/cgroup/no-such.service", start_grace=8.0)
     managed.manager.misbehave(stop="deaf")
@@ -98,10 +104,9 @@ def test_another_unit(with_unit: ExternalSetup) -> None:
     assert not managed.manager.scheduler_pids()
 
 
-def test_a_status_that_always_says_stopped(with_kill: ExternalSetup) -> None:
-    """Without a unit nothing contradicts it: what START started counts as not started, and is
-    killed.
-    """
+def test_without_a_unit_the_start_fails_if_status_always_says_stopped(
+    with_kill: ExternalSetup,
+) -> None:
     managed = with_kill
     managed.configure_and_wait(start_grace=8.0)
     managed.manager.misbehave(status="3")
@@ -111,8 +116,9 @@ def test_a_status_that_always_says_stopped(with_kill: ExternalSetup) -> None:
     assert not managed.manager.scheduler_pids()
 
 
-def test_a_status_that_begins_to_say_stopped(with_kill: ExternalSetup) -> None:
-    """Said twice in a row of what runs: an end by itself. START finds it running: still one."""
+def test_without_a_unit_a_false_stopped_is_taken_as_an_end_but_gives_no_second_scheduler(
+    with_kill: ExternalSetup,
+) -> None:
     managed = with_kill
     managed.configure_and_start()
     (pid,) = managed.manager.scheduler_pids()
@@ -124,8 +130,9 @@ def test_a_status_that_begins_to_say_stopped(with_kill: ExternalSetup) -> None:
     assert pid
 
 
-def test_a_status_that_always_says_running(with_kill: ExternalSetup) -> None:
-    """Without a unit it is never proved dead: stop_failed, no secret, nobody starts beside it."""
+def test_without_a_unit_a_stop_fails_as_long_as_status_says_running(
+    with_kill: ExternalSetup,
+) -> None:
     managed = with_kill
     managed.configure_and_start()
     managed.manager.misbehave(status="0")
@@ -137,8 +144,9 @@ def test_a_status_that_always_says_running(with_kill: ExternalSetup) -> None:
 
 
 @pytest.mark.parametrize("lie", ["hang", "1", "flap"])
-def test_a_status_that_does_not_know(with_kill: ExternalSetup, lie: str) -> None:
-    """Unknown is not stopped: it runs on. Nor does one "stopped" among others count."""
+def test_an_unknown_or_flapping_status_does_not_end_the_scheduler(
+    with_kill: ExternalSetup, lie: str
+) -> None:
     managed = with_kill
     managed.configure_and_start()
     (pid,) = managed.manager.scheduler_pids()
@@ -148,8 +156,7 @@ def test_a_status_that_does_not_know(with_kill: ExternalSetup, lie: str) -> None
     assert managed.manager.scheduler_pids() == [pid]
 
 
-def test_a_kill_that_nobody_confirms(with_kill: ExternalSetup) -> None:
-    """KILL fails and STATUS does not know: it is not reported as dead."""
+def test_a_failed_kill_with_an_unknown_status_is_a_failed_stop(with_kill: ExternalSetup) -> None:
     managed = with_kill
     managed.configure_and_start()
     managed.manager.misbehave(kill="5", status="1")
@@ -161,8 +168,7 @@ def test_a_kill_that_nobody_confirms(with_kill: ExternalSetup) -> None:
     assert not managed.manager.scheduler_pids()
 
 
-def test_stopped_while_what_a_stranger_started_is_dying(with_kill: ExternalSetup) -> None:
-    """The leadership is given up once that is dead, too, not beside it."""
+def test_a_stop_waits_for_the_death_of_a_foreign_scheduler(with_kill: ExternalSetup) -> None:
     managed = with_kill
     managed.configure_and_start()
     managed.manager.run_by_hand("stop")
@@ -176,8 +182,7 @@ def test_stopped_while_what_a_stranger_started_is_dying(with_kill: ExternalSetup
     assert not managed.manager.scheduler_pids()
 
 
-def test_stopped_beside_a_strangers_that_cannot_be_killed(with_kill: ExternalSetup) -> None:
-    """Whoever gives the leadership up is told at once that it does not end, and when it has."""
+def test_a_stop_fails_while_a_foreign_scheduler_cannot_be_killed(with_kill: ExternalSetup) -> None:
     managed = with_kill
     managed.configure_and_start()
     managed.manager.run_by_hand("stop")
@@ -192,8 +197,8 @@ def test_stopped_beside_a_strangers_that_cannot_be_killed(with_kill: ExternalSet
     assert not managed.manager.scheduler_pids()
 
 
-def test_what_is_seen_in_a_unit_may_be_its_preparation() -> None:
-    """Killed while it starts, an empty cgroup proves nothing: its manager may go on. It is told."""
+def test_a_unit_that_is_killed_while_it_starts_also_gets_the_stop_command() -> None:
+    """Its cgroup may be empty only between ExecStartPre and the scheduler."""
     external = Mock(cgroup="/nowhere", kill=[], stop=["stop"])
     external.has_processes.return_value = True  # ExecStartPre.
     guard = ExternalFence(external, None, Mock())
@@ -204,8 +209,7 @@ def test_what_is_seen_in_a_unit_may_be_its_preparation() -> None:
     assert not guard.is_gone()
 
 
-def test_a_flood_of_words(with_unit: ExternalSetup) -> None:
-    """A warning is said once, not at every STATUS."""
+def test_a_wrong_status_is_logged_once(with_unit: ExternalSetup) -> None:
     managed = with_unit
     managed.configure_and_start(status_interval=0.05)
     managed.manager.misbehave(status="3")
@@ -213,4 +217,4 @@ def test_a_flood_of_words(with_unit: ExternalSetup) -> None:
     managed.had.wait_for("output", stream="supervisor")
     wait_until(lambda: len(managed.manager.commands_run()) > before + 5)
     managed.had.read_reports()
-    assert not [said for said in managed.had.reports if said.get("stream") == "supervisor"]
+    assert not [report for report in managed.had.reports if report.get("stream") == "supervisor"]

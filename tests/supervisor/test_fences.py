@@ -1,4 +1,4 @@
-"""The fall-backs end the whole tree, too, as far as they promise; and which one is in force."""
+"""The fences `cgroup` and `subreaper` also end the whole tree, and the right fence is chosen."""
 
 import contextlib
 import os
@@ -34,7 +34,7 @@ every_tree = pytest.mark.parametrize("tree", TREES)
 one_tree_first = pytest.mark.parametrize("tree", few_first(TREES, 1))  # See test_whole_tree.py.
 
 
-def raised(had: SupervisorProcess, kind: str, tree: str) -> None:
+def start_whole_tree(had: SupervisorProcess, kind: str, tree: str) -> None:
     ready = had.configure_and_wait(tree, fence=kind, allow_unfenced=True)
     assert ready["fence"] == kind
     had.order("start", term=1, for_ms=30_000)
@@ -45,9 +45,10 @@ def raised(had: SupervisorProcess, kind: str, tree: str) -> None:
 @pytest.mark.ci
 @fall_backs
 @every_tree
-def test_daemon_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """The tree is dead before the notice is sent."""
-    raised(had, kind, tree)
+def test_the_tree_of_a_killed_daemon_is_dead_before_the_notice(
+    had: SupervisorProcess, kind: str, tree: str
+) -> None:
+    start_whole_tree(had, kind, tree)
     had.kill(had.daemon)
     assert had.wait_for_notice().term == 1
     assert not had.scheduler_pids()
@@ -56,9 +57,10 @@ def test_daemon_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_supervisor_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """The init sees its supervisor's end and kills; the daemon, too, and says so."""
-    raised(had, kind, tree)
+def test_the_tree_dies_if_the_supervisor_is_killed(
+    had: SupervisorProcess, kind: str, tree: str
+) -> None:
+    start_whole_tree(had, kind, tree)
     had.kill(had.process.pid)
     had.wait_for("ControlleeChanged", state="stopped", asked=True)
     assert not had.scheduler_pids()
@@ -68,9 +70,8 @@ def test_supervisor_killed(had: SupervisorProcess, kind: str, tree: str) -> None
 @pytest.mark.full
 @fall_backs
 @one_tree_first
-def test_init_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """The supervisor kills what the init left."""
-    raised(had, kind, tree)
+def test_the_tree_dies_if_the_init_is_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
+    start_whole_tree(had, kind, tree)
     had.kill(had.init)
     had.wait_for("ControlleeChanged", state="stopped", asked=False)
     assert not had.scheduler_pids()
@@ -79,9 +80,8 @@ def test_init_killed(had: SupervisorProcess, kind: str, tree: str) -> None:
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_deadline(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """The init kills at the deadline."""
-    raised(had, kind, tree)
+def test_the_tree_dies_at_its_deadline(had: SupervisorProcess, kind: str, tree: str) -> None:
+    start_whole_tree(had, kind, tree)
     had.order("extend", term=1, for_ms=200)
     ended = had.wait_for("ControlleeChanged", state="stopped")
     assert not had.scheduler_pids()
@@ -91,9 +91,10 @@ def test_deadline(had: SupervisorProcess, kind: str, tree: str) -> None:
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_frozen_init(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """The daemon kills around a frozen init."""
-    raised(had, kind, tree)
+def test_the_tree_is_killed_if_the_init_is_frozen(
+    had: SupervisorProcess, kind: str, tree: str
+) -> None:
+    start_whole_tree(had, kind, tree)
     had.kill(had.init, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=30_000)
     had.order("patience", ms=300)
@@ -103,8 +104,10 @@ def test_frozen_init(had: SupervisorProcess, kind: str, tree: str) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("victim", ["daemon", "init"])
-def test_the_first_thread_has_ended(had: SupervisorProcess, victim: str) -> None:
-    """A process that /proc shows as a zombie runs as long as one of its threads does."""
+def test_a_process_whose_first_thread_has_ended_is_killed_too(
+    had: SupervisorProcess, victim: str
+) -> None:
+    """/proc shows it as a zombie, although its other threads still run."""
     had.configure_and_wait(
         "goes-on-without-its-first-thread", fence="subreaper", allow_unfenced=True
     )
@@ -126,12 +129,11 @@ def test_the_first_thread_has_ended(had: SupervisorProcess, victim: str) -> None
 @pytest.mark.full
 @needs.PTRACE.mark
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
-def test_frozen_init_had_a_last_word(had: SupervisorProcess, kind: str) -> None:
-    """An init that told of the scheduler's background process, and was frozen then, has not
-    acknowledged the extend that came after it: the daemon kills all the same.
-    """
+def test_an_older_message_of_a_frozen_init_does_not_acknowledge_an_extend(
+    had: SupervisorProcess, kind: str
+) -> None:
     first = had.configure_and_start("daemonises-when-told", fence=kind, allow_unfenced=True)["pid"]
-    had.kill(had.process.pid, signal.SIGSTOP)  # Keeps the init's word until we let it.
+    had.kill(had.process.pid, signal.SIGSTOP)  # So the init's message stays unread.
     had.kill(first, signal.SIGUSR1)
     wait_until(lambda: any(b"daemonised" in said for said in unread_packets(had.process.pid)))
     had.kill(had.init, signal.SIGSTOP)
@@ -148,9 +150,10 @@ def test_frozen_init_had_a_last_word(had: SupervisorProcess, kind: str) -> None:
 @pytest.mark.ci
 @fall_backs
 @one_tree_first
-def test_stop(had: SupervisorProcess, kind: str, tree: str) -> None:
-    """An asked stop ends all of it and gives nothing away before."""
-    raised(had, kind, tree)
+def test_a_stop_ends_the_tree_before_the_secret_is_revealed(
+    had: SupervisorProcess, kind: str, tree: str
+) -> None:
+    start_whole_tree(had, kind, tree)
     had.order("stop", term=1, kill=True)
     assert had.wait_for_death_proof()["secret"]
     assert not had.scheduler_pids()
@@ -158,15 +161,14 @@ def test_stop(had: SupervisorProcess, kind: str, tree: str) -> None:
 
 @pytest.mark.ci
 @needs.CGROUP.mark
-def test_cgroup_left_behind(tmp_path: Path) -> None:
-    """A later life finds the cgroup of an earlier one and empties it."""
+def test_the_next_had_empties_and_removes_a_cgroup_that_was_left_behind(tmp_path: Path) -> None:
     with SupervisorProcess(tmp_path) as first:
-        raised(first, "cgroup", "forks")
+        start_whole_tree(first, "cgroup", "forks")
         for pid in (first.init, first.process.pid):  # Each would kill the tree by itself.
             first.kill(pid, signal.SIGSTOP)
         first.kill(first.daemon)
         first.kill(first.process.pid)
-        first.process.wait(PATIENCE_S)  # With it ends its lock.
+        first.process.wait(PATIENCE_S)  # Its exit releases the lock.
         assert first.scheduler_pids()
         with SupervisorProcess(tmp_path) as second:
             cgroup = Path(text(previous_run.read(str(tmp_path / previous_run.FILE)), "cgroup"))
@@ -178,9 +180,8 @@ def test_cgroup_left_behind(tmp_path: Path) -> None:
 
 @pytest.mark.full
 @needs.CGROUP.mark
-def test_cgroups_are_removed(had: SupervisorProcess) -> None:
-    """Nothing of a cgroup fence stays behind on a clean end."""
-    raised(had, "cgroup", "forks")
+def test_a_clean_exit_removes_the_cgroup(had: SupervisorProcess) -> None:
+    start_whole_tree(had, "cgroup", "forks")
     cgroup = Path(text(previous_run.read(str(had.state_dir / previous_run.FILE)), "cgroup"))
     assert cgroup.is_dir()
     had.order("exit", code=0)
@@ -189,8 +190,7 @@ def test_cgroups_are_removed(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_majority_needs_a_fence(had: SupervisorProcess) -> None:
-    """In majority a subreaper alone is refused with the remedy; mode none takes it."""
+def test_mode_majority_refuses_a_subreaper_with_the_remedy(had: SupervisorProcess) -> None:
     had.wait_for("born")
     had.configure(fence="subreaper", arbitration="majority")
     assert "HAD_ALLOW_UNFENCED" in had.wait_for("error")["text"]
@@ -198,17 +198,16 @@ def test_majority_needs_a_fence(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_none_takes_a_subreaper(had: SupervisorProcess) -> None:
-    """In mode none the fall-back is taken, and told."""
+def test_mode_none_accepts_a_subreaper(had: SupervisorProcess) -> None:
     assert had.configure_and_wait(fence="subreaper", arbitration="none")["fence"] == "subreaper"
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("asked", [True, False], ids=["stopped", "ends by itself"])
-def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked: bool) -> None:
-    """Neither what a container's first script started before it became us, nor what a hook left in
-    the background, nor what came to us while the tree ran, as from `docker exec`.
-    """
+def test_a_subreaper_spares_processes_that_do_not_belong_to_the_scheduler(
+    tmp_path: Path, *, asked: bool
+) -> None:
+    """They may come from a container's entry script, from a hook, or from `docker exec`."""
     script = tmp_path / "entrypoint"
     left = [tmp_path / "companion", tmp_path / "of_the_hook", tmp_path / "stranger"]
     script.write_text(f'#!/bin/sh\nsleep 60 &\necho $! > {left[0]}\nexec {QUOTED_PYTHON} "$@"\n')
@@ -225,7 +224,7 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
         if asked:
             had.order("stop", term=1, kill=False)
         else:
-            had.kill(had.process.pid, signal.SIGSTOP)  # It is not there at that moment.
+            had.kill(had.process.pid, signal.SIGSTOP)  # So the init cleans up alone.
             os.kill(pid, signal.SIGKILL)
             wait_until(lambda: not children_of(had.init)[had.init])
             had.kill(had.process.pid, signal.SIGCONT)
@@ -265,8 +264,7 @@ except PermissionError:
 
 
 @needs.NAMESPACES.mark
-def test_hidden_processes_hide_nothing_of_ours() -> None:
-    """/proc mounted with hidepid=1: what is ours is known and killed, whether it is seen or not."""
+def test_children_are_killed_even_if_hidepid_hides_them() -> None:
     stage = 'mount -t proc -o hidepid=1 proc /proc && "$@"; exit $?'
     within = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-c", stage, "sh"]
     done = subprocess.run(
@@ -277,8 +275,9 @@ def test_hidden_processes_hide_nothing_of_ours() -> None:
 
 @pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark
-def test_both_are_killed(had: SupervisorProcess) -> None:
-    """SIGKILL goes to the init and to the scheduler's first process, by a pidfd of each."""
+def test_the_namespace_fence_kills_both_the_init_and_the_first_process(
+    had: SupervisorProcess,
+) -> None:
     first = had.configure_and_start()["pid"]
     held = []
     for path in Path(f"/proc/{had.process.pid}/fdinfo").iterdir():
@@ -316,10 +315,9 @@ def python_of_nobody() -> str:
 @pytest.mark.ci
 @needs.USER_NAMESPACES.mark
 @pytest.mark.parametrize("victim", ["daemon", "supervisor"])
-def test_not_root(tmp_path: Path, victim: str) -> None:
-    """Who is not root gets a PID namespace all the same, by a user namespace, where the host allows
-    it; a user of its own for the scheduler is refused with the remedy.
-    """
+def test_an_ordinary_user_gets_a_pid_namespace_but_cannot_choose_the_user_of_the_scheduler(
+    tmp_path: Path, victim: str
+) -> None:
     python = python_of_nobody()
     if not python:
         needs.excuse("a Python and a checkout that another user may read")

@@ -22,18 +22,18 @@ def shell(script: str, limit: float = 30.0) -> dict[str, object]:
     return {HOOK: (["/bin/sh", "-c", script], limit)}
 
 
-def run(had: SupervisorProcess, script: str, limit: float = 30.0, number: int = 1) -> None:
+def start_hook(had: SupervisorProcess, script: str, limit: float = 30.0, number: int = 1) -> None:
     had.configure(actions=shell(script, limit))
     had.order("run", id=number, action=HOOK, term=65, change=["a:1", "b:1"])
 
 
-def ran(had: SupervisorProcess, script: str, limit: float = 30.0) -> Report:
+def run_hook(had: SupervisorProcess, script: str, limit: float = 30.0) -> Report:
     had.wait_for("born")
-    run(had, script, limit)
+    start_hook(had, script, limit)
     return had.wait_for("ActionFinished", id=1)
 
 
-def pids_in(path: Path, count: int) -> list[int]:
+def wait_for_pids(path: Path, count: int) -> list[int]:
     def read() -> list[int]:
         found = [int(line) for line in path.read_text().split()] if path.exists() else []
         return found if len(found) >= count else []
@@ -42,8 +42,9 @@ def pids_in(path: Path, count: int) -> list[int]:
 
 
 @pytest.mark.ci
-def test_outcome(had: SupervisorProcess) -> None:
-    """How a command ends is told; unknown is not failed."""
+def test_exit_code_0_is_done_1_is_failed_and_any_other_end_is_unknown(
+    had: SupervisorProcess,
+) -> None:
     had.wait_for("born")
     had.configure(actions=shell("[ $HADELECT_TERM != 9 ] || kill -9 $$; exit $HADELECT_TERM"))
     for term, outcome, because in (
@@ -59,8 +60,7 @@ def test_outcome(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_no_such_program(had: SupervisorProcess) -> None:
-    """What cannot be run is unknown, with the reason."""
+def test_a_missing_program_ends_as_unknown_with_the_reason(had: SupervisorProcess) -> None:
     had.wait_for("born")
     had.configure(actions={HOOK: (["/nowhere/hook"], 30.0)})
     had.order("run", id=1, action=HOOK)
@@ -72,10 +72,11 @@ def test_no_such_program(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_environment(had: SupervisorProcess) -> None:
-    """A hook is told why it runs, and nothing by which it could speak in our name."""
+def test_a_hook_gets_the_variables_of_the_move_but_no_socket_of_had(had: SupervisorProcess) -> None:
     had.wait_for("born")
-    run(had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l")  # 2 KB are kept.
+    start_hook(
+        had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l"
+    )  # 2 KB are kept.
     lines = set()
     while (said := had.wait_for("output", stream=HOOK))["line"] != "4":  # 0, 1, 2 and ls's own.
         lines.add(said["line"])
@@ -94,86 +95,88 @@ def test_environment(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_time_limit(had: SupervisorProcess, tmp_path: Path) -> None:
-    """At the limit nothing is left of it: not what ignores SIGTERM, not what daemonised."""
+def test_the_time_limit_kills_all_processes_of_a_hook(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
     stubborn = STUBBORN.format(pids=pids)
-    told = ran(had, f"setsid sh -c '{stubborn}' & (sh -c '{stubborn}' &) ; {stubborn}", 4.0)
+    told = run_hook(had, f"setsid sh -c '{stubborn}' & (sh -c '{stubborn}' &) ; {stubborn}", 4.0)
     assert "not ended after 4 s" in told["because"]
-    asleep = "this machine was frozen" in told["because"]  # It proves nothing.
+    asleep = "this machine was frozen" in told["because"]  # Then the timeout proves nothing.
     assert told["outcome"] == ("unknown" if asleep else "failed")
-    assert not [pid for pid in pids_in(pids, 3) if is_alive(pid)]
+    assert not [pid for pid in wait_for_pids(pids, 3) if is_alive(pid)]
 
 
 @pytest.mark.ci
-def test_what_is_left_in_the_background_is_left(had: SupervisorProcess, tmp_path: Path) -> None:
-    """A command whose first process ended is over, whatever it started goes on."""
+def test_a_background_process_survives_the_end_of_its_hook(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
-    told = ran(had, f"sleep 60 & echo $! > {pids}")
+    told = run_hook(had, f"sleep 60 & echo $! > {pids}")
     assert told["outcome"] == "done"
-    (left,) = pids_in(pids, 1)
+    (left,) = wait_for_pids(pids, 1)
     assert is_alive(left)
     os.kill(left, signal.SIGKILL)
 
 
 @pytest.mark.ci
-def test_what_is_left_in_the_background_may_speak(had: SupervisorProcess, tmp_path: Path) -> None:
-    """Nobody hears it, and it goes on."""
+def test_a_background_process_can_still_print_after_the_end_of_its_hook(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     spoke = tmp_path / "spoke"
-    told = ran(had, f"(sleep 0.2; echo a word; echo another > {spoke}) & exit 0")
+    told = run_hook(had, f"(sleep 0.2; echo a word; echo another > {spoke}) & exit 0")
     assert told["outcome"] == "done"
     wait_until(spoke.exists)
 
 
 @pytest.mark.ci
-def test_flood(had: SupervisorProcess) -> None:
-    """Any amount of output is read; the last words of it are told."""
+def test_large_output_is_read_and_its_last_line_is_logged(had: SupervisorProcess) -> None:
     had.wait_for("born")
-    run(had, "head -c 20000000 /dev/zero | tr '\\0' x; echo; echo the end")
+    start_hook(had, "head -c 20000000 /dev/zero | tr '\\0' x; echo; echo the end")
     had.wait_for("output", line="the end")
     assert had.wait_for("ActionFinished")["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_output_that_is_no_text(had: SupervisorProcess) -> None:
-    """Whatever a command prints, the daemon lives on and shows it."""
+def test_output_that_is_no_text_is_logged_with_replacement_characters(
+    had: SupervisorProcess,
+) -> None:
     had.wait_for("born")
-    run(had, "printf 'a \\0 and \\377\\n'")
+    start_hook(had, "printf 'a \\0 and \\377\\n'")
     had.wait_for("output", line="a \ufffd and \ufffd")
     assert had.wait_for("ActionFinished")["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_last_words(had: SupervisorProcess) -> None:
-    """What a hook says comes to the log, under its name."""
+def test_stdout_and_stderr_are_logged_under_the_name_of_the_hook(had: SupervisorProcess) -> None:
     had.wait_for("born")
-    run(had, "echo one; echo two >&2; exit 1")
+    start_hook(had, "echo one; echo two >&2; exit 1")
     assert had.wait_for("output", stream=HOOK)["line"] == "one"
     assert had.wait_for("output", stream=HOOK)["line"] == "two"
     had.wait_for("ActionFinished", outcome="failed")
 
 
 @pytest.mark.ci
-def test_cancel(had: SupervisorProcess, tmp_path: Path) -> None:
-    """What nobody wants any more is killed, and its end is told."""
+def test_a_cancelled_hook_is_killed_and_ends_as_unknown(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
     had.wait_for("born")
-    run(had, STUBBORN.format(pids=pids))
-    (pid,) = pids_in(pids, 1)
+    start_hook(had, STUBBORN.format(pids=pids))
+    (pid,) = wait_for_pids(pids, 1)
     had.order("cancel", id=1)
     assert had.wait_for("ActionFinished")["outcome"] == "unknown"
     assert not is_alive(pid)
 
 
 @pytest.mark.ci
-def test_daemon_killed_during_a_hook(had: SupervisorProcess, tmp_path: Path) -> None:
-    """The hook of a dead leader is dead before its death notice goes out, and before the next
-    daemon may run one.
-    """
+def test_the_hook_of_a_killed_daemon_is_dead_before_the_death_notice(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
     had.configure_and_start(term=65, actions=shell(f"({STUBBORN.format(pids=pids)}) & wait"))
     had.order("run", id=1, action=HOOK, term=65)
-    (pid,) = pids_in(pids, 1)
+    (pid,) = wait_for_pids(pids, 1)
     had.kill(had.daemon)
     assert had.wait_for_notice().term == 65
     assert not is_alive(pid)
@@ -181,23 +184,23 @@ def test_daemon_killed_during_a_hook(had: SupervisorProcess, tmp_path: Path) -> 
 
 
 @pytest.mark.ci
-def test_supervisor_killed_during_a_hook(had: SupervisorProcess, tmp_path: Path) -> None:
-    """Nothing of a hook outlives the supervisor."""
+def test_a_hook_dies_with_the_supervisor(had: SupervisorProcess, tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     had.wait_for("born")
-    run(had, f"({STUBBORN.format(pids=pids)}) & wait")
-    (pid,) = pids_in(pids, 1)
+    start_hook(had, f"({STUBBORN.format(pids=pids)}) & wait")
+    (pid,) = wait_for_pids(pids, 1)
     had.kill(had.process.pid)
     wait_until(lambda: not is_alive(pid))
 
 
 @pytest.mark.ci
-def test_attendant_killed(had: SupervisorProcess, tmp_path: Path) -> None:
-    """Somebody kills our own process beside the hook: unknown, at once."""
+def test_the_death_of_the_process_that_monitors_a_hook_is_reported(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
     had.wait_for("born")
-    run(had, f"echo $PPID > {pids}; exec sleep 60")
-    (attendant,) = pids_in(pids, 1)
+    start_hook(had, f"echo $PPID > {pids}; exec sleep 60")
+    (attendant,) = wait_for_pids(pids, 1)
     os.kill(attendant, signal.SIGKILL)
     assert (
         had.wait_for("ActionFinished")["because"] == "the process that watched over it was killed"
@@ -205,20 +208,20 @@ def test_attendant_killed(had: SupervisorProcess, tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_attendant_frozen(had: SupervisorProcess, tmp_path: Path) -> None:
-    """An attendant that does not keep the limit is killed by the supervisor, with all below it."""
+def test_a_frozen_monitor_process_is_killed_with_its_hook(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     pids = tmp_path / "pids"
     had.wait_for("born")
-    run(had, f"echo $PPID $$ > {pids}; kill -STOP $PPID; exec sleep 60", 4.0)
+    start_hook(had, f"echo $PPID $$ > {pids}; kill -STOP $PPID; exec sleep 60", 4.0)
     assert had.wait_for("ActionFinished")["outcome"] == "unknown"
-    attendant, pid = pids_in(pids, 2)
+    attendant, pid = wait_for_pids(pids, 2)
     assert not is_alive(attendant)
     assert not is_alive(pid)
 
 
 @pytest.mark.ci
-def test_at_most_eight_at_once(had: SupervisorProcess) -> None:
-    """A ninth command is not run, and that is told."""
+def test_a_ninth_command_at_the_same_time_is_refused(had: SupervisorProcess) -> None:
     had.wait_for("born")
     had.configure(actions=shell("sleep 60"))
     for number in range(1, 10):
@@ -228,8 +231,7 @@ def test_at_most_eight_at_once(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_deadline_during_a_hook(had: SupervisorProcess) -> None:
-    """A hook that hangs holds up neither the deadline nor its report."""
+def test_a_hanging_hook_does_not_prevent_the_kill_at_the_deadline(had: SupervisorProcess) -> None:
     had.configure_and_wait(actions=shell(f"exec {QUOTED_PYTHON} -c 'while True: pass'"))
     had.order("run", id=1, action=HOOK)
     had.order("start", term=1, for_ms=FAR_MS)
@@ -242,8 +244,9 @@ def test_deadline_during_a_hook(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_end_keeps_the_leadership(had: SupervisorProcess) -> None:
-    """A tree that is ended because it hangs reveals no secret: its term may start again."""
+def test_the_order_end_reveals_no_secret_and_the_term_can_start_again(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start(term=1)
     had.order("end", term=1)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
@@ -255,8 +258,7 @@ def test_end_keeps_the_leadership(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_end_of_a_frozen_tree(had: SupervisorProcess) -> None:
-    """SIGKILL follows when a hung tree ignores its stop signal."""
+def test_the_order_end_kills_a_scheduler_that_ignores_sigterm(had: SupervisorProcess) -> None:
     had.configure_and_start("ignores-sigterm", term=1, controllee={"stop_timeout": 0.3})
     had.order("end", term=1)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
@@ -265,8 +267,10 @@ def test_end_of_a_frozen_tree(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_who_had_to_be_killed_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The next attendant has the number of its descriptor: it is left alone."""
+def test_the_kill_of_a_monitor_process_does_not_affect_the_next_command(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The next monitor process gets a descriptor with the same number."""
     monkeypatch.setattr(commands, "_SLACK_MS", 20)
     loop = EventLoop()
     ours = commands.CommandRunner(loop, Mock(), ChildReaper())
@@ -289,9 +293,12 @@ def test_who_had_to_be_killed_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> N
     assert (told[1]["end"], told[1]["number"]) == ("exit", 0)
 
 
-def test_probes_that_cannot_be_killed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A dead file server holds them in the kernel. The next ones fail, as they must for another
-    member to take over, and hooks are still run.
+def test_unkillable_probes_fail_the_next_probes_but_block_no_hook(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A dead file server has this effect.
+
+    The probes must fail, so that another member takes over.
     """
     monkeypatch.setattr(commands, "_SLACK_MS", 20)
     monkeypatch.setattr(fence, "STUCK_MS", 20)

@@ -12,7 +12,7 @@ from tests.waiting import wait_until
 
 @pytest.mark.ci
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
-def test_the_first_kill_counts(had: SupervisorProcess, kind: str) -> None:
+def test_the_time_of_the_first_kill_is_reported(had: SupervisorProcess, kind: str) -> None:
     """The init kills alone. The daemon wakes next, and must not take its own kill for the first."""
     init = had.configure_and_start(fence=kind, allow_unfenced=True)["init"]
     before = boottime_ms()

@@ -1,4 +1,4 @@
-"""Packets between daemon, supervisor and init; what is none of ours; what comes beside them."""
+"""The packets between daemon, supervisor and init, with their descriptors and credentials."""
 
 import contextlib
 import os
@@ -40,8 +40,7 @@ def pair() -> Iterator[Pair]:
         yield ours, theirs
 
 
-def test_descriptors(pair: Pair) -> None:
-    """Descriptors arrive with their packet, closed at exec."""
+def test_descriptors_arrive_with_their_packet_and_are_closed_at_exec(pair: Pair) -> None:
     ours, theirs = pair
     out, back = os.pipe()
     assert packets.send(ours, {"do": "x", "n": 1}, (out, back))
@@ -53,8 +52,7 @@ def test_descriptors(pair: Pair) -> None:
         os.close(fd)
 
 
-def test_pid(pair: Pair) -> None:
-    """The kernel vouches for the pid that a packet is about."""
+def test_a_pid_arrives_as_a_credential_of_the_packet(pair: Pair) -> None:
     ours, theirs = pair
     theirs.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     assert packets.send_about(ours, {"do": "x"}, os.getpid())
@@ -63,8 +61,7 @@ def test_pid(pair: Pair) -> None:
     assert packet.pid == os.getpid()
 
 
-def test_nothing_and_end(pair: Pair) -> None:
-    """Nothing there: BlockingIOError. Closed: None, and sending says False."""
+def test_an_empty_socket_is_told_apart_from_a_closed_one(pair: Pair) -> None:
     ours, theirs = pair
     with pytest.raises(BlockingIOError):
         packets.receive(theirs)
@@ -73,8 +70,8 @@ def test_nothing_and_end(pair: Pair) -> None:
     assert not packets.send(ours, {"do": "x"})
 
 
-def test_an_end_that_is_told_before_the_last_words(pair: Pair) -> None:
-    """Who dies with words unread resets the socket; what it had said is heard all the same."""
+def test_the_last_packet_is_read_even_after_a_reset(pair: Pair) -> None:
+    """The kernel resets the socket if its other end is closed with unread packets."""
     ours, theirs = pair
     packets.send(ours, {"do": "unread"})
     packets.send(theirs, {"do": "last"})
@@ -85,8 +82,7 @@ def test_an_end_that_is_told_before_the_last_words(pair: Pair) -> None:
     assert packets.receive(ours) is None
 
 
-def test_nobody_reads(pair: Pair) -> None:
-    """A full buffer is told, not waited for."""
+def test_send_returns_false_instead_of_blocking_on_a_full_buffer(pair: Pair) -> None:
     ours, _ = pair
     for _ in range(10_000):
         if not packets.send(ours, {"do": "x", "pad": "y" * 1000}):
@@ -94,8 +90,7 @@ def test_nobody_reads(pair: Pair) -> None:
     raise AssertionError("never full")
 
 
-def test_too_long(pair: Pair) -> None:
-    """What would not fit is refused here, with the remedy."""
+def test_an_oversized_packet_is_refused_by_sender_and_receiver(pair: Pair) -> None:
     with pytest.raises(ValueError, match="shorten the environment"):
         packets.send(pair[0], {"do": "x", "pad": "y" * packets.MAX_BYTES})
     pair[0].send(b"y" * (packets.MAX_BYTES + 1))
@@ -104,8 +99,7 @@ def test_too_long(pair: Pair) -> None:
 
 
 @given(st.binary(min_size=1, max_size=200))
-def test_any_bytes(junk: bytes) -> None:
-    """Any packet is one of ours or JunkError; its descriptors are closed then."""
+def test_random_bytes_raise_only_junk_error(junk: bytes) -> None:
     ours, theirs = packets.pair()
     with ours, theirs:
         ours.send(junk)
@@ -136,8 +130,7 @@ def test_any_bytes(junk: bytes) -> None:
         {"may_be_unfenced": 1},
     ],
 )
-def test_configure(wrong: packets.Body) -> None:
-    """One wrong field of `configure` is refused."""
+def test_one_invalid_field_of_configure_is_refused(wrong: packets.Body) -> None:
     Spec(CONFIGURE)
     with pytest.raises(JunkError):
         Spec({**CONFIGURE, **wrong})

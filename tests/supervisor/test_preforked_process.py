@@ -1,4 +1,4 @@
-"""The scheduler's first process waits in the init, forked ahead of need, for the word to exec."""
+"""The init forks the scheduler's first process in advance, and orders its exec at the start."""
 
 import os
 import signal
@@ -18,8 +18,7 @@ from tests.waiting import wait_until
 fences = pytest.mark.parametrize("kind", [NAMESPACE, "subreaper"])
 
 
-def waits(had: SupervisorProcess) -> int:
-    """Host pid of the process that waits."""
+def preforked_pid(had: SupervisorProcess) -> int:
     (pid,) = children_of(had.init)[had.init]
     return pid
 
@@ -44,10 +43,9 @@ def spec(argv: list[str], state_dir: Path) -> Spec:
 
 
 @pytest.mark.ci
-def test_it_becomes_the_controllee(had: SupervisorProcess) -> None:
-    """Before the start nothing of the scheduler lives; at the start what waits becomes it."""
+def test_the_preforked_process_becomes_the_scheduler(had: SupervisorProcess) -> None:
     had.configure_and_wait()
-    warm = waits(had)
+    warm = preforked_pid(had)
     assert not had.scheduler_pids()
     wait_until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
     had.order("start", term=1, for_ms=30_000)
@@ -56,10 +54,9 @@ def test_it_becomes_the_controllee(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_killed_while_it_waits(had: SupervisorProcess) -> None:
-    """Who kills it before the start has killed nothing: the start forks another one."""
+def test_a_killed_preforked_process_is_replaced_at_the_start(had: SupervisorProcess) -> None:
     had.configure_and_wait()
-    warm = waits(had)
+    warm = preforked_pid(had)
     had.kill(warm)
     wait_until(lambda: not is_alive(warm))
     had.order("start", term=1, for_ms=30_000)
@@ -70,7 +67,7 @@ def test_killed_while_it_waits(had: SupervisorProcess) -> None:
 def test_a_stop_before_the_exec_reaches_the_scheduler(had: SupervisorProcess) -> None:
     """The waiting process is held up, so the stop signal comes while it still ignores signals."""
     had.configure_and_wait(controllee={"stop_timeout": 600.0})
-    warm = waits(had)
+    warm = preforked_pid(had)
     wait_until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
     had.kill(warm, signal.SIGSTOP)
     had.order("start", term=1, for_ms=600_000)
@@ -79,10 +76,10 @@ def test_a_stop_before_the_exec_reaches_the_scheduler(had: SupervisorProcess) ->
 
 
 @pytest.mark.ci
-def test_signals_while_it_waits(had: SupervisorProcess) -> None:
-    """A service manager's signals to the whole group do not end it; the scheduler hears them."""
+def test_signals_are_ignored_before_the_exec_but_not_after_it(had: SupervisorProcess) -> None:
+    """A service manager may send its signals to the whole group."""
     had.configure_and_wait()
-    warm = waits(had)
+    warm = preforked_pid(had)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         had.kill(warm, number)
     had.order("start", term=1, for_ms=30_000)
@@ -94,18 +91,20 @@ def test_signals_while_it_waits(had: SupervisorProcess) -> None:
 @pytest.mark.full
 @fences
 @pytest.mark.parametrize("who", ["init", "supervisor", "daemon"])
-def test_it_dies_with_the_others(had: SupervisorProcess, kind: str, who: str) -> None:
-    """Whoever of init, supervisor and daemon is killed: what waited never outlives its init."""
+def test_the_preforked_process_dies_if_init_supervisor_or_daemon_is_killed(
+    had: SupervisorProcess, kind: str, who: str
+) -> None:
     had.configure_and_wait(fence=kind, allow_unfenced=True)
-    init, warm = had.init, waits(had)
+    init, warm = had.init, preforked_pid(had)
     had.kill({"init": init, "supervisor": had.process.pid, "daemon": had.daemon}[who])
     wait_until(lambda: not is_alive(init) and not is_alive(warm))
 
 
 @pytest.mark.ci
 @fences
-def test_stopped_before_it_was_started(had: SupervisorProcess, kind: str) -> None:
-    """A term released before its start never runs, though its process was ready to."""
+def test_a_term_that_was_stopped_before_its_start_never_runs(
+    had: SupervisorProcess, kind: str
+) -> None:
     had.configure_and_wait(fence=kind, allow_unfenced=True)
     had.order("stop", term=1, kill=False)
     had.wait_for("ControlleeChanged", state="stopped", asked=True)
@@ -115,10 +114,9 @@ def test_stopped_before_it_was_started(had: SupervisorProcess, kind: str) -> Non
 
 
 @pytest.mark.ci
-def test_deadline_passed_while_frozen(had: SupervisorProcess, tmp_path: Path) -> None:
-    """All froze with the start on its way: the init that wakes up past the deadline starts nothing
-    and says so.
-    """
+def test_an_init_that_wakes_after_the_deadline_starts_nothing(
+    had: SupervisorProcess, tmp_path: Path
+) -> None:
     ran = tmp_path / "ran"
     had.configure_and_wait(controllee={"argv": ["/usr/bin/touch", str(ran)]})
     init = had.init
@@ -134,17 +132,14 @@ def test_deadline_passed_while_frozen(had: SupervisorProcess, tmp_path: Path) ->
     had.kill(had.process.pid, signal.SIGCONT)
     ours = {had.daemon, init}
     supervisor = had.process.pid
-    wait_until(
-        lambda: set(children_of(supervisor)[supervisor]) - ours
-    )  # The next init: it has spoken.
+    wait_until(lambda: set(children_of(supervisor)[supervisor]) - ours)  # A new init exists.
     had.kill(had.daemon, signal.SIGCONT)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert "before the scheduler was started" in stopped["because"]
     assert not ran.exists()
 
 
-def test_word_that_comes_too_late(tmp_path: Path) -> None:
-    """What waits looks at the deadline itself: a word past it starts nothing."""
+def test_the_preforked_process_refuses_an_order_after_the_deadline(tmp_path: Path) -> None:
     ran = tmp_path / "ran"
     out, err = (os.open(os.devnull, os.O_WRONLY) for _ in range(2))
     program = PreforkedProgram(spec(["/usr/bin/touch", str(ran)], tmp_path), out, err)
@@ -157,8 +152,7 @@ def test_word_that_comes_too_late(tmp_path: Path) -> None:
     assert not ran.exists()
 
 
-def test_no_word_at_all(tmp_path: Path) -> None:
-    """An init that ends without a word starts nothing, fence or no fence."""
+def test_the_preforked_process_exits_if_the_init_ends_without_an_order(tmp_path: Path) -> None:
     ran = tmp_path / "ran"
     ends, out = os.pipe()
     init = os.fork()
@@ -173,10 +167,9 @@ def test_no_word_at_all(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_nothing_of_ours_is_held(had: SupervisorProcess) -> None:
-    """What waits holds its three streams and two pipes, none of our lock, sockets and channels."""
+def test_the_preforked_process_has_only_its_streams_and_two_pipes(had: SupervisorProcess) -> None:
     had.configure_and_wait()
-    place = Path(f"/proc/{waits(had)}/fd")
+    place = Path(f"/proc/{preforked_pid(had)}/fd")
 
     def held() -> list[str]:
         with suppress(FileNotFoundError):  # It is closing them.
@@ -187,10 +180,8 @@ def test_nothing_of_ours_is_held(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_the_next_one_is_put_off_until_it_is_needed(had: SupervisorProcess) -> None:
-    """After a leadership the machine has better things to do than to raise an init; a start that
-    comes sooner gets one all the same, and its daemon holds a fence around it before it runs.
-    """
+def test_a_start_right_after_a_stop_gets_a_new_init(had: SupervisorProcess) -> None:
+    """The supervisor delays the next init after a stop, but must create it at once for a start."""
     had.configure_and_wait()
     first = had.init
     for term in (1, 2):

@@ -23,11 +23,13 @@ def test_the_scheduler_starts_when_its_prelude_has_ended(
         assert not had.scheduler_pids()
         writer.write("repaired\n")
     had.wait_for_scheduler(1)
-    assert "repaired" in [said.get("line") for said in had.reports]
+    assert "repaired" in [report.get("line") for report in had.reports]
 
 
 @pytest.mark.parametrize("prelude", ["/bin/false", "/no/such/program"])
-def test_a_prelude_that_fails_is_no_veto(had: SupervisorProcess, prelude: str) -> None:
+def test_a_prelude_that_fails_does_not_prevent_the_start(
+    had: SupervisorProcess, prelude: str
+) -> None:
     had.configure_and_wait()
     had.order("start", term=1, for_ms=FAR_MS, prelude=[prelude])
     had.wait_for_scheduler(1)
@@ -40,7 +42,7 @@ def test_a_prelude_ends_with_the_leadership(had: SupervisorProcess, tmp_path: Pa
     had.order("start", term=1, for_ms=FAR_MS, prelude=["/bin/cat", str(gate)])
     (pid,) = wait_until(lambda: [p for p, words in processes("cmdline") if bytes(gate) in words])
     had.extend_and_wait(1, FAR_MS)
-    assert not [said for said in had.reports if said.get("state") == "running"]
+    assert not [report for report in had.reports if report.get("state") == "running"]
     had.order("stop", term=1, kill=True)
     had.wait_for_death_proof()
     assert not is_alive(pid)

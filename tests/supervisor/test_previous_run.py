@@ -1,4 +1,4 @@
-"""What an earlier life left behind: found by the record, killed, and never mistaken for another."""
+"""The supervisor kills the processes that its previous run has recorded, and no others."""
 
 import errno
 import json
@@ -23,7 +23,7 @@ from tests.waiting import wait_until
 
 @pytest.fixture
 def bystander() -> Iterator[int]:
-    """A process that is none of ours."""
+    """The pid of a process that no supervisor has started."""
     with subprocess.Popen(["/bin/sleep", "60"]) as process:
         wait_until(lambda: start_time(process.pid))
         yield process.pid
@@ -32,7 +32,7 @@ def bystander() -> Iterator[int]:
 
 @pytest.fixture
 def thread() -> Iterator[int]:
-    """A thread of this process, as the kernel numbers it."""
+    """The kernel's id of a thread of this process."""
     told = threading.Event()
     waiting = threading.Thread(target=told.wait)
     waiting.start()
@@ -51,8 +51,7 @@ def record(state_dir: Path, **fields: object) -> None:
 
 
 @pytest.mark.ci
-def test_recorded_before_it_may_start(had: SupervisorProcess) -> None:
-    """The init is on record as soon as it is ready to start something."""
+def test_the_init_is_recorded_before_the_supervisor_is_ready(had: SupervisorProcess) -> None:
     ready = had.configure_and_wait()
     written = read(str(had.state_dir / FILE))
     assert written["pid"] == ready["init"]
@@ -61,8 +60,9 @@ def test_recorded_before_it_may_start(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_killed(tmp_path: Path, bystander: int) -> None:
-    """What the record names is killed before this life is ready."""
+def test_a_recorded_process_is_killed_before_the_supervisor_is_ready(
+    tmp_path: Path, bystander: int
+) -> None:
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
     with SupervisorProcess(tmp_path) as had:
         had.configure_and_wait()
@@ -70,8 +70,8 @@ def test_killed(tmp_path: Path, bystander: int) -> None:
 
 
 @pytest.mark.ci
-def test_torn(tmp_path: Path, bystander: int) -> None:
-    """The newest record is torn: its init may have started nothing; the one before it counts."""
+def test_the_older_record_is_used_if_the_newest_is_torn(tmp_path: Path, bystander: int) -> None:
+    """An init whose record is incomplete cannot have started anything."""
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
     with (tmp_path / FILE).open("r+b") as file:
         double_slot_file.put(file.fileno(), double_slot_file.Slot(1, b"{}"))
@@ -82,8 +82,9 @@ def test_torn(tmp_path: Path, bystander: int) -> None:
 
 
 @pytest.mark.ci
-def test_of_the_first_release(tmp_path: Path, bystander: int) -> None:
-    """One line of JSON, as the record was before it had slots, is understood."""
+def test_a_record_of_one_json_line_from_the_first_release_is_understood(
+    tmp_path: Path, bystander: int
+) -> None:
     whole = {"boot_id": boot_id(), "pid": bystander, "start_time": start_time(bystander)}
     line = json.dumps({**whole, "fence": "namespace", "cgroup": ""})
     (tmp_path / FILE).write_text(f"{line}\n")
@@ -93,8 +94,7 @@ def test_of_the_first_release(tmp_path: Path, bystander: int) -> None:
 
 
 @pytest.mark.ci
-def test_removed(had: SupervisorProcess) -> None:
-    """A record that was removed is made again for the next init."""
+def test_a_removed_record_is_written_again_for_the_next_init(had: SupervisorProcess) -> None:
     had.configure_and_start(term=1)
     (had.state_dir / FILE).unlink()
     had.order("stop", term=1, because="asked", kill=True)
@@ -103,10 +103,7 @@ def test_removed(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_cannot_be_made(had: SupervisorProcess) -> None:
-    """An init that cannot be recorded starts nothing, and the daemon hears why; once it can be,
-    the daemon hears that, too.
-    """
+def test_nothing_starts_while_the_init_cannot_be_recorded(had: SupervisorProcess) -> None:
     had.configure_and_start(term=1)
     (had.state_dir / FILE).unlink()
     (had.state_dir / FILE).mkdir()
@@ -121,8 +118,7 @@ def test_cannot_be_made(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_frozen_one_killed(tmp_path: Path, bystander: int) -> None:
-    """Though it is frozen."""
+def test_a_recorded_process_is_killed_even_if_it_is_frozen(tmp_path: Path, bystander: int) -> None:
     os.kill(bystander, signal.SIGSTOP)
     record(tmp_path, pid=bystander, start_time=start_time(bystander))
     with SupervisorProcess(tmp_path) as had:
@@ -131,8 +127,9 @@ def test_frozen_one_killed(tmp_path: Path, bystander: int) -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"start_time": 1}, {"boot_id": "another"}, {"start_time": 0}])
-def test_pid_in_use_again(tmp_path: Path, bystander: int, wrong: dict[str, object]) -> None:
-    """A process that only has the recorded pid, or had it in another boot, is not touched."""
+def test_another_process_with_the_recorded_pid_is_left_alone(
+    tmp_path: Path, bystander: int, wrong: dict[str, object]
+) -> None:
     named = {"pid": bystander, "start_time": start_time(bystander)}
     record(tmp_path, **named)
     assert recorded_leftover(str(tmp_path), SimpleReaper())
@@ -141,34 +138,37 @@ def test_pid_in_use_again(tmp_path: Path, bystander: int, wrong: dict[str, objec
 
 
 @pytest.mark.ci
-def test_pid_is_a_threads_now(tmp_path: Path, thread: int) -> None:
-    """The recorded number belongs to a thread of another process: what had it has ended."""
+def test_a_thread_with_the_recorded_pid_does_not_prevent_the_start(
+    tmp_path: Path, thread: int
+) -> None:
     record(tmp_path, pid=thread, start_time=start_time(thread))
     with SupervisorProcess(tmp_path) as had:
         had.configure_and_wait()
 
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EINVAL, errno.ESRCH])
-def test_a_number_that_no_process_has(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
-    """Kernels differ in how they say that a number is a thread's."""
+def test_the_id_of_a_thread_gives_no_pidfd(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    """Kernels differ in the error that they return for it."""
     monkeypatch.setattr(linux, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
     assert linux.pidfd_of(7) is None
 
 
-def test_a_child_whose_number_is_a_threads(monkeypatch: pytest.MonkeyPatch, thread: int) -> None:
-    """The kernel's list of children was read, the child ended, and a thread got its number."""
+def test_a_thread_that_has_got_the_pid_of_an_ended_child_is_no_child(
+    monkeypatch: pytest.MonkeyPatch, thread: int
+) -> None:
     monkeypatch.setattr(linux, "_listed_children", lambda _: [thread])
     assert thread not in linux.children_of(os.getpid())[os.getpid()]
 
 
 @pytest.mark.ci
-def test_real_one(tmp_path: Path) -> None:
-    """A second life on the same state directory begins when nothing of the first is left."""
+def test_a_second_supervisor_is_ready_only_when_the_scheduler_of_the_first_is_dead(
+    tmp_path: Path,
+) -> None:
     with SupervisorProcess(tmp_path) as first:
         first.configure_and_start("forks")
         first.kill(first.daemon, signal.SIGSTOP)  # It would kill the tree by itself.
         first.kill(first.process.pid)
-        first.process.wait(PATIENCE_S)  # With it ends its lock.
+        first.process.wait(PATIENCE_S)  # Its exit releases the lock.
         with SupervisorProcess(tmp_path) as second:
             second.configure_and_wait()
             assert not first.scheduler_pids()
@@ -183,8 +183,7 @@ def test_no_other_user_can_take_the_lock(tmp_path: Path, is_old: bool) -> None:
 
 
 @pytest.mark.full
-def test_locked(tmp_path: Path) -> None:
-    """A second HAD on the same state directory says who holds it, and ends with 78."""
+def test_a_second_had_on_the_same_state_directory_names_the_first_and_exits(tmp_path: Path) -> None:
     with SupervisorProcess(tmp_path) as first:
         first.configure_and_start()
         with SupervisorProcess(tmp_path) as second:
@@ -198,8 +197,8 @@ def test_locked(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_record_that_is_none(tmp_path: Path) -> None:
-    """A record that cannot be understood is not ignored: something may run. The remedy is named."""
+def test_a_damaged_record_stops_the_start_with_the_remedy(tmp_path: Path) -> None:
+    """The record cannot be ignored, because an old scheduler may still run."""
     for content in ("", "{", "[]", '{"boot_id": "x"}', '{"boot_id": 7}'):
         (tmp_path / FILE).write_text(content)
         with pytest.raises(ConfigurationError, match="then remove the file"):
@@ -212,8 +211,7 @@ def test_record_that_is_none(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_state_dir_that_cannot_be(tmp_path: Path) -> None:
-    """A state directory that cannot be made is the operator's to put right."""
+def test_a_state_directory_that_cannot_be_created_stops_the_start(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with SupervisorProcess(tmp_path / "file" / "state") as had:
         had.wait_for("born")
@@ -223,8 +221,7 @@ def test_state_dir_that_cannot_be(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_witness(had: SupervisorProcess) -> None:
-    """A witness runs nothing: it is ready without an init."""
+def test_a_witness_is_ready_without_an_init_and_starts_nothing(had: SupervisorProcess) -> None:
     ready = had.configure_and_wait(witness=True)
     assert (ready["fence"], ready["init"]) == ("none", 0)
     had.order("start", term=1, for_ms=30_000)

@@ -1,4 +1,4 @@
-"""One seed, one bad day: whatever is killed or frozen in whatever order, the words are true."""
+"""The init, the daemon and the supervisor are killed or frozen in an order that a seed chooses."""
 
 import contextlib
 import os
@@ -17,9 +17,7 @@ ROUNDS = 6
 KINDS = ("runs", "forks", "daemonises", "stops-itself")
 
 
-class Day:
-    """A judge beside the process: what it says is compared with what the host shows."""
-
+class RandomFaults:
     def __init__(self, had: SupervisorProcess, seed: int) -> None:
         self.had = had
         self.dice = random.Random(seed)
@@ -56,7 +54,7 @@ class Day:
         self.end_of_term()
 
     def end_of_term(self) -> None:
-        """Whoever lives by now has released the term, or releases it when asked."""
+        """Wait until the term's secret is revealed, and assert that the scheduler is dead then."""
         had = self.had
         if is_alive(had.daemon):
             had.order("stop", term=self.term, kill=True)
@@ -73,12 +71,11 @@ class Day:
 @pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark  # A subreaper loses the scheduler if the init dies unseen.
 @pytest.mark.parametrize("seed", few_first(range(8), 1))
-def test_bad_day(tmp_path: Path, seed: int) -> None:
-    """No tree outlives its deadline, no secret its tree, and no term starts twice; afterwards the
-    next term starts as ever.
-    """
+def test_after_random_faults_the_scheduler_dies_and_the_next_term_starts(
+    tmp_path: Path, seed: int
+) -> None:
     with SupervisorProcess(tmp_path) as had:
         had.configure_and_wait("forks")
-        day = Day(had, seed)
+        day = RandomFaults(had, seed)
         for _ in range(ROUNDS):
             day.round()

@@ -1,4 +1,4 @@
-"""A reload reaches what runs already: supervisor, init and a warm init, and touches no tree."""
+"""A reload reaches the supervisor and its init, and does not disturb a running scheduler."""
 
 import json
 import signal
@@ -19,8 +19,9 @@ def adjust(
 
 @pytest.mark.full
 @pytest.mark.parametrize("when", ["warm", "running"])
-def test_a_shorter_stop_timeout(had: SupervisorProcess, when: str) -> None:
-    """A scheduler that ignores SIGTERM gets SIGKILL after the new time, not the old one."""
+def test_a_reloaded_stop_timeout_applies_to_the_next_stop(
+    had: SupervisorProcess, when: str
+) -> None:
     kind = "ignores-sigterm"
     had.configure_and_wait(kind, controllee={"stop_timeout": 600.0})
     if when == "warm":
@@ -38,8 +39,7 @@ def test_a_shorter_stop_timeout(had: SupervisorProcess, when: str) -> None:
 
 
 @pytest.mark.ci
-def test_another_stop_signal(had: SupervisorProcess) -> None:
-    """Who ignores SIGTERM hears the signal that was configured since."""
+def test_a_reloaded_stop_signal_applies_to_the_next_stop(had: SupervisorProcess) -> None:
     had.configure_and_start("ignores-sigterm")
     adjust(had, "ignores-sigterm", stop_signal=int(signal.SIGQUIT), stop_timeout=600.0)
     had.order("stop", term=1, kill=False)
@@ -50,10 +50,9 @@ def test_another_stop_signal(had: SupervisorProcess) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("when", ["warm", "running"])
-def test_another_program(had: SupervisorProcess, when: str) -> None:
-    """The next start runs it, with its environment and its user. What runs already is not touched,
-    even if another leadership begins there.
-    """
+def test_a_reloaded_program_user_and_environment_apply_from_the_next_start(
+    had: SupervisorProcess, when: str
+) -> None:
     had.configure_and_wait("runs") if when == "warm" else had.configure_and_start("runs")
     before = had.scheduler_pids()
     words = 'echo "$(id -un) $WORD"; exec sleep 60'
@@ -86,8 +85,7 @@ def test_the_defaults_of_one_start_yield_to_the_environment_and_do_not_stay(
 
 
 @pytest.mark.ci
-def test_an_adjustment_that_makes_no_sense_changes_nothing(had: SupervisorProcess) -> None:
-    """It is refused with the reason; the scheduler runs on and stops as before."""
+def test_an_invalid_adjustment_is_refused_and_changes_nothing(had: SupervisorProcess) -> None:
     had.configure_and_start(controllee={"stop_timeout": 600.0})
     body = {"do": "adjust", "stop_signal": 4711, "stop_timeout_ms": 1, "start_grace_ms": 1}
     had.order("raw", packet=json.dumps(body))
@@ -99,7 +97,6 @@ def test_an_adjustment_that_makes_no_sense_changes_nothing(had: SupervisorProces
 
 
 def test_an_adjustment_before_configure_is_refused(had: SupervisorProcess) -> None:
-    """There is nothing to adjust."""
     had.wait_for("born")
     adjust(had)
     assert "not configured yet" in had.wait_for("output", stream="supervisor")["line"]
@@ -108,8 +105,8 @@ def test_an_adjustment_before_configure_is_refused(had: SupervisorProcess) -> No
 # --- hooks and probes ---
 
 
-def commands(had: SupervisorProcess, limit: float | None, script: str = "exit 0") -> None:
-    """A reload after which HAD_PRE_START is this script, or none."""
+def reload_hook(had: SupervisorProcess, limit: float | None, script: str = "exit 0") -> None:
+    """Reload with this script as HAD_PRE_START. If `limit` is None, remove the hook."""
     actions = {} if limit is None else {"HAD_PRE_START": (["/bin/sh", "-c", script], limit)}
     controllee = {"argv": [sys.executable, str(HERE / "controllee.py"), "runs"]}
     names = {"state_dir": str(had.state_dir), "member": had.member}
@@ -118,30 +115,26 @@ def commands(had: SupervisorProcess, limit: float | None, script: str = "exit 0"
 
 @pytest.mark.ci
 def test_a_running_hook_ends_by_its_old_limit(had: SupervisorProcess) -> None:
-    """The reload is for the next one: another command, another limit."""
     had.configure_and_wait(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
     had.order("run", id=1, action="HAD_PRE_START")
-    commands(had, 30.0)
+    reload_hook(had, 30.0)
     assert "not ended after 0.5 s" in had.wait_for("ActionFinished", id=1)["because"]
     had.order("run", id=2, action="HAD_PRE_START")
     assert had.wait_for("ActionFinished", id=2)["outcome"] == "done"
 
 
 @pytest.mark.ci
-def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: SupervisorProcess) -> None:
-    """Nothing is to be done: done."""
+def test_a_hook_that_a_reload_has_removed_is_reported_as_done(had: SupervisorProcess) -> None:
     had.configure_and_wait(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
-    commands(had, None)
+    reload_hook(had, None)
     had.order("run", id=1, action="HAD_PRE_START")
     told = had.wait_for("ActionFinished", id=1)
     assert (told["outcome"], told["because"]) == ("done", "no command is configured")
 
 
 @pytest.mark.ci
-def test_a_reload_asks_no_directory_of_users(had: SupervisorProcess) -> None:
-    """The probe's user is that of the start, as <X>_USER says: a directory service that does not
-    answer must not hold up the daemon.
-    """
+def test_a_reload_does_not_look_up_the_user_of_the_probe_again(had: SupervisorProcess) -> None:
+    """A directory service that hangs must not block the daemon."""
     had.configure_and_wait(controllee={"user": "nobody"})
     controllee = {"argv": ["/bin/true"], "user": "daemon"}
     actions = {"CHECK": (["/bin/sh", "-c", "id -un"], 30.0)}

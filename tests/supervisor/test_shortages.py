@@ -1,4 +1,4 @@
-"""A moment without descriptors or room costs time, never the tree's fence or the truth about it."""
+"""A lack of descriptors or disk space delays the supervisor, but never weakens its fence."""
 
 import errno
 import os
@@ -31,7 +31,7 @@ from tests.waiting import wait_until
 
 @contextmanager
 def no_descriptors(pid: int) -> Iterator[None]:
-    """The process keeps those that it has, and gets no other."""
+    """Keep the process from opening any new descriptor."""
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, hard))
     yield
@@ -47,10 +47,9 @@ def end_controllee(had: SupervisorProcess) -> None:
 
 @pytest.mark.ci
 @needs.NAMESPACE_FENCE.mark  # The other fences need a descriptor to verify the end.
-def test_no_tree_can_be_raised_for_a_moment(had: SupervisorProcess) -> None:
-    """The leader hears why, the supervisor lives on; afterwards the same fence as before is there,
-    not a lesser one.
-    """
+def test_a_lack_of_descriptors_is_reported_and_the_same_fence_is_used_afterwards(
+    had: SupervisorProcess,
+) -> None:
     fence = had.configure_and_start(arbitration="none")["fence"]
     with no_descriptors(had.process.pid):
         end_controllee(had)
@@ -61,10 +60,8 @@ def test_no_tree_can_be_raised_for_a_moment(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_a_daemon_that_does_not_know_its_tree(had: SupervisorProcess) -> None:
-    """It had no descriptor for the new init. It ends, and so does what it leads: never does it say
-    that one is dead which it cannot see.
-    """
+def test_a_daemon_without_a_descriptor_for_the_new_init_exits(had: SupervisorProcess) -> None:
+    """It must not report the death of a scheduler that it cannot observe."""
     had.configure_and_start()
     with no_descriptors(had.daemon):
         end_controllee(had)
@@ -77,8 +74,7 @@ def test_a_daemon_that_does_not_know_its_tree(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.ci
-def test_no_descriptor_at_the_start(had: SupervisorProcess) -> None:
-    """Nothing is wrong with the configuration: the member waits until there is one."""
+def test_the_start_waits_until_descriptors_are_available(had: SupervisorProcess) -> None:
     had.wait_for("born")
     with no_descriptors(had.process.pid):
         had.configure()
@@ -87,9 +83,7 @@ def test_no_descriptor_at_the_start(had: SupervisorProcess) -> None:
 
 
 def test_a_configuration_is_tried_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Nobody would send it again, nor what a reload changes meanwhile; and what an earlier life
-    left is looked for until it is known.
-    """
+    """The daemon does not send the configuration again, nor a reload that came meanwhile."""
     look = Mock(side_effect=[OSError(errno.EMFILE, "Too many open files"), None])
     monkeypatch.setattr(controllee_manager, "find_leftover", look)
     monkeypatch.setattr(supervisor, "_RECONFIGURE_MS", 1)
@@ -117,8 +111,9 @@ def test_a_configuration_is_tried_again(monkeypatch: pytest.MonkeyPatch, tmp_pat
     assert had._manager.spec.stop_timeout_ms == 7_000
 
 
-def test_no_descriptor_to_tidy_up_with(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What an earlier life left has ended: the supervisor goes on, whatever is short just then."""
+def test_a_lack_of_descriptors_after_the_death_of_a_leftover_does_not_block_the_supervisor(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     short = OSError(errno.EMFILE, "Too many open files")
     monkeypatch.setattr(previous_run, "read", Mock(side_effect=short))
     had = controllee_manager.ControlleeManager(Mock(), Mock(), Mock())
@@ -128,8 +123,7 @@ def test_no_descriptor_to_tidy_up_with(monkeypatch: pytest.MonkeyPatch) -> None:
     assert answer.call_args[0][0]["do"] == "ready"
 
 
-def test_a_full_disk_takes_no_name_of_who_holds_the_lock(tmp_path: Path) -> None:
-    """The lock is what counts."""
+def test_the_lock_is_taken_even_if_the_pid_cannot_be_written_into_it(tmp_path: Path) -> None:
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
     heard = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
@@ -142,8 +136,8 @@ def test_a_full_disk_takes_no_name_of_who_holds_the_lock(tmp_path: Path) -> None
 
 
 @pytest.mark.full
-def test_a_program_that_is_never_executed(had: SupervisorProcess) -> None:
-    """Its file server does not answer, say: the leader hears of it, as of one that is not there."""
+def test_an_exec_that_hangs_is_reported_as_failed(had: SupervisorProcess) -> None:
+    """This happens if the file server of the program does not answer."""
     had.configure_and_wait()
     (warm,) = wait_until(lambda: [p for p in children(had.init) if name_of(p) == "hadelect-warm"])
     had.kill(warm, signal.SIGSTOP)
@@ -156,8 +150,7 @@ def test_a_program_that_is_never_executed(had: SupervisorProcess) -> None:
 
 @pytest.mark.ci
 @needs.PRIORITY.mark
-def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
-    """By all that runs, the scheduler too (systemd's Nice=)."""
+def test_all_processes_keep_the_nice_value_of_the_administrator(tmp_path: Path) -> None:
     os.setpriority(os.PRIO_PROCESS, 0, 1)  # More would starve it on a busy machine.
     try:
         had = SupervisorProcess(tmp_path / "state")
@@ -168,16 +161,18 @@ def test_a_nice_value_of_the_administrators_is_kept(tmp_path: Path) -> None:
         assert [os.getpriority(os.PRIO_PROCESS, pid) for pid in everybody] == [1] * 4
 
 
-def test_who_may_not_be_killed_spares_nobody_else() -> None:
-    """A hook's sudo, if we are not root: those after it in the list get their SIGKILL."""
+def test_a_denied_kill_does_not_spare_the_other_processes() -> None:
+    """A HAD without root may not kill a hook that uses sudo."""
     with subprocess.Popen(["/bin/sleep", "60"]) as other:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(os, "kill", refused(1, os.kill))
+            patch.setattr(os, "kill", kill_that_is_denied_for(1, os.kill))
             kill_each([1, other.pid])
         assert other.wait(PATIENCE_S) == -signal.SIGKILL
 
 
-def refused(spared: int, kill: Callable[[int, int], None]) -> Callable[[int, int], None]:
+def kill_that_is_denied_for(
+    spared: int, kill: Callable[[int, int], None]
+) -> Callable[[int, int], None]:
     def kill_others(pid: int, number: int) -> None:
         if pid == spared:
             raise PermissionError(errno.EPERM, "not permitted")
@@ -187,7 +182,6 @@ def refused(spared: int, kill: Callable[[int, int], None]) -> Callable[[int, int
 
 
 def test_a_command_is_killed_before_it_has_a_group() -> None:
-    """It has only just been forked."""
     command = Command(["/bin/sleep", "60"], dict(os.environ), 60_000, SimpleReaper(), start_tied)
     command.kill()
     wait_until(command.has_ended)
@@ -195,8 +189,8 @@ def test_a_command_is_killed_before_it_has_a_group() -> None:
     command.close()
 
 
-def test_who_was_too_late_is_forgotten() -> None:
-    """A STATUS that hangs, again and again for weeks, leaves nothing behind."""
+def test_a_command_that_timed_out_leaves_no_entry_in_the_reaper() -> None:
+    """A STATUS command may hang again and again for weeks."""
     children = ChildReaper()
     command = Command(["/bin/sleep", "60"], dict(os.environ), 0, children)
     assert command.has_ended()
@@ -208,8 +202,7 @@ def test_who_was_too_late_is_forgotten() -> None:
     assert not children.expected
 
 
-def test_a_look_that_fails_proves_nothing() -> None:
-    """No descriptor to look with: it is looked again."""
+def test_a_failed_check_is_repeated_and_not_taken_as_proof_of_death() -> None:
     looks: list[bool | OSError] = [OSError(errno.EMFILE, "too many"), False, True]
     waiting: list[Callable[[], None]] = []
     fence = Mock(is_gone=Mock(side_effect=looks))
@@ -227,8 +220,7 @@ def test_a_look_that_fails_proves_nothing() -> None:
     assert fence.kill.call_count == 2
 
 
-def test_room_for_one_slot_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A disk that is all but full takes a part of a write and says so, once: no record is made."""
+def test_a_short_write_creates_no_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write = os.write
     monkeypatch.setattr(
         os, "write", lambda fd, data: write(fd, data[: double_slot_file.SLOT_BYTES])

@@ -1,4 +1,4 @@
-"""The lock of a scheduler on replicated state, as whoever would install another sees it."""
+"""state.lock keeps the replication daemon from installing a copy while the scheduler runs."""
 
 import fcntl
 import signal
@@ -25,7 +25,7 @@ def lock_of(had: SupervisorProcess) -> Path:
 
 
 def is_free(had: SupervisorProcess) -> bool:
-    """As an installation asks: exclusively, without waiting."""
+    """Return whether an exclusive lock, which an installation needs, can be taken at once."""
     with lock_of(had).open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -36,7 +36,7 @@ def is_free(had: SupervisorProcess) -> bool:
 
 @contextmanager
 def installing(had: SupervisorProcess) -> Iterator[None]:
-    """Another process that installs, for as long as the block lasts."""
+    """Hold the lock in another process, as the installation of a copy does."""
     words = (
         "import fcntl, sys; f = open(sys.argv[1]); fcntl.flock(f, 2)"
         "; print('holds', flush=True); sys.stdin.read()"
@@ -57,10 +57,9 @@ def installing(had: SupervisorProcess) -> Iterator[None]:
         holder.stdout.close()
 
 
-def test_held_while_it_runs(had: SupervisorProcess) -> None:
-    """From the start until its end is verified; a warm init holds nothing, a scheduler has no
-    descriptor of it.
-    """
+def test_the_lock_is_held_while_the_scheduler_runs_and_is_not_inherited(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait(replicates=True)
     assert is_free(had)
     had.order("start", term=1, for_ms=30_000)
@@ -75,15 +74,15 @@ def test_held_while_it_runs(had: SupervisorProcess) -> None:
     assert not had.scheduler_pids()
 
 
-def test_nothing_is_replicated(had: SupervisorProcess) -> None:
-    """There is no lock."""
+def test_there_is_no_lock_without_replication(had: SupervisorProcess) -> None:
     had.configure_and_start()
     assert not lock_of(had).exists()
 
 
 @pytest.mark.parametrize("fence", [NAMESPACE, CGROUP])
-def test_supervisor_and_daemon_are_killed(had: SupervisorProcess, fence: str) -> None:
-    """Who gets the lock finds nobody alive."""
+def test_the_lock_is_freed_and_the_scheduler_dies_if_supervisor_and_daemon_are_killed(
+    had: SupervisorProcess, fence: str
+) -> None:
     had.configure_and_start(replicates=True, fence=fence)
     had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
     had.kill(had.daemon)
@@ -93,10 +92,11 @@ def test_supervisor_and_daemon_are_killed(had: SupervisorProcess, fence: str) ->
 
 
 @needs.CGROUP.mark
-def test_a_frozen_init_keeps_it(had: SupervisorProcess) -> None:
-    """Its tree lives on without supervisor and daemon: nothing is installed under it."""
+def test_a_frozen_init_holds_the_lock_as_long_as_its_scheduler_lives(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_start(replicates=True, fence="cgroup")
-    for pid in (had.init, had.process.pid):  # Alone for a moment, a daemon would end the tree.
+    for pid in (had.init, had.process.pid):  # Otherwise they would kill the tree.
         had.kill(pid, signal.SIGSTOP)
     had.kill(had.daemon)
     wait_until(lambda: not is_alive(had.daemon))
@@ -110,8 +110,7 @@ def test_a_frozen_init_keeps_it(had: SupervisorProcess) -> None:
 
 
 @needs.NAMESPACE_FENCE.mark  # StuckFence does not look for the orphans of a killed init.
-def test_an_end_that_is_not_verified_keeps_it(tmp_path: Path) -> None:
-    """The init is dead; that nothing of its tree is left is not certain yet."""
+def test_the_lock_is_held_until_the_death_of_the_scheduler_is_verified(tmp_path: Path) -> None:
     verified = tmp_path / "verified"
     with SupervisorProcess(tmp_path / "state", "--stuck", str(verified)) as had:
         had.configure_and_start(replicates=True)
@@ -122,8 +121,7 @@ def test_an_end_that_is_not_verified_keeps_it(tmp_path: Path) -> None:
         wait_until(lambda: is_free(had))
 
 
-def test_a_start_waits_for_a_switch(tmp_path: Path) -> None:
-    """It is not refused for what takes milliseconds; its deadline is held meanwhile."""
+def test_a_start_waits_for_an_installation(tmp_path: Path) -> None:
     with SupervisorProcess(tmp_path / "state", "--patient") as had:
         had.configure_and_wait(replicates=True)
         with installing(had):
@@ -134,8 +132,7 @@ def test_a_start_waits_for_a_switch(tmp_path: Path) -> None:
         assert not is_free(had)
 
 
-def test_a_start_does_not_wait_for_ever(had: SupervisorProcess) -> None:
-    """It says whom to ask; the next one works."""
+def test_a_start_fails_if_an_installation_takes_too_long(had: SupervisorProcess) -> None:
     had.configure_and_wait(replicates=True)
     with installing(had):
         had.order("start", term=1, for_ms=30_000)
@@ -146,8 +143,7 @@ def test_a_start_does_not_wait_for_ever(had: SupervisorProcess) -> None:
     had.wait_for_scheduler(1)
 
 
-def test_a_deadline_is_held_while_a_start_waits(had: SupervisorProcess) -> None:
-    """Nothing runs after it, whoever lets go of the lock later."""
+def test_the_deadline_applies_while_a_start_waits_for_the_lock(had: SupervisorProcess) -> None:
     had.configure_and_wait(replicates=True)
     with installing(had):
         had.order("start", term=1, for_ms=200)
@@ -157,10 +153,9 @@ def test_a_deadline_is_held_while_a_start_waits(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.parametrize("loss", ["a root", "all content", "a file's content, in a power cut"])
-def test_the_state_is_gone_in_the_moment_of_the_start(
+def test_a_start_is_refused_while_the_state_is_gone(
     had: SupervisorProcess, tmp_path: Path, loss: str
 ) -> None:
-    """Nothing runs, and it is no fault of the program's; once the state is back, it starts."""
     state, log = tmp_path / "spool", tmp_path / "job_queue.log"
     (state / "jobs").mkdir(parents=True)
     (state / "jobs" / "17").write_bytes(b"held")
@@ -183,8 +178,9 @@ def test_the_state_is_gone_in_the_moment_of_the_start(
     had.wait_for_scheduler(1)
 
 
-def test_what_is_expected_cannot_be_read(had: SupervisorProcess) -> None:
-    """It says who writes it anew."""
+def test_a_damaged_file_about_the_expected_state_refuses_the_start_with_the_remedy(
+    had: SupervisorProcess,
+) -> None:
     had.configure_and_wait(replicates=True)
     Path(state_lock.precheck_path(str(lock_of(had)))).write_bytes(b"{")
     had.order("start", term=1, for_ms=30_000)
@@ -193,7 +189,9 @@ def test_what_is_expected_cannot_be_read(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_another_manager_starts_nothing_on_nothing(managed: ExternalSetup, tmp_path: Path) -> None:
+def test_an_external_manager_is_not_started_while_the_state_is_gone(
+    managed: ExternalSetup, tmp_path: Path
+) -> None:
     managed.configure_and_wait(replicates=True)
     path = state_lock.precheck_path(str(lock_of(managed.had)))
     state_lock.write_precheck(path, [str(tmp_path / "gone")], [], content=False)
@@ -204,8 +202,7 @@ def test_another_manager_starts_nothing_on_nothing(managed: ExternalSetup, tmp_p
 
 
 @pytest.mark.full
-def test_what_another_manager_runs(managed: ExternalSetup) -> None:
-    """The same, from before START until the end is verified."""
+def test_the_lock_is_also_held_for_an_external_manager(managed: ExternalSetup) -> None:
     managed.configure_and_wait(replicates=True)
     assert is_free(managed.had)
     managed.start_scheduler()

@@ -16,9 +16,6 @@ STEPS = st.lists(
 @pytest.mark.ci
 @given(STEPS)
 def test_no_term_starts_after_its_secret_is_known(steps: list[tuple[str, int]]) -> None:
-    """Whatever happens in whatever order: once a secret is revealed, no term up to the one it
-    belongs to is ever allowed to start, and no two leaderships that were released share a secret.
-    """
     terms = Terms()
     over = 0
     revealed: list[str] = []
@@ -39,7 +36,6 @@ def test_no_term_starts_after_its_secret_is_known(steps: list[tuple[str, int]]) 
 
 
 def test_another_start_ends_the_earlier_term() -> None:
-    """A term that was never released, but followed by a later one, does not start again."""
     terms = Terms()
     terms.bind(5)
     terms.bind(9)
@@ -47,8 +43,7 @@ def test_another_start_ends_the_earlier_term() -> None:
     assert not terms.refusal(9)
 
 
-def test_retitle_needs_the_term_in_force() -> None:
-    """Only the running leadership goes on under another term, and only a higher one."""
+def test_only_the_current_term_can_change_and_only_to_a_higher_one() -> None:
     terms = Terms()
     assert "not the supervisor's current term" in terms.change_term(1, 2)
     terms.bind(5)

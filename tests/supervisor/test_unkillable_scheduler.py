@@ -13,24 +13,25 @@ from tests.supervisor.harness import PATIENCE_S, SupervisorProcess
 pytestmark = pytest.mark.ci
 
 LONG_MS = 600_000
-MOST_TOLD = 2  # Once, and once more if a refusal comes back after the next start was ordered.
+MOST_REFUSALS = 2  # Once, and once more if a refusal comes back after the next start was ordered.
 
 
 @pytest.fixture
 def stuck(tmp_path: Path) -> Iterator[SupervisorProcess]:
-    """Its fence says that the tree lives until the file `gone` is there."""
+    """A supervisor whose fence reports the tree as alive until the file `gone` exists."""
     with SupervisorProcess(tmp_path / "state", "--stuck", str(tmp_path / "gone")) as started:
         yield started
         (tmp_path / "gone").touch()
 
 
-def test_asked_stop(stuck: SupervisorProcess, tmp_path: Path) -> None:
-    """stop_failed first, nothing starts beside it, and STOPPED with the secret once it is gone."""
+def test_a_failed_stop_blocks_the_secret_and_the_next_start(
+    stuck: SupervisorProcess, tmp_path: Path
+) -> None:
     stuck.configure_and_start()
     stuck.order("stop", term=1, kill=True)
-    while (said := stuck.wait_for("ControlleeChanged"))["state"] != "stop_failed":
-        assert not said["secret"]  # The daemon's own fence may see the end of the init.
-    assert said["term"] == 1
+    while (report := stuck.wait_for("ControlleeChanged"))["state"] != "stop_failed":
+        assert not report["secret"]  # The daemon's own fence may see the end of the init.
+    assert report["term"] == 1
     stuck.order("start", term=65, for_ms=30_000)
     refused = stuck.wait_for("ControlleeChanged", state="stopped", term=65)
     assert "has not ended yet" in refused["because"]
@@ -39,26 +40,24 @@ def test_asked_stop(stuck: SupervisorProcess, tmp_path: Path) -> None:
     assert stopped["secret"]
 
 
-def test_said_once(stuck: SupervisorProcess) -> None:
-    """That a dying tree is not extended is told once, not at every heartbeat for days."""
+def test_a_refused_extend_is_not_logged_at_every_heartbeat(stuck: SupervisorProcess) -> None:
     stuck.configure_and_start()
     stuck.order("stop", term=1, kill=True)
     stuck.wait_for("ControlleeChanged", state="stop_failed")
     for _ in range(20):
         stuck.order("extend", term=1, for_ms=30_000)
-    told = 1
+    refusals = 1
     stuck.wait_for("output", line="extend refused: it is being killed")
     stuck.order("start", term=65, for_ms=30_000)
     while (line := stuck.wait_for("output")["line"]).startswith("extend refused: "):
-        told += 1
+        refusals += 1
     assert line.startswith("start refused: ")
-    assert told <= MOST_TOLD
+    assert refusals <= MOST_REFUSALS
 
 
-def test_daemon_killed(stuck: SupervisorProcess, tmp_path: Path) -> None:
-    """No notice while it lives; the next daemon is told that it must wait, again and again; when it
-    is gone the notice goes out, and the daemon becomes ready.
-    """
+def test_the_death_notice_waits_until_the_scheduler_is_gone(
+    stuck: SupervisorProcess, tmp_path: Path
+) -> None:
     stuck.configure_and_start()
     stuck.kill(stuck.daemon)
     stuck.wait_for("born")
@@ -72,8 +71,9 @@ def test_daemon_killed(stuck: SupervisorProcess, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_daemon_ends_on_purpose(stuck: SupervisorProcess) -> None:
-    """The supervisor ends, after a while, without a notice; the record stays for the next life."""
+def test_the_supervisor_exits_without_a_notice_and_leaves_its_record(
+    stuck: SupervisorProcess,
+) -> None:
     stuck.configure_and_start()
     stuck.order("exit", code=0)
     assert stuck.process.wait(PATIENCE_S) == 0
@@ -81,16 +81,16 @@ def test_daemon_ends_on_purpose(stuck: SupervisorProcess) -> None:
     assert (stuck.state_dir / "tree.json").exists()
 
 
-class Later(Exception):
-    """It has been long enough."""
+class TimeIsUp(Exception):
+    pass
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("who", ["supervisor", "attendant", "init"])
-def test_days_of_it_cost_no_core(who: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A dead file server holds a process in the kernel for days: it is looked at once a second, as
-    a look goes through all of /proc.
-    """
+def test_an_unkillable_process_is_checked_about_once_a_second(
+    who: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A dead file server can block a process for days, and each check reads all of /proc."""
     now, looks, waiting = 0, 0, list[Callable[[], None]]()
 
     def look() -> bool:
@@ -103,7 +103,7 @@ def test_days_of_it_cost_no_core(who: str, monkeypatch: pytest.MonkeyPatch) -> N
         now += int(length_ms)
         waiting.append(act)
         if now >= LONG_MS:
-            raise Later
+            raise TimeIsUp
         return Mock()
 
     for module in (fence, commands, init):
@@ -121,7 +121,7 @@ def test_days_of_it_cost_no_core(who: str, monkeypatch: pytest.MonkeyPatch) -> N
         "init": init._kill_descendants,
     }
     waiting.append(begin[who])
-    with contextlib.suppress(Later):
+    with contextlib.suppress(TimeIsUp):
         while True:
             waiting.pop()()
     assert looks < LONG_MS / 1000 + 100

@@ -1,4 +1,4 @@
-"""Whatever the scheduler did to itself, and whoever of us is killed: its whole tree dies."""
+"""The scheduler's whole tree dies, whatever it has done, and whichever process of HAD is killed."""
 
 import contextlib
 import hashlib
@@ -14,14 +14,13 @@ from tests.seeds import few_first
 from tests.supervisor.harness import TREES, SupervisorProcess
 from tests.waiting import wait_until
 
-# `make test` tries every kind of tree where the supervisor kills it and where only the kernel is
-# left to do so, and one kind in all other cases: who kills does not know what a tree did to itself.
+# Most tests try only one kind of tree in `make test`, because all kinds are killed in the same way.
 every_tree = pytest.mark.parametrize("kind", TREES)
 one_tree_first = pytest.mark.parametrize("kind", few_first(TREES, 1))
 
 
-def raised(had: SupervisorProcess, kind: str) -> str:
-    """Its tree is as large as it gets; the hash of its secret."""
+def start_whole_tree(had: SupervisorProcess, kind: str) -> str:
+    """Start the scheduler, wait for all its processes, and return the hash of the term's secret."""
     ready = had.configure_and_wait(kind)
     had.order("start", term=1, for_ms=30_000)
     had.wait_for_scheduler(1)
@@ -30,25 +29,23 @@ def raised(had: SupervisorProcess, kind: str) -> str:
 
 
 @every_tree
-def test_daemon_killed(had: SupervisorProcess, kind: str) -> None:
-    """When the daemon is killed its tree is dead before the notice is sent, and the notice's secret
-    is the one whose hash the daemon was given.
-    """
-    secret_hash = raised(had, kind)
+def test_the_tree_is_dead_before_the_notice_reveals_the_secret(
+    had: SupervisorProcess, kind: str
+) -> None:
+    secret_hash = start_whole_tree(had, kind)
     had.kill(had.daemon)
-    told = had.wait_for_notice()
+    notice = had.wait_for_notice()
     assert not had.scheduler_pids()
-    assert (told.kind, told.term, told.leader) == ("released", 1, had.member)
-    assert hashlib.sha256(told.secret.encode()).hexdigest() == secret_hash
+    assert (notice.kind, notice.term, notice.leader) == ("released", 1, had.member)
+    assert hashlib.sha256(notice.secret.encode()).hexdigest() == secret_hash
     had.wait_for("born")
 
 
 @one_tree_first
-def test_supervisor_killed(had: SupervisorProcess, kind: str) -> None:
-    """When the supervisor is killed the daemon says STOPPED, and then that it is lost, only once
-    nothing of the tree is left.
-    """
-    raised(had, kind)
+def test_the_daemon_reports_a_lost_supervisor_only_after_the_tree_is_dead(
+    had: SupervisorProcess, kind: str
+) -> None:
+    start_whole_tree(had, kind)
     had.kill(had.process.pid)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert not had.scheduler_pids()
@@ -60,9 +57,10 @@ def test_supervisor_killed(had: SupervisorProcess, kind: str) -> None:
 @pytest.mark.full
 @needs.NAMESPACE_FENCE.mark
 @every_tree
-def test_supervisor_and_daemon_killed(had: SupervisorProcess, kind: str) -> None:
-    """When both are killed the kernel kills the tree: nobody is left to do it."""
-    raised(had, kind)
+def test_the_tree_dies_if_supervisor_and_daemon_are_killed_together(
+    had: SupervisorProcess, kind: str
+) -> None:
+    start_whole_tree(had, kind)
     had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
     had.kill(had.daemon)
     had.kill(had.process.pid)
@@ -70,11 +68,10 @@ def test_supervisor_and_daemon_killed(had: SupervisorProcess, kind: str) -> None
 
 
 @one_tree_first
-def test_init_killed(had: SupervisorProcess, kind: str) -> None:
-    """When the init is killed the tree dies with it; that is an end by itself, and the same term
-    may be started again.
-    """
-    raised(had, kind)
+def test_the_tree_dies_with_the_init_and_the_same_term_can_start_again(
+    had: SupervisorProcess, kind: str
+) -> None:
+    start_whole_tree(had, kind)
     had.kill(had.init)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert not had.scheduler_pids()
@@ -86,23 +83,21 @@ def test_init_killed(had: SupervisorProcess, kind: str) -> None:
 
 
 @one_tree_first
-def test_deadline(had: SupervisorProcess, kind: str) -> None:
-    """When nobody extends it the tree is killed at its deadline, not before, and soon after."""
-    raised(had, kind)
+def test_the_tree_dies_at_its_deadline_and_not_before(had: SupervisorProcess, kind: str) -> None:
+    start_whole_tree(had, kind)
     asked = boottime_ms()
     had.order("extend", term=1, for_ms=300)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert stopped["at"] >= asked + 300
     assert not had.scheduler_pids()
-    assert "not renewed" in stopped["because"]  # Says the init; on a busy machine the daemon.
+    assert "not renewed" in stopped["because"]  # From the init, or else from the daemon.
 
 
 @one_tree_first
-def test_frozen_init(had: SupervisorProcess, kind: str) -> None:
-    """A frozen init acknowledges nothing: the daemon kills it, and the supervisor, which is awake,
-    adds the proof.
-    """
-    raised(had, kind)
+def test_the_tree_of_a_frozen_init_is_killed_and_its_death_is_proved(
+    had: SupervisorProcess, kind: str
+) -> None:
+    start_whole_tree(had, kind)
     had.kill(had.init, signal.SIGSTOP)
     had.order("extend", term=1, for_ms=30_000)
     had.order("patience", ms=300)
@@ -113,11 +108,8 @@ def test_frozen_init(had: SupervisorProcess, kind: str) -> None:
 
 
 @one_tree_first
-def test_stop(had: SupervisorProcess, kind: str) -> None:
-    """An asked stop reveals the secret once nothing is left; its term never starts again, the next
-    one does.
-    """
-    secret_hash = raised(had, kind)
+def test_a_stop_reveals_the_secret_and_ends_the_term(had: SupervisorProcess, kind: str) -> None:
+    secret_hash = start_whole_tree(had, kind)
     had.order("stop", term=1, kill=True)
     stopped = had.wait_for_death_proof()
     assert not had.scheduler_pids()
@@ -133,10 +125,10 @@ def test_stop(had: SupervisorProcess, kind: str) -> None:
 
 @pytest.mark.full
 @needs.NAMESPACE_FENCE.mark
-def test_its_mounts_are_held(had: SupervisorProcess) -> None:
-    """An init's end does not wait until the kernel has taken down its mounts: the supervisor has
-    them, too, from before the start until the tree is buried.
-    """
+def test_the_supervisor_keeps_the_mount_namespace_open_until_the_tree_is_dead(
+    had: SupervisorProcess,
+) -> None:
+    """Otherwise the init's exit would wait until the kernel has removed all its mounts."""
     had.configure_and_start()
     mounts = Path(f"/proc/{had.init}/ns/mnt").readlink()
 
@@ -154,8 +146,8 @@ def test_its_mounts_are_held(had: SupervisorProcess) -> None:
 
 
 @needs.PRIORITY.mark
-def test_who_kills_goes_first(had: SupervisorProcess) -> None:
-    """Supervisor and init keep their deadlines on a busy machine; whatever else runs is as ever."""
+def test_only_supervisor_and_init_have_real_time_priority(had: SupervisorProcess) -> None:
+    """They must meet their deadlines on a busy machine."""
     if os.getpriority(os.PRIO_PROCESS, 0) != 0:
         needs.excuse("the nice value 0, because HAD keeps any other")
     controllee = had.configure_and_start()["pid"]

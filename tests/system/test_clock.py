@@ -15,8 +15,8 @@ print(clock.boottime_ms(), linux.boottime_ms())
 
 
 @needs.TIME_NAMESPACES.mark
-def test_time_goes_on_while_a_machine_sleeps() -> None:
-    """CLOCK_BOOTTIME alone is ahead, as after a suspend: daemon and supervisor both see it."""
+def test_the_clocks_of_daemon_and_supervisor_include_the_time_of_a_suspend() -> None:
+    """A time namespace moves only CLOCK_BOOTTIME ahead, as a suspend does."""
     ahead = ("unshare", "--time", "--fork", f"--boottime={LATER}", sys.executable, "-c", ASK)
     before = time.clock_gettime(time.CLOCK_BOOTTIME)
     said = subprocess.run(ahead, capture_output=True, text=True, check=True).stdout

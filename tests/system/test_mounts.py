@@ -7,7 +7,7 @@ from hadelect.supervisor import fence
 from hadelect.system import mounts
 
 
-def test_no_name_disturbs_the_table(tmp_path, monkeypatch):
+def test_a_mount_point_with_any_characters_is_parsed(tmp_path, monkeypatch):
     (tmp_path / "mountinfo").write_bytes(
         b"2 1 0:9 / /a\\040-\\040cgroup2\\012\r\xff rw shared:1 - fuse  rw\n"
         b"3 1 0:7 / /b ro - tmpfs none ro\n"

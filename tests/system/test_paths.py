@@ -36,12 +36,12 @@ def home(tmp_path: Path) -> Path:
         ("a\0b", set()),
     ],
 )
-def test_each_kind_of_path(home: Path, name: str, true: set[object]) -> None:
+def test_each_kind_of_path_is_recognised(home: Path, name: str, true: set[object]) -> None:
     assert {ask for ask in QUESTIONS if ask(home / name)} == true
 
 
 @pytest.mark.parametrize("ask", [*QUESTIONS, lambda path: matching(path, "*"), ledger.read])
-def test_an_error_is_raised(tmp_path: Path, ask) -> None:
+def test_an_error_other_than_a_missing_file_is_raised(tmp_path: Path, ask) -> None:
     with pytest.raises(OSError, match="File name too long"):
         ask(tmp_path / ("x" * 300))
 

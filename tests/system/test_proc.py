@@ -23,7 +23,7 @@ def test_no_name_disturbs_the_readers(name):
         assert linux.start_time(shell.pid) == int(stat.fields[19])
 
 
-def test_a_process_that_is_gone(tmp_path):
+def test_reading_a_process_that_is_gone_raises_an_error(tmp_path):
     with pytest.raises(FileNotFoundError):
         proc.stat(tmp_path)
     (tmp_path / "stat").touch()

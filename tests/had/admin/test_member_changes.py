@@ -32,8 +32,10 @@ async def send(running: RunningMember, request: ChangeMembersRequest) -> Command
     return reply
 
 
-async def settled(pool: list[RunningMember]) -> tuple[RunningMember, list[RunningMember]]:
-    """The leader and the standbys, once all have the long lease."""
+async def wait_for_long_lease(
+    pool: list[RunningMember],
+) -> tuple[RunningMember, list[RunningMember]]:
+    """Return the leader and the standbys when all of them have agreed on LONG_LEASE."""
     leader = await wait_for_stable_leader(pool)
 
     def is_over(running: RunningMember) -> bool:
@@ -50,9 +52,8 @@ def warnings(running: RunningMember) -> list[str]:
 
 @pytest.mark.full
 async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
-    """After a new lease in one file, all name the two other files, and say what is in them."""
     async with pool_of(tmp_path, 3, with_texts) as pool:
-        leader, standbys = await settled(pool)
+        leader, standbys = await wait_for_long_lease(pool)
         config = with_texts(leader.config, HAD_LEASE_DURATION="12")
         leader.file = lambda: replace(config, lease=12, digest="f00d")
         await request_reload(leader)
@@ -66,10 +67,12 @@ async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
-    """The pool has three: the file is named, but not what two voters would mean."""
+async def test_an_outdated_file_with_two_voters_gets_no_warning_about_two_voters(
+    tmp_path: Path,
+) -> None:
+    """The pool has three voters, so the only warning is that the file lacks a member."""
     async with pool_of(tmp_path, 3, with_texts) as pool:
-        leader, _ = await settled(pool)
+        leader, _ = await wait_for_long_lease(pool)
         two = leader.config.members[:2]
         warning = PublicLine("with two members", "")
         warning.variable = "HAD_ARBITRATION"
@@ -80,13 +83,12 @@ async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_a_reload_tells_the_lease_of_the_pool(
+async def test_a_reload_compares_the_lease_of_the_file_with_that_of_the_pool(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """From the pool's lease to the one that is used. An unchanged file proposes nothing."""
     monkeypatch.setattr(commands, "AGREE_SECONDS", LONG_LEASE)
     async with pool_of(tmp_path, 2, with_texts) as pool:
-        leader, (standby,) = await settled(pool)
+        leader, (standby,) = await wait_for_long_lease(pool)
         leader.file = lambda: replace(with_texts(leader.config, HAD_LEASE_DURATION="20"), lease=15)
         (lease,) = (await request_reload(leader)).variables
         assert (lease.old, lease.new, lease.outcome) == ("60", "15", "applied")
@@ -101,10 +103,11 @@ async def test_a_reload_tells_the_lease_of_the_pool(
 
 
 @pytest.mark.ci
-async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> None:
-    """The list is in force, so nobody is told to apply it."""
+async def test_a_list_that_is_already_agreed_is_reported_as_applied_beside_a_new_lease(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path, 1, with_texts) as pool:
-        leader, _ = await settled(pool)
+        leader, _ = await wait_for_long_lease(pool)
         config = with_texts(leader.config, HAD_LIST="as agreed", HAD_LEASE_DURATION="12")
         leader.file = lambda: replace(config, lease=12)
         outcomes = {item.name: item.outcome for item in (await request_reload(leader)).variables}
@@ -112,9 +115,9 @@ async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> 
 
 
 @pytest.mark.full
-async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
+async def test_a_removed_member_logs_its_removal(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3) as pool:
-        leader, (gone, _) = await settled(pool)
+        leader, (gone, _) = await wait_for_long_lease(pool)
         rest = [one.name for one in pool if one is not gone]
         assert (await send(leader, ChangeMembersRequest(members=rest))).ok
         log = gone.config.log.path
@@ -123,10 +126,10 @@ async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
-    """The standby that passed it on cannot know whether the next leader finishes it."""
+async def test_the_result_of_a_change_is_unknown_if_the_leader_dies(tmp_path: Path) -> None:
+    """The standby that forwarded the change cannot know whether the next leader finishes it."""
     async with pool_of(tmp_path, 3) as pool:
-        leader, (standby, _) = await settled(pool)
+        leader, (standby, _) = await wait_for_long_lease(pool)
         names = [*(one.name for one in pool), addresses(1)[0].name]
         change = asyncio.create_task(send(standby, ChangeMembersRequest(members=names)))
         await async_wait_until(lambda: standby.member.status().agreed.changing)
@@ -137,10 +140,9 @@ async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
-    """The core's answer is no refusal either."""
+async def test_the_result_of_a_change_is_unknown_if_the_leader_stops(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3) as pool:
-        leader, (standby, _) = await settled(pool)
+        leader, (standby, _) = await wait_for_long_lease(pool)
         names = [*(one.name for one in pool), addresses(1)[0].name]
         change = asyncio.create_task(send(leader, ChangeMembersRequest(members=names)))
         await async_wait_until(lambda: standby.member.status().agreed.changing)
@@ -153,7 +155,7 @@ async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
 
 @pytest.mark.full
 async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
-    """It is refused as the real command is, until the lost ones have been silent for 15 s."""
+    """Like the real command, it is refused until the lost members have been silent for a while."""
     async with pool_of(tmp_path, 3, lambda one: replace(one, arbitration="majority")) as pool:
         await wait_for_leader(pool)
         await async_wait_until(lambda: all(one.member.status().HasField("agreed") for one in pool))

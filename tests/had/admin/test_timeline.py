@@ -1,4 +1,4 @@
-"""The last day: who led, as the histories of real elections tell it."""
+"""The timeline of the last day shows who has led, according to the members' histories."""
 
 import json
 import time
@@ -33,8 +33,8 @@ def entry(at: float, member: str, effect: Emit) -> str:
 
 
 @pytest.fixture
-def lived(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """Runs a story of tests/traces in the simulator and returns what the members wrote."""
+def run_trace(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Return a function that simulates a trace, and returns the histories and the world."""
     written: Histories = {}
     emit = Daemon.emit
 
@@ -56,7 +56,7 @@ def lived(monkeypatch: pytest.MonkeyPatch) -> Any:
     return live
 
 
-def off_in(world: World) -> list[str]:
+def powered_off(world: World) -> list[str]:
     return [name for name in world.names if not world.machines[name].up]
 
 
@@ -65,10 +65,10 @@ def leads_now(world: World) -> str | None:
     return running[-1] if running else None
 
 
-def told(
+def leader_periods(
     histories: Histories, leader: str | None, now: float, off=(), silent=()
 ) -> list[tuple[Any, ...]]:
-    """(member, since, until) in seconds since the beginning of the story; `?`: not exactly."""
+    """Return (member, since, until, doubt) in seconds. `doubt` is "?" if the end is estimated."""
     known = {
         name: ReadHistory(tuple(texts), trouble="off" * (name in off))
         for name, texts in histories.items()
@@ -106,25 +106,30 @@ def told(
         ("story_all_restarted", [("cm1", 1.1, 7.2, "?"), ("cm1", 10.4, None, "")]),
     ],
 )
-def test_who_led(lived: Any, story: str, periods: list[tuple[Any, ...]]) -> None:
-    """From when to when, though a leader that ends badly does not write it in time."""
-    histories, world = lived(story)
-    assert told(histories, leads_now(world), world.now / 1000, off_in(world)) == periods
+def test_the_timeline_shows_from_when_to_when_each_member_led(
+    run_trace: Any, story: str, periods: list[tuple[Any, ...]]
+) -> None:
+    """A leader that fails cannot record its own end in time."""
+    histories, world = run_trace(story)
+    assert (
+        leader_periods(histories, leads_now(world), world.now / 1000, powered_off(world)) == periods
+    )
 
 
-def test_who_led_by_the_others_word(lived: Any) -> None:
-    """The history of the leader that died is not there; the others heard it."""
-    histories, world = lived("table02_passive_to_election_on_silence")
+def test_a_leader_without_a_history_is_shown_from_the_histories_of_its_peers(
+    run_trace: Any,
+) -> None:
+    histories, world = run_trace("table02_passive_to_election_on_silence")
     del histories["cm1"]
-    assert told(histories, "cm2", world.now / 1000) == [
+    assert leader_periods(histories, "cm2", world.now / 1000) == [
         ("cm1", 1.1, 4.6, ""),
         ("cm2", 7.6, None, ""),
     ]
-    nobody = told({"cm2": histories["cm2"][:-2]}, None, 9.0)
+    nobody = leader_periods({"cm2": histories["cm2"][:-2]}, None, 9.0)
     assert nobody == [("cm1", 1.1, 4.6, "")]
 
 
-def test_a_dead_leader_that_nobody_replaces() -> None:
+def test_the_end_of_a_dead_leader_without_a_successor_is_estimated() -> None:
     """Both head nodes lose power. The witness writes nothing, but knows their last messages."""
     script = Script()
     for command in ("pool 2 majority witness", "run 5s", "power-off cm1", "power-off cm2"):
@@ -134,34 +139,33 @@ def test_a_dead_leader_that_nobody_replaces() -> None:
     silent = silent_peers(witness.rules, witness.state, witness.now(), BEGIN + 65)
     follows = Emit(Role.PASSIVE, 64, logged(Kind.FOLLOWS, leader="cm1", term=64))
     for lines, since in (([entry(1.1, "cm3", follows)], 1.1), ([], None)):  # Or it led for days.
-        ((member, begin, end, doubt),) = told({"cm3": lines}, None, 65.0, silent=silent)
+        ((member, begin, end, doubt),) = leader_periods({"cm3": lines}, None, 65.0, silent=silent)
         assert (member, begin, doubt) == ("cm1", since, "?")
         assert 4.5 <= end <= 5
 
 
 @pytest.mark.parametrize("story", ["state_handover", "state_fetched_first"])
-def test_the_steps_of_a_move_are_no_changes_of_their_own(lived: Any, story: str) -> None:
-    """The list of leaders shows each move once."""
-    histories, world = lived(story)
+def test_the_steps_of_a_move_are_no_changes_of_their_own(run_trace: Any, story: str) -> None:
+    histories, world = run_trace(story)
     known = {name: ReadHistory(tuple(lines)) for name, lines in histories.items()}
     found = timeline_dict(known, leads_now(world), BEGIN + world.now / 1000)
     assert len(found["leaders"]) > 1
     assert found["changes"] == []
 
 
-def test_a_quiet_day() -> None:
-    """Nothing was written today: the leader has led all day."""
-    assert told({}, "cm1", 0.0) == [("cm1", None, None, "")]
-    assert told({}, None, 0.0) == []
+def test_without_history_lines_the_present_leader_has_led_all_day() -> None:
+    assert leader_periods({}, "cm1", 0.0) == [("cm1", None, None, "")]
+    assert leader_periods({}, None, 0.0) == []
 
 
 @pytest.mark.full
-def test_many_stories(lived: Any) -> None:
-    """The page agrees with the pool about the present leader, and shows no two in majority."""
+def test_the_timeline_shows_the_present_leader_and_no_overlap_in_mode_majority(
+    run_trace: Any,
+) -> None:
     for trace in sorted((*TRACES.glob("case1*.trace"), *TRACES.glob("story_*.trace"))):
-        histories, world = lived(trace.stem)
+        histories, world = run_trace(trace.stem)
         leader, now = leads_now(world), world.now / 1000
-        found = told(histories, leader, now, off_in(world))
+        found = leader_periods(histories, leader, now, powered_off(world))
         open_ones = [member for member, _, until, _ in found if until is None]
         assert open_ones == ([leader] if leader else []), trace.name
         if "none" not in trace.read_text().split("----")[0]:
@@ -171,8 +175,7 @@ def test_many_stories(lived: Any) -> None:
 
 
 @pytest.mark.full
-def test_reasons_and_bounds() -> None:
-    """Each change has its reason and its operator; however much was written, the reply is small."""
+def test_changes_name_their_operator_and_are_limited_in_number_and_length() -> None:
     stamped = stamp(datetime.fromtimestamp(BEGIN, UTC))
     line = {"time": stamped, "member": "x", "term": 1, "cause": None, "operator": None}
     orders = [
@@ -189,10 +192,10 @@ def test_reasons_and_bounds() -> None:
 
 
 @pytest.mark.full
-async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
-    """Who ordered a move, and why, stands in the old leader's history; a standby shows it, too.
-    With certificates, as members talk to each other.
-    """
+async def test_a_standby_shows_the_reason_of_a_move_from_the_history_of_the_old_leader(
+    tmp_path: Path,
+) -> None:
+    """The pool uses TLS, because the standby must fetch that history from its peer."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
         leader = await wait_for_stable_leader(pool)

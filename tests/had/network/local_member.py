@@ -12,7 +12,7 @@ from hadelect.net.wire import Wire
 
 
 def first_member(identity: Identity, heard: list[Event]) -> LocalMember:
-    """Its life is "ours", its heartbeat 0.5 s. Events for the core go to `heard`."""
+    """Return a member with the life id "ours" and a heartbeat of 0.5 s. Events go to `heard`."""
     rules = Rules(identity.members[0], identity, Millis(500), Millis(3000))
     return LocalMember(
         rules=rules,

@@ -1,6 +1,6 @@
-"""Whatever bytes arrive, every reader of them gives what it promises or refuses in its own words.
+"""Every parser of network input returns a valid value or raises its own error.
 
-The bytes are noise, and what was valid before something damaged it: the second goes deeper.
+The inputs are random bytes and damaged valid messages. The damaged messages reach more code.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from hadelect.net.wire import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError, Wi
 from hadelect.supervisor import death_notice, packets
 from hadelect.system.text import printable
 from hadelect.web.server import HttpServer, HttpView
-from tests.had.damage import SOON, any_bytes, damaged
+from tests.had.damage import FUZZ_SETTINGS, any_bytes, damaged
 from tests.net.message_strategies import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of
 
 # --- the wire ------------------------------------------------------------------------------------
@@ -28,24 +28,23 @@ MESSAGES = st.sampled_from(KINDS).flatmap(any_of)
 
 
 def numbers_of(value: object) -> Iterator[int]:
-    """Every number within a message, and every text's length must be bounded; see the test."""
+    """Yield every number in a message, and assert that every text is printable and short."""
     if is_frozen(type(value)):
         yield from numbers_of(tuple(asdict(value).values()))
     elif isinstance(value, list | tuple):
         for each in value:
             yield from numbers_of(each)
     elif isinstance(value, str):
-        assert printable(value) == value  # One line, which draws nothing.
+        assert printable(value) == value
         assert len(value) <= MAX_WORDS
     elif isinstance(value, int):
         yield value
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(damaged(MESSAGES.map(OURS.encode)) | st.binary(max_size=300))
-def test_an_envelope_keeps_the_laws_or_is_refused(data: bytes) -> None:
-    """Numbers and texts within bounds, a sender of the list: or ProtocolError."""
+def test_a_damaged_envelope_is_refused_or_has_only_valid_values(data: bytes) -> None:
     try:
         opened = THEIRS.decode(data)
     except ProtocolError:
@@ -67,16 +66,14 @@ NOTICES = (
 )
 
 
-def lied(pool: str) -> bytes:
-    """A probe whose pool is any text."""
+def probe_with_pool(pool: str) -> bytes:
     return json.dumps(json.loads(NOTICES[1]) | {"pool": pool}).encode()
 
 
 @pytest.mark.ci
-@SOON
-@given(any_bytes(*NOTICES) | st.text(max_size=9).map(lied))
-def test_a_datagram_keeps_the_laws_or_is_refused(data: bytes) -> None:
-    """Names printable, numbers that fit 64 bits, a secret of 64 digits: or ValueError."""
+@FUZZ_SETTINGS
+@given(any_bytes(*NOTICES) | st.text(max_size=9).map(probe_with_pool))
+def test_a_damaged_datagram_is_refused_or_has_only_valid_values(data: bytes) -> None:
     try:
         told = death_notice.decode(data)
     except ValueError:
@@ -89,7 +86,7 @@ def test_a_datagram_keeps_the_laws_or_is_refused(data: bytes) -> None:
     assert told.kind != "released" or (len(bytes.fromhex(told.secret)) == 32 and told.leader)
 
 
-def descriptors() -> int:
+def open_descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
@@ -97,12 +94,11 @@ CONFIGURE = json.dumps({"do": "ran", "id": 3, "end": "exit", "number": 0, "argv"
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(any_bytes(CONFIGURE).filter(bool))
-def test_a_packet_is_an_object_with_a_word_or_junk(data: bytes) -> None:
-    """Fields are read strictly; descriptors that came beside junk are closed."""
+def test_a_damaged_packet_raises_only_junk_error_and_leaks_no_descriptor(data: bytes) -> None:
     ours, theirs = packets.pair()
-    before = descriptors()
+    before = open_descriptors()
     with ours, theirs:
         read, write = os.pipe()
         socket.send_fds(ours, [data], [read])
@@ -111,7 +107,7 @@ def test_a_packet_is_an_object_with_a_word_or_junk(data: bytes) -> None:
         try:
             packet = packets.receive(theirs)
         except packets.JunkError:
-            assert descriptors() <= before  # The collector may close others meanwhile.
+            assert open_descriptors() <= before  # The collector may close others meanwhile.
             return
         assert packet is not None
         os.close(packet.fds[0])
@@ -146,10 +142,10 @@ def pages() -> Iterator[int]:
 
 
 @pytest.mark.full
-@SOON
+@FUZZ_SETTINGS
 @given(request=any_bytes(*REQUESTS))
-def test_http_answers_or_closes(pages: int, request: bytes) -> None:
-    """Any request gets a status line, a page (HTTP/0.9) or the end of the connection."""
+def test_no_http_request_causes_an_internal_error(pages: int, request: bytes) -> None:
+    """An answer without a status line is allowed, because HTTP/0.9 has none."""
     with socket.create_connection(("127.0.0.1", pages), timeout=20) as link:
         answer = b""
         with contextlib.suppress(ConnectionError):
@@ -163,8 +159,8 @@ def test_http_answers_or_closes(pages: int, request: bytes) -> None:
     assert status != b"500"
 
 
-def test_http_serves_on_after_all_that(pages: int) -> None:
-    """Nothing above has cost it a thread."""
+def test_the_http_server_still_answers_after_damaged_requests(pages: int) -> None:
+    """The previous test has used the same server."""
     with socket.create_connection(("127.0.0.1", pages), timeout=20) as link:
         link.sendall(REQUESTS[0])
         assert link.recv(100).startswith(b"HTTP/1.1 200")

@@ -1,4 +1,4 @@
-"""Who may take part: judged by the Hello alone, refused in words that name the remedy."""
+"""The Hello decides whether a peer is accepted, and a refusal names the remedy."""
 
 import asyncio
 from pathlib import Path
@@ -34,8 +34,7 @@ def greeter() -> Handshake:
     return Handshake(first_member(IDENTITY, []))
 
 
-def test_a_peer_of_the_pool_is_welcome() -> None:
-    """Same identity, a name of the list: its Hello is handed on."""
+def test_a_member_of_the_same_pool_is_accepted() -> None:
     assert greeter().judge(opened(), "10.0.0.2") == HELLO
 
 
@@ -51,20 +50,22 @@ def test_a_peer_of_the_pool_is_welcome() -> None:
     ],
     ids=["protocol", "own name", "ourselves", "stranger", "digest", "pool"],
 )
-def test_who_is_refused_and_why(said: Opened, words: str) -> None:
-    """Everything that could make two pools of one."""
+def test_a_hello_that_does_not_fit_the_pool_is_refused_with_the_reason(
+    said: Opened, words: str
+) -> None:
     with pytest.raises(HandshakeRefused, match=words):
         greeter().judge(said, "10.0.0.2")
 
 
-def test_who_does_not_say_hello_is_none_of_ours() -> None:
-    """Another message first is a mistake of protocol."""
+def test_a_first_message_other_than_hello_is_a_protocol_error() -> None:
     with pytest.raises(ProtocolError, match="not a Hello"):
         greeter().judge(opened(message=Withdraw(Term(1))), "10.0.0.2")
 
 
-async def test_only_who_calls_us_is_a_peer_by_another_name() -> None:
-    """Another pool's HAD at a peer's old address is a stranger, though its pool has our name."""
+async def test_a_stranger_at_the_address_of_a_peer_is_taken_for_it_only_if_it_also_calls_us() -> (
+    None
+):
+    """The HAD of another pool with the same name may have got the peer's old address."""
     heard: list[Event] = []
     ours = Handshake(first_member(IDENTITY, heard))
     refused = HandshakeRefused(STRANGER, "HAD_LIST differs", HELLO)
@@ -91,8 +92,9 @@ async def operate(
 
 
 @pytest.mark.ci
-async def test_only_members_forward_commands(tmp_path: Path) -> None:
-    """Strangers, another pool, the Unix socket: denied. Nothing is forwarded twice."""
+async def test_only_peers_may_forward_a_command_and_it_is_not_forwarded_twice(
+    tmp_path: Path,
+) -> None:
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         peer, third = (r for r in pool if r is not leader)
@@ -122,8 +124,8 @@ async def test_only_members_forward_commands(tmp_path: Path) -> None:
         assert leader.role is Role.LEADER
 
 
-async def test_who_says_nothing_keeps_nobody_out() -> None:
-    """One caller too many takes the place of the oldest, first of its own address."""
+async def test_silent_callers_cannot_block_the_handshakes_of_others() -> None:
+    """A caller above the limit replaces the oldest caller, preferably one from its own address."""
     strangers = HandshakeLimit()
 
     async def wait(address: str) -> None:

@@ -1,4 +1,4 @@
-"""When a stream is silent: by what should have come on it."""
+"""The link to one peer: when it is taken as silent, and when a second caller is a twin."""
 
 import asyncio
 from types import SimpleNamespace
@@ -28,7 +28,7 @@ def new_link() -> Link:
 
 
 class Stream:
-    """A link with a stream, and the clock."""
+    """A connected link, with a clock that the test advances."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now = 100.0
@@ -44,14 +44,16 @@ class Stream:
         self.link.hear(self.session, Opened("pool", self.link.name, PROTOCOL, "", "", message))
 
     def is_silent(self, message: Message, *, after: float) -> bool:
-        """So it looks when that is said."""
+        """Return whether the link wants a new connection when it is about to send `message`."""
         self.now += after
         self.link.check_silence(message)
         return self.link.wanted.is_set()
 
 
-def test_a_follower_knows_its_leaders_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A rolling reload: theirs is longer than ours."""
+def test_a_standby_measures_silence_by_the_heartbeat_interval_of_its_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """During a rolling reload, the leader's interval may be longer than the standby's."""
     stream = Stream(monkeypatch)
     stream.hears(ALIVE, after=0)
     stream.hears(ALIVE, after=5)
@@ -59,8 +61,10 @@ def test_a_follower_knows_its_leaders_heartbeat(monkeypatch: pytest.MonkeyPatch)
     assert stream.is_silent(REPORT, after=15)
 
 
-def test_a_leader_waits_for_an_answer_not_for_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Our own stall is not the peer's silence."""
+def test_a_leader_measures_silence_from_its_first_unanswered_heartbeat(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Otherwise a stall of the leader would look like the peer's silence."""
     stream = Stream(monkeypatch)
     stream.hears(ACK, after=0)
     assert not stream.is_silent(ALIVE, after=5)
@@ -69,13 +73,13 @@ def test_a_leader_waits_for_an_answer_not_for_a_word(monkeypatch: pytest.MonkeyP
     assert stream.is_silent(ALIVE, after=0.5)
 
 
-def test_standbys_may_have_nothing_to_say(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_quiet_stream_between_standbys_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = Stream(monkeypatch)
     stream.hears(REPORT, after=0)
     assert not stream.is_silent(REPORT, after=50)
 
 
-async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_refusal_of_a_twin_names_both_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only their administrator knows which of the two machines is wrong."""
     monkeypatch.setattr("hadelect.had.network.peers.OLD_STREAM_SECONDS", 0.0)
     link, hello = new_link(), Hello(IDENTITY, "0.1.0", "theirs")
@@ -87,7 +91,7 @@ async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyP
 
 
 async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Both members dial at once: its call waits while the stream that we dialled begins."""
+    """Both members dial at once. The peer's call waits while our own call is connected."""
     monkeypatch.setattr("hadelect.had.network.peers.OLD_STREAM_SECONDS", 0.01)
     link, hello = new_link(), Hello(IDENTITY, "0.1.0", "new life")
     link.life = "old life"
@@ -97,7 +101,7 @@ async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_a_peer_is_dialled_before_it_would_lead_alone() -> None:
-    """Its file may name only itself: then it waits CALL_MS for a call, whatever our timing is."""
+    """A peer whose file names only itself waits CALL_MS for a call, whatever our timing is."""
     local = first_member(IDENTITY, [])
     local.rules = replace(local.rules, heartbeat_ms=Millis(3750), lease_ms=Millis(15_000))
     pause = Link(Name("cm2:1"), local, Handshake(local))._pause()

@@ -32,7 +32,6 @@ async def drained(outbox: Outbox) -> list[Message]:
 
 
 async def test_a_newer_alive_replaces_an_older_one() -> None:
-    """Only the newest Alive waits; what was said before it and between them still comes first."""
     outbox = Outbox()
     for message in (alive(1), Withdraw(Term(1)), alive(2), Withdraw(Term(2)), alive(3)):
         outbox.put(message)
@@ -40,15 +39,13 @@ async def test_a_newer_alive_replaces_an_older_one() -> None:
 
 
 async def test_a_newer_report_replaces_an_older_report_only() -> None:
-    """An Alive does not replace a Report, nor the other way round."""
     outbox = Outbox()
     for message in (Report(PEER_STATE), alive(1), Report(PEER_STATE)):
         outbox.put(message)
     assert await drained(outbox) == [alive(1), Report(PEER_STATE)]
 
 
-async def test_nothing_else_is_dropped_and_a_full_box_says_so() -> None:
-    """The message after the last place is an Overflow, and no earlier one is lost."""
+async def test_a_full_outbox_raises_overflow_and_loses_no_earlier_message() -> None:
     outbox = Outbox()
     for term in range(LIMIT):
         outbox.put(Withdraw(Term(term)))
@@ -58,7 +55,6 @@ async def test_nothing_else_is_dropped_and_a_full_box_says_so() -> None:
 
 
 async def test_a_waiting_reader_is_woken() -> None:
-    """Who waits at an empty box gets the next message."""
     outbox = Outbox()
     reader = asyncio.create_task(outbox.get())
     await asyncio.sleep(0)

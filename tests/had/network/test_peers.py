@@ -29,8 +29,8 @@ from tests.had.members import addresses
 from tests.waiting import async_wait_until
 
 
-class End:
-    """One member's streams with a server, and everything they brought."""
+class StreamMember:
+    """The server and the streams of one member. It records their events and log lines."""
 
     def __init__(
         self,
@@ -100,14 +100,14 @@ def identity_of(members: tuple[Address, ...]) -> Identity:
 
 
 @asynccontextmanager
-async def two(
+async def two_members(
     change: Callable[[Identity], Identity] = lambda identity: identity,
-) -> AsyncIterator[tuple[End, End]]:
-    """The senior one accepts, the junior one dials; `change` alters what the junior believes."""
+) -> AsyncIterator[tuple[StreamMember, StreamMember]]:
+    """Start two members. The junior dials, and `change` alters the junior's identity."""
     members = addresses(2)
     identity = identity_of(members)
-    senior = End(members[0], identity, members[1:])
-    junior = End(members[1], change(identity), members[:1])
+    senior = StreamMember(members[0], identity, members[1:])
+    junior = StreamMember(members[1], change(identity), members[:1])
     await senior.start()
     await junior.start()
     try:
@@ -117,9 +117,8 @@ async def two(
         await senior.stop()
 
 
-async def test_what_is_said_arrives_in_order_both_ways() -> None:
-    """The junior dials; Hello comes first, then every message in the order said."""
-    async with two() as (senior, junior):
+async def test_messages_arrive_in_order_in_both_directions() -> None:
+    async with two_members() as (senior, junior):
         await async_wait_until(lambda: senior.heard and junior.heard)
         said = [Withdraw(Term(number)) for number in range(1, 100)]
         for one, other in ((senior, junior), (junior, senior)):
@@ -131,22 +130,20 @@ async def test_what_is_said_arrives_in_order_both_ways() -> None:
             assert one.peers.link(Name(other.address.name)).address == "127.0.0.1"
 
 
-async def test_what_is_said_without_a_stream_is_lost_and_counted() -> None:
-    """Nobody is there: the message is dropped, nothing waits."""
+async def test_a_message_without_a_connection_is_dropped_and_counted() -> None:
     members = addresses(2)
-    lonely = End(members[0], identity_of(members), members[1:])
+    lonely = StreamMember(members[0], identity_of(members), members[1:])
     lonely.peers.send(Name(members[1].name), Withdraw(Term(1)))
-    assert b'kind="Withdraw",result="dropped"} 1.0' in text_of(lonely)
+    assert b'kind="Withdraw",result="dropped"} 1.0' in metrics_text(lonely)
 
 
-def text_of(end: End) -> bytes:
+def metrics_text(end: StreamMember) -> bytes:
     from prometheus_client import generate_latest  # noqa: PLC0415 - here alone
 
     return generate_latest(end.metrics.registry)
 
 
-async def test_another_identity_is_refused_with_both_values() -> None:
-    """Each side hears which setting differs, and the stream is closed."""
+async def test_both_sides_refuse_another_identity_and_name_the_setting() -> None:
     changes = (
         (lambda i: replace(i, pool="other"), "HAD_POOL is"),
         (lambda i: replace(i, arbitration=Arbitration.MAJORITY), "HAD_ARBITRATION is"),
@@ -154,10 +151,10 @@ async def test_another_identity_is_refused_with_both_values() -> None:
         (lambda i: replace(i, members=(*i.members, Name("x:1"))), "HAD_LIST is"),
     )
     for change, words in changes:
-        async with two(change) as (senior, junior):
+        async with two_members(change) as (senior, junior):
             await async_wait_until(lambda s=senior, j=junior: s.refusals() and j.refusals())  # type: ignore[misc]
             for end in (senior, junior):
-                assert len(set(end.refusals())) == 1  # Said again if the other was too late for it.
+                assert len(set(end.refusals())) == 1  # The same refusal may be repeated.
                 assert end.refusals()[0].startswith(words)
                 assert not end.hellos()
                 refused = next(event for event in end.heard if isinstance(event, PeerRefused))
@@ -165,33 +162,32 @@ async def test_another_identity_is_refused_with_both_values() -> None:
                 assert refused.hello.role is Role.LEADER
 
 
-async def test_an_end_that_comes_with_a_hurry_is_an_end() -> None:
-    """A dialler that is ended in the very moment in which it is hurried ends; it dialled on, and
-    the daemon that waited for it never came to its end.
-    """
+async def test_a_link_that_is_woken_and_cancelled_at_once_stays_cancelled() -> None:
+    """If the link went on dialling, the daemon's stop would wait for it for ever."""
     members = addresses(2)
-    link = End(members[0], identity_of(members), members[1:]).peers.link(Name(members[1].name))
+    link = StreamMember(members[0], identity_of(members), members[1:]).peers.link(
+        Name(members[1].name)
+    )
     napping = asyncio.create_task(link.sleep(60))
-    await asyncio.sleep(0)  # It naps.
+    await asyncio.sleep(0)  # The task begins to sleep.
     link.refresh()
     napping.cancel()
     await asyncio.wait({napping}, timeout=5)
     assert napping.cancelled()
 
 
-async def test_another_daemon_of_our_own_name_is_told() -> None:
-    """A HAD elsewhere that uses our name is refused, with its address."""
+async def test_another_daemon_with_our_own_name_is_refused_with_its_address() -> None:
     members = addresses(2)
     identity = identity_of(members)
-    ours = End(members[0], identity, members[1:], life="ours")
+    ours = StreamMember(members[0], identity, members[1:], life="ours")
     await ours.start()
-    double = End(members[1], identity, members[:1], life="theirs")
+    double = StreamMember(members[1], identity, members[:1], life="theirs")
     double.wire = Wire(Name(members[0].name), identity, "")
     hello = double.wire.encode(Hello(identity, "0.1.0", "theirs"))
     async with grpc.aio.insecure_channel(members[0].name) as channel:
         call: Any = channel.stream_stream(CONNECT)()
         await call.write(hello)
-        assert isinstance(await call.read(), bytes)  # Our Hello, so that it can say the same.
+        assert isinstance(await call.read(), bytes)  # We still answer with a Hello.
         assert await call.read() is grpc.aio.EOF
     assert ours.refusals() == [
         "another HAD runs under this member's name at 127.0.0.1; stop one of the two"
@@ -199,12 +195,11 @@ async def test_another_daemon_of_our_own_name_is_told() -> None:
     await ours.stop()
 
 
-async def test_a_peer_by_another_name() -> None:
-    """Its list says localhost where ours has an address: each knows that the other is there."""
+async def test_a_peer_that_spells_the_names_differently_is_recognised_and_refused() -> None:
     members = addresses(2)
     named = tuple(Address(f"localhost:{m.port}", "localhost", m.port) for m in members)
-    ours = End(members[0], identity_of(members), members[1:])
-    theirs = End(named[1], identity_of(named), named[:1])
+    ours = StreamMember(members[0], identity_of(members), members[1:])
+    theirs = StreamMember(named[1], identity_of(named), named[:1])
     for end in (ours, theirs):
         await end.start()
     for end, other in ((ours, members[1]), (theirs, named[0])):
@@ -214,11 +209,10 @@ async def test_a_peer_by_another_name() -> None:
         await end.stop()
 
 
-async def test_who_is_heard_keeps_its_name() -> None:
-    """A second daemon under a peer's name is refused while the first is heard; a restart is not."""
+async def test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connected() -> None:
     members = addresses(2)
     identity = identity_of(members)
-    end = End(members[0], identity, members[1:])
+    end = StreamMember(members[0], identity, members[1:])
     await end.start()
     theirs = Wire(Name(members[1].name), identity, "")
 
@@ -244,12 +238,11 @@ async def test_who_is_heard_keeps_its_name() -> None:
 
 
 @pytest.mark.full  # It measures time.
-async def test_two_daemons_of_one_name_back_off_and_are_told_seldom() -> None:
-    """One is heard, the other tries again later and later: few lines on every side."""
+async def test_a_refused_twin_backs_off_and_causes_few_log_lines() -> None:
     members = addresses(2)
     identity = identity_of(members)
-    senior = End(members[0], identity, members[1:])
-    twins = [End(members[1], identity, members[:1], life=life) for life in ("a", "b")]
+    senior = StreamMember(members[0], identity, members[1:])
+    twins = [StreamMember(members[1], identity, members[:1], life=life) for life in ("a", "b")]
     await senior.start()
     for twin in twins:
         rules = Rules(Name(twin.address.name), identity, Millis(1000), Millis(6000))
@@ -264,17 +257,16 @@ async def test_two_daemons_of_one_name_back_off_and_are_told_seldom() -> None:
     await async_wait_until(lambda: senior.noted)
     seconds = loop.time() - began
     streams = sum(twin.hellos() + len(twin.refusals()) for twin in twins)
-    assert streams <= 14 * seconds, "without a pause some forty a second"
+    assert streams <= 14 * seconds, "without a pause, there are about 40 a second"
     for end in (senior, *twins):
         assert len(end.noted) <= 4.5 * seconds, end.noted
     for end in (*twins, senior):
         await end.stop()
 
 
-def test_words_that_come_fast_are_said_seldom(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first ones at once, then one in a while, with how many were left out; the last one is
-    always said in the end.
-    """
+def test_the_rate_limit_passes_a_burst_and_then_the_last_item_with_the_number_skipped(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     now = 100.0
     said: list[tuple[int, int]] = []
     later: list[Callable[[], None]] = []
@@ -295,9 +287,8 @@ def test_words_that_come_fast_are_said_seldom(monkeypatch: pytest.MonkeyPatch) -
 
 
 async def test_both_sides_notice_a_peer_that_is_gone() -> None:
-    """The process ends without a word: whoever dialled, the other side knows at once."""
     for gone, left in ((0, 1), (1, 0)):
-        async with two() as ends:
+        async with two_members() as ends:
             await async_wait_until(lambda e=ends: all(end.hellos() for end in e))  # type: ignore[misc]
             name = Name(ends[gone].address.name)
             await ends[gone].stop()
@@ -311,15 +302,14 @@ async def test_both_sides_notice_a_peer_that_is_gone() -> None:
 
 
 @pytest.mark.full  # It measures time.
-async def test_a_restarted_peer_is_back_within_a_heartbeat_or_so() -> None:
-    """The server of the senior goes and comes: the junior is connected again soon after."""
-    async with two() as (senior, junior):
+async def test_a_restarted_peer_is_connected_again_within_seconds() -> None:
+    async with two_members() as (senior, junior):
         await async_wait_until(lambda: junior.hellos() == 1)
         assert senior.server is not None
         await senior.server.stop(0)
         await async_wait_until(lambda: not junior.peers.link(Name(senior.address.name)).session)
         await asyncio.sleep(0.5)  # So that the retries have reached their longest pause.
-        again = End(senior.address, senior.wire.identity, (junior.address,), life="two")
+        again = StreamMember(senior.address, senior.wire.identity, (junior.address,), life="two")
         await again.start()
         began = asyncio.get_running_loop().time()
         await async_wait_until(lambda: junior.hellos() == 2)
@@ -327,9 +317,10 @@ async def test_a_restarted_peer_is_back_within_a_heartbeat_or_so() -> None:
         await again.stop()
 
 
-async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A silent peer gets a new connection, from whichever side; a fresh one is left alone."""
-    async with two() as (senior, junior):
+async def test_a_refresh_from_either_side_replaces_a_connection_unless_it_is_new(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with two_members() as (senior, junior):
         await async_wait_until(lambda: junior.hellos() == 1)
         monkeypatch.setattr(peers, "FRESH_SECONDS", 60)
         junior.peers.refresh(Name(senior.address.name))
@@ -345,9 +336,8 @@ async def test_a_probe_makes_the_connection_anew(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.ci
-async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
-    """At the second look in silence, not at the first."""
-    async with two() as (senior, junior):
+async def test_a_stream_that_is_silent_for_a_lease_is_replaced_at_the_second_check() -> None:
+    async with two_members() as (senior, junior):
         await async_wait_until(lambda: junior.hellos() == 1)
         name = Name(senior.address.name)
         await asyncio.sleep(0.7)
@@ -358,7 +348,7 @@ async def test_a_stream_without_a_word_for_a_lease_is_given_up() -> None:
 
 
 class Firewall:
-    """Between two members; it can forget the connections that there are, without a word."""
+    """A TCP proxy that can silently stop forwarding on its existing connections."""
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -391,16 +381,14 @@ class Firewall:
             writer.write(data)
 
 
-async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
-    """Heartbeats that do not come any more: a second connection is tried beside the first, which
-    counts until the new one has greeted.
-    """
+async def test_a_connection_that_a_firewall_has_forgotten_is_replaced_without_a_gap() -> None:
+    """The old connection stays in use until the new one has exchanged Hellos."""
     members = addresses(2)
     identity = identity_of(members)
-    senior = End(members[0], identity, members[1:])
+    senior = StreamMember(members[0], identity, members[1:])
     firewall = Firewall(members[0].port)
     async with firewall as port:
-        junior = End(members[1], identity, (replace(members[0], port=port),))
+        junior = StreamMember(members[1], identity, (replace(members[0], port=port),))
         for end in (senior, junior):
             await end.start()
         await async_wait_until(lambda: junior.hellos() == 1)
@@ -413,7 +401,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
         firewall.forget()
 
         async def report() -> None:
-            """It looks whether the other is silent when it has something to say."""
+            """Keep sending, because a link checks for silence only when it sends."""
             while True:
                 assert junior.peers.link(name).session
                 junior.peers.send(name, Withdraw(Term(1)))
@@ -430,8 +418,7 @@ async def test_a_firewall_that_forgets_connections_is_got_around() -> None:
 
 
 async def test_a_peer_that_does_not_read_loses_its_stream() -> None:
-    """Overflow closes the stream; nothing is dropped in silence."""
-    async with two() as (senior, junior):
+    async with two_members() as (senior, junior):
         await async_wait_until(lambda: senior.hellos() == 1)
         name = Name(junior.address.name)
         for term in range(LIMIT + 2):  # In one turn of the loop: nobody can read meanwhile.
@@ -442,7 +429,6 @@ async def test_a_peer_that_does_not_read_loses_its_stream() -> None:
 
 @pytest.mark.full  # It measures time.
 async def test_a_hung_resolver_delays_no_other_peer() -> None:
-    """One name never answers: the other peer is connected, and hears within milliseconds."""
     members = addresses(2)
     hung = Address("nowhere.example:1", "nowhere.example", 1)
     names = (hung, *members)
@@ -453,8 +439,8 @@ async def test_a_hung_resolver_delays_no_other_peer() -> None:
         released.wait()
         return ("127.0.0.1",)
 
-    senior = End(members[0], identity, (hung, members[1]), look=look)
-    junior = End(members[1], identity, (hung, members[0]), look=look)
+    senior = StreamMember(members[0], identity, (hung, members[1]), look=look)
+    junior = StreamMember(members[1], identity, (hung, members[0]), look=look)
     await senior.start()
     await junior.start()
     await async_wait_until(lambda: senior.hellos() == 1)
@@ -470,8 +456,7 @@ async def test_a_hung_resolver_delays_no_other_peer() -> None:
     released.set()
 
 
-async def test_an_unresolvable_peer_is_told_once() -> None:
-    """Many failed attempts, one line."""
+async def test_an_unresolvable_peer_is_logged_once() -> None:
     members = addresses(1)
     gone = Address("cm9.invalid:1", "cm9.invalid", 1)
 
@@ -479,7 +464,7 @@ async def test_an_unresolvable_peer_is_told_once() -> None:
         raise OSError("Name or service not known")
 
     identity = identity_of((gone, *members))
-    end = End(members[0], identity, (gone,), look=look)
+    end = StreamMember(members[0], identity, (gone,), look=look)
     await end.start()
     await async_wait_until(lambda: end.noted)
     await asyncio.sleep(0.5)
@@ -489,8 +474,8 @@ async def test_an_unresolvable_peer_is_told_once() -> None:
     await end.stop()
 
 
-async def test_who_finds_no_address_is_dialled() -> None:
-    """The junior restarts while the name server is down: in mode none it would lead, too."""
+async def test_a_member_that_cannot_resolve_its_peer_is_dialled_by_that_peer() -> None:
+    """In mode none, a restart while the name server is down would otherwise give two leaders."""
     members = addresses(2)
     identity = identity_of(members)
 
@@ -498,8 +483,8 @@ async def test_who_finds_no_address_is_dialled() -> None:
         raise OSError("Name or service not known")
 
     nameless = Address(members[0].name, "cm1.invalid", members[0].port)
-    senior = End(members[0], identity, members[1:])
-    junior = End(members[1], identity, (nameless,), look=look)
+    senior = StreamMember(members[0], identity, members[1:])
+    junior = StreamMember(members[1], identity, (nameless,), look=look)
     await senior.start()
     await junior.start()
     await async_wait_until(lambda: senior.hellos() == 1 and junior.hellos() == 1)

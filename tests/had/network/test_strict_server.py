@@ -1,4 +1,4 @@
-"""What strangers call, and with what, ends no server; what is ours goes on."""
+"""No invalid call or idle connection keeps the gRPC server from serving its other callers."""
 
 import asyncio
 import contextlib
@@ -52,23 +52,21 @@ async def served() -> AsyncIterator[Served]:
 
 
 async def code_of(served: Served, path: str, request: bytes) -> grpc.StatusCode:
-    """How a call by bytes ends."""
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.port}") as channel:
         ask: Any = channel.unary_unary(path)
         code: grpc.StatusCode = await ask(request, timeout=30).code()
         return code
 
 
-async def asked(served: Served) -> list[StatusReply]:
-    """What somebody hears who asks rightly."""
+async def replies_to_valid_calls(served: Served) -> list[StatusReply]:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.port}") as channel:
         stub = ControlStub(channel)
         watched = [reply async for reply in stub.Watch(StatusRequest(), timeout=30)]
         return [await stub.Status(StatusRequest(), timeout=30), *watched]
 
 
-async def test_a_method_whose_name_is_no_text_ends_nothing(served: Served) -> None:
-    """Of grpc.aio's own server one such call is the end."""
+async def test_a_method_name_that_is_not_utf8_does_not_end_the_server(served: Served) -> None:
+    """One such call ends a plain grpc.aio server."""
     call = junk.call(1, "/wrong", b"").replace(b"/wrong", b"/\xff\xfe\xfd\xfc\xfb")
     reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
     writer.write(junk.BEGIN + call)
@@ -76,28 +74,26 @@ async def test_a_method_whose_name_is_no_text_ends_nothing(served: Served) -> No
     while not junk.ended_streams(received):
         received += await asyncio.wait_for(reader.read(4096), 30)
     writer.close()
-    assert await asked(served) == [REPLY] * 3
+    assert await replies_to_valid_calls(served) == [REPLY] * 3
     assert len(served.refused) == 1
 
 
 async def test_an_unknown_method_is_refused_at_once(served: Served) -> None:
-    """Its caller need not wait for its own deadline."""
     assert await code_of(served, "/hadelect.v1.Control/New", b"") is grpc.StatusCode.UNIMPLEMENTED
     assert len(served.refused) == 1
 
 
 @pytest.mark.parametrize("method", ["Status", "Watch"])
-async def test_a_request_that_is_none_is_refused(
+async def test_an_undecodable_request_is_refused_and_nothing_is_printed(
     served: Served, method: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """By us, in words; nothing is printed, whether its caller hears it or not."""
     path, nonsense = f"/hadelect.v1.Control/{method}", b"\xff" * 9
     assert await code_of(served, path, nonsense) is grpc.StatusCode.INVALID_ARGUMENT
     for _ in range(50):
         with socket.create_connection(("127.0.0.1", served.port)) as gone:
             gone.sendall(junk.BEGIN + junk.call(1, path, nonsense))
             await asyncio.sleep(0)
-    assert await asked(served) == [REPLY] * 3
+    assert await replies_to_valid_calls(served) == [REPLY] * 3
     assert served.refused
     assert capfd.readouterr().err == ""
 
@@ -127,8 +123,9 @@ def limits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("limits", [("MOST_CONNECTIONS", 4)], indirect=True)
-async def test_idle_connections_take_only_some_descriptors(limits: None, served: Served) -> None:
-    """A caller that was connected before goes on."""
+async def test_connections_above_the_limit_are_closed_and_an_earlier_caller_is_still_served(
+    limits: None, served: Served
+) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.port}") as channel:
         await ControlStub(channel).Status(StatusRequest(), timeout=30)
         async with idle_connections(served, 10) as ends:

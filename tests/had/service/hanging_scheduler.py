@@ -38,7 +38,7 @@ threading.Event().wait(3600)
 
 
 @contextlib.contextmanager
-def running(script=SCHEDULER):
+def running_scheduler(script=SCHEDULER):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen(
         [sys.executable, "-I", "-S", "-c", script], bufsize=0, **pipes
@@ -46,7 +46,7 @@ def running(script=SCHEDULER):
         try:
             assert process.stdout.readline()
             Path(f"/proc/{process.pid}/syscall").read_text()
-            at_rest(process)
+            wait_for_idle_threads(process)
             yield process
         except PermissionError:
             pytest.skip("this user may not look at the system calls of its children")
@@ -54,8 +54,8 @@ def running(script=SCHEDULER):
             process.kill()
 
 
-def at_rest(process):
-    """Wait until all threads sleep, and two looks are the same."""
+def wait_for_idle_threads(process):
+    """Wait until all threads sleep, and two samples are equal."""
 
     def rests():
         one, other = take_sample(process.pid), take_sample(process.pid)

@@ -14,7 +14,7 @@ from tests.schedulers.slurm_state import SlurmState
 from tests.waiting import async_wait_until
 
 
-class Leader:
+class LeaderActions:
     def __init__(self, home, service=None):
         if service is None:
             self.state, head = SlurmState(home), SlurmHeadNode(home / "head")
@@ -41,7 +41,7 @@ class Leader:
         )
         self.actions = ServiceActions(deps, self.supervisor)
 
-    async def hook(self, kind):
+    async def run_hook(self, kind):
         """The administrator has no such hook, so the supervisor reports it as done at once."""
         run = Run(len(self._ran) + 1, kind, self.term, Cause.HANDOVER)
         self.actions.run(run)
@@ -50,16 +50,17 @@ class Leader:
         if self.actions.takes(done):
             await async_wait_until(lambda: done in self.heard)
 
-    async def serves(self):
-        await self.hook(ActionKind.PRE_START)
+    async def start_scheduler(self):
+        await self.run_hook(ActionKind.PRE_START)
         self.actions.unanswered = 0
 
-    async def has_skipped(self):
-        await self.hook(ActionKind.POST_STOP)
-        await self.serves()
+    async def next_start_skips_ids(self):
+        """Stop and start the scheduler, and return whether the new start skips job ids."""
+        await self.run_hook(ActionKind.POST_STOP)
+        await self.start_scheduler()
         return bool(self.supervisor.prelude)
 
-    def saves(self, *names):
+    def save_files(self, *names):
         """The files are dated ahead, so that a pause of this process cannot make them old."""
         for name in names:
             self.state.save(100, name)

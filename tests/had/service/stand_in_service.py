@@ -11,7 +11,7 @@ from hadelect.schedulers.service import (
 )
 
 
-class Module(Service):
+class StandInService(Service):
     def __init__(self):
         super().__init__(lambda: None)
         self.answers, self.left_over, self.next_id = [], "", 100
@@ -63,5 +63,5 @@ class Module(Service):
         return self.left_over
 
 
-def report(running):
+def service_report(running):
     return running.member.driver.state.service

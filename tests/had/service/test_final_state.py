@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.vocabulary import ActionKind, Term
 from tests.configs import replicating
-from tests.had.service.leader_actions import Leader
+from tests.had.service.leader_actions import LeaderActions
 from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
 
@@ -18,25 +18,25 @@ def head_node(home, queue):
     head = CondorHeadNode(home, "schedd", ("condor_schedd",))
     head.config = replicating(head.config)
     (home / "job_queue.log").write_text(queue)
-    return Leader(home, head.service)
+    return LeaderActions(home, head.service)
 
 
 @pytest.fixture
 async def old(tmp_path):
     leader = head_node(tmp_path, REMOVED)
-    await leader.serves()
+    await leader.start_scheduler()
     return leader
 
 
 async def reports_loss(leader):
-    await leader.serves()
+    await leader.start_scheduler()
     assert bool(leader.supervisor.prelude) == bool(leader.ledger.newest.lost_at)
     return bool(leader.ledger.newest.lost_at)
 
 
 @pytest.mark.parametrize("term", [64, 128], ids=["a crash", "an outage"])
 async def test_a_start_on_the_same_files_is_no_loss(old, term):
-    await old.hook(ActionKind.POST_STOP)
+    await old.run_hook(ActionKind.POST_STOP)
     old.term = term
     assert not await reports_loss(old)
 
@@ -54,7 +54,7 @@ async def test_a_start_on_the_same_files_is_no_loss(old, term):
 async def test_another_head_node_must_know_that_its_copy_is_whole(
     old, tmp_path, queue, is_told, is_loss
 ):
-    await old.hook(ActionKind.POST_STOP)
+    await old.run_hook(ActionKind.POST_STOP)
     new = head_node(tmp_path / "new", queue)
     new.ledger.hear(old.ledger.newest)
     new.term, new.final_states = Term(65), [old.actions.final_state * is_told]
@@ -62,26 +62,26 @@ async def test_another_head_node_must_know_that_its_copy_is_whole(
 
 
 async def test_a_start_that_only_the_voters_know_of_is_a_loss(old):
-    await old.hook(ActionKind.POST_STOP)
+    await old.run_hook(ActionKind.POST_STOP)
     old.term, old.last_start = Term(128), Term(65)
     assert await reports_loss(old)
 
 
-async def test_a_leader_that_notices_its_end_late_does_not_speak_for_the_next_schedd(old):
+async def test_a_final_state_that_is_noted_after_a_later_start_does_not_hide_a_loss(old):
     old.ledger.add(old.ledger.newest, Term(65))
-    await old.hook(ActionKind.POST_STOP)
+    await old.run_hook(ActionKind.POST_STOP)
     old.term, old.last_start = Term(128), Term(65)
     assert await reports_loss(old)
 
 
 async def test_a_restored_backup_skips_ids_although_it_has_the_same_queue(old):
-    await old.hook(ActionKind.POST_STOP)
+    await old.run_hook(ActionKind.POST_STOP)
     old.ledger.add(old.ledger.newest)
     assert await reports_loss(old)
 
 
-async def test_a_new_daemon_presumes_nothing_about_its_files(old, tmp_path):
+async def test_a_start_under_a_new_daemon_is_a_loss_even_on_the_same_files(old, tmp_path):
     booted = head_node(tmp_path, REMOVED)
     booted.ledger.hear(old.ledger.newest)
-    await booted.hook(ActionKind.POST_STOP)
+    await booted.run_hook(ActionKind.POST_STOP)
     assert await reports_loss(booted)

@@ -1,4 +1,4 @@
-"""How long a finding must last before it counts."""
+"""How long a finding must last before it is confirmed."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def findings():
 
 
 def moves_at(findings, answers, others):
-    """Return the first look, of one in 5 s, at which the leader believes the two others."""
+    """Check every 5 s, and return when the leader confirms that only it gets answers."""
     for now in range(5, 200, 5):
         if now in answers:
             findings.note(now, DONE)
@@ -31,7 +31,7 @@ def moves_at(findings, answers, others):
     return None
 
 
-def test_a_leader_that_is_served_believes_two_others_after_a_while(findings):
+def test_a_leader_confirms_after_a_while_that_only_it_gets_answers(findings):
     assert moves_at(findings, range(0, 200, 10), range(25, 200)) == 40
 
 
@@ -51,7 +51,7 @@ def test_users_are_unserved_after_some_time_without_an_answer(findings):
     assert not findings.unserved(32)
 
 
-def test_a_short_obstacle_does_not_count(findings):
+def test_an_obstacle_is_confirmed_only_when_it_has_lasted(findings):
     looks = [(5, [NO_MUNGE]), (10, []), (15, [NO_MUNGE]), (20, [NO_MUNGE]), (25, [NO_MUNGE])]
     counted = [
         now for now, found in looks if findings.confirmed(now, found, SAME, others=False).obstacles
@@ -59,7 +59,7 @@ def test_a_short_obstacle_does_not_count(findings):
     assert counted == [25]
 
 
-def test_files_that_are_being_distributed_alarm_nobody(findings):
+def test_a_difference_of_the_files_is_reported_only_after_time_to_distribute_them(findings):
     seen = [findings.confirmed(now, (), DIFFERS, others=False).difference for now in (5, 45, 50)]
     assert seen == ["", "", "differs"]
 

@@ -20,8 +20,8 @@ from hadelect.had.service.stuck import SAMPLES, Sign
 from hadelect.had.service.watch import WatchDeps
 from hadelect.schedulers.service import QueryResult
 from tests.had.members import StandInSupervisor, pool_of, wait_for_stable_leader
-from tests.had.service.hanging_scheduler import running, tell
-from tests.had.service.stand_in_service import Module, report
+from tests.had.service.hanging_scheduler import running_scheduler, tell
+from tests.had.service.stand_in_service import StandInService, service_report
 from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
@@ -29,7 +29,7 @@ FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hun
 ANSWERED = replace(FAST, unserved=3600)
 
 
-class Silent(Module):
+class Silent(StandInService):
     def __init__(self, timing=FAST):
         super().__init__()
         self.timing = timing
@@ -78,7 +78,7 @@ async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_pat
     """The clock of the watch passes the time limit during each look."""
     module = Silent(ANSWERED)
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 3600 * module.looks)
-    with running() as process:
+    with running_scheduler() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
             monkeypatch.setattr(hangs, "time", clock)
             module.silent_for, module.looks = {True}, 0
@@ -90,12 +90,12 @@ async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_pat
 @pytest.mark.full
 async def test_one_restart_and_one_move_are_tried(tmp_path, monkeypatch):
     module = Silent()
-    with running() as process:
+    with running_scheduler() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 3) as (pool, first, starts):
             module.silent_for = {True, False}
             tell(process, "deadlock")
             await async_wait_until(
-                lambda: any("have not helped" in str(report(one).faults) for one in pool)
+                lambda: any("have not helped" in str(service_report(one).faults) for one in pool)
             )
             assert [one is first.supervisor for one in starts] == [True, False]
 
@@ -108,7 +108,7 @@ async def test_one_restart_and_one_move_are_tried(tmp_path, monkeypatch):
 )
 async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order, silent_for, wait):
     module = Silent(FAST if False in silent_for else ANSWERED)
-    with running() as process:
+    with running_scheduler() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
             module.silent_for, module.wait, module.looks = silent_for, wait, 0
             tell(process, order)
@@ -119,7 +119,7 @@ async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order
 @pytest.mark.full
 async def test_nothing_is_restarted_within_a_raised_timeout(tmp_path, monkeypatch):
     module, probe = Silent(), {"timeout": 3600, "is_timeout_chosen": True}
-    with running() as process:
+    with running_scheduler() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 1, **probe) as (_, _, starts):
             module.silent_for, module.looks = {True}, 0
             tell(process, "deadlock")
@@ -128,9 +128,11 @@ async def test_nothing_is_restarted_within_a_raised_timeout(tmp_path, monkeypatc
 
 
 @pytest.mark.ci
-async def test_a_stopped_scheduler_is_restarted_without_patience(tmp_path, monkeypatch):
+async def test_a_scheduler_that_got_sigstop_is_restarted_without_the_usual_wait(
+    tmp_path, monkeypatch
+):
     module = Silent()
-    with running() as process:
+    with running_scheduler() as process:
         async with pool_with(process, module, tmp_path, monkeypatch, 1) as (_, _, starts):
             module.silent_for, module.wait = {True}, 3600
             process.send_signal(signal.SIGSTOP)

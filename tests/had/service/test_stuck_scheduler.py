@@ -1,11 +1,11 @@
-"""A real process is told to deadlock, to wait for the network, or to compute."""
+"""Samples of a scheduler's threads show whether it hangs or is only waiting or busy."""
 
 import signal
 
 import pytest
 
 from hadelect.had.service.stuck import BUSY_BYTES, SAMPLES, Sign, ThreadWatch, take_sample
-from tests.had.service.hanging_scheduler import at_rest, running, tell
+from tests.had.service.hanging_scheduler import running_scheduler, tell, wait_for_idle_threads
 from tests.waiting import wait_until
 
 ONE_THREAD = """
@@ -30,36 +30,36 @@ def verdict(watch):
 
 
 def test_a_deadlock_is_found():
-    with running() as scheduler:
+    with running_scheduler() as scheduler:
         watch = watched(scheduler, "deadlock")
         assert wait_until(lambda: verdict(watch)) is Sign.DEADLOCKED
 
 
 def test_a_stop_signal_is_found():
-    with running() as scheduler:
+    with running_scheduler() as scheduler:
         watch = watched(scheduler, "")
         scheduler.send_signal(signal.SIGSTOP)
         assert wait_until(lambda: verdict(watch)) is Sign.STOPPED
 
 
 @pytest.mark.parametrize("order", ["", "network", "timed", "quiesce", "load"])
-def test_a_scheduler_that_may_go_on_shows_no_sign(order):
-    with running() as scheduler:
+def test_a_scheduler_that_waits_or_works_shows_no_sign_of_a_hang(order):
+    with running_scheduler() as scheduler:
         watch = watched(scheduler, order)
         if order != "load":
-            at_rest(scheduler)
+            wait_for_idle_threads(scheduler)
         assert verdict(watch) is None
 
 
 def test_a_scheduler_that_has_never_answered_is_not_called_deadlocked():
-    with running() as scheduler:
+    with running_scheduler() as scheduler:
         tell(scheduler, "deadlock")
-        at_rest(scheduler)
+        wait_for_idle_threads(scheduler)
         assert verdict(ThreadWatch(scheduler.pid)) is Sign.NOT_LOADING
 
 
 def test_a_scheduler_that_reads_is_loading():
-    with running() as scheduler:
+    with running_scheduler() as scheduler:
         watch = ThreadWatch(scheduler.pid)
         watch.look()
         before = take_sample(scheduler.pid).bytes_read
@@ -69,8 +69,8 @@ def test_a_scheduler_that_reads_is_loading():
 
 
 @pytest.mark.parametrize("was_back", [False, True])
-def test_an_endless_loop_of_the_only_thread(was_back):
-    with running(ONE_THREAD) as scheduler:
+def test_an_endless_loop_is_found_unless_one_sample_shows_the_thread_idle(was_back):
+    with running_scheduler(ONE_THREAD) as scheduler:
         watch = watched(scheduler, "")
         if was_back:
             watch.look()

@@ -36,7 +36,7 @@ def follower(me, leaders, others):
     [(WELL, WELL, Severity.UNABLE), (UNSERVED, WELL, None), (WELL, UNSERVED, None)],
     ids=["it is alone", "the leader gets none either", "the witness agrees"],
 )
-def test_a_standby_without_an_answer(leaders, witnesses, found):
+def test_a_standby_is_unable_only_if_it_alone_gets_no_answer(leaders, witnesses, found):
     standby = follower(B, leaders, witnesses)
     assert severity(standby, NO_ANSWER) is found
     (fault,) = verdict_on(standby.rules, standby.state, NO_ANSWER).faults
@@ -51,7 +51,7 @@ def test_no_standby_is_ready_while_a_stop_of_the_leaders_scheduler_would_do_harm
     assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
 
 
-def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
+def test_a_witness_reports_its_enabled_unit_but_not_that_it_alone_gets_no_answer():
     witness = follower(C, WELL, WELL)
     assert not verdict_on(witness.rules, witness.state, NO_ANSWER).faults
     confirmed = ConfirmedFindings(
@@ -75,7 +75,7 @@ def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
     ],
     ids=["two agree", "not for long", "the scheduler is slow", "its own check fails"],
 )
-def test_when_a_leader_makes_way(confirmed, found):
+def test_a_leader_is_unable_if_only_it_is_served_or_its_own_check_fails(confirmed, found):
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, service=UNSERVED)
     ack(leader, C, service=UNSERVED)
@@ -111,7 +111,7 @@ def test_an_enabled_unit_on_the_leader_degrades_the_pool():
     )
 
 
-def test_a_head_without_the_line_is_named():
+def test_a_head_node_without_had_scheduler_is_named_in_a_warning():
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, service=WELL)
     (warning,) = verdict_on(leader.rules, leader.state, ConfirmedFindings()).warnings
@@ -123,7 +123,7 @@ def test_a_head_without_the_line_is_named():
     [(ServiceReport(is_served=True), False), (WELL, True)],
     ids=["served", "no tools"],
 )
-def test_a_member_that_is_answered_clears_the_leader(third, is_blamed):
+def test_the_leader_is_not_blamed_if_another_member_gets_answers(third, is_blamed):
     witness = Name("login")
     leader = leader_of(rules_of(witnesses=(witness,)), B, C)
     for name, service in ((B, UNSERVED), (C, UNSERVED), (witness, third)):
@@ -172,7 +172,9 @@ MINUTES = {
 
 
 @pytest.mark.parametrize(("minutes", "names"), MINUTES.values(), ids=MINUTES)
-def test_when_a_witness_reports_that_only_the_leader_gets_answers(minutes, names):
+def test_a_witness_reports_missing_answers_only_if_its_commands_worked_and_no_peer_reports_them(
+    minutes, names
+):
     findings = Findings(CheckTiming())
     findings.begin_run(0, runs=True)
     for minute, (outcome, leaders, standbys) in enumerate(minutes):

@@ -1,4 +1,4 @@
-"""A real member with a module whose answers the test chooses."""
+"""How a real member watches its scheduler's service, with a stand-in for the scheduler's module."""
 
 import errno
 import threading
@@ -22,7 +22,7 @@ from hadelect.schedulers.service import (
 )
 from hadelect.startup import start_needs
 from tests.had.members import pool_of, unix_channel, wait_for_stable_leader, with_slow_timing
-from tests.had.service.stand_in_service import Module, report
+from tests.had.service.stand_in_service import StandInService, service_report
 from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
@@ -30,7 +30,7 @@ FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 
 @pytest.fixture
 def module(monkeypatch):
-    module = Module()
+    module = StandInService()
     monkeypatch.setattr(member, "service_of", lambda _: module)
     monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=FAST))
     return module
@@ -40,11 +40,11 @@ def module(monkeypatch):
 async def leader(module, tmp_path):
     async with pool_of(tmp_path, 1) as (running,):
         await wait_for_stable_leader([running])
-        await async_wait_until(lambda: report(running).ids.next_id == 100)
+        await async_wait_until(lambda: service_report(running).ids.next_id == 100)
         yield running
 
 
-def lose(running, seconds_ago):
+def record_loss(running, seconds_ago):
     ledger = running.member._service.ledger
     ledger.add(replace(ledger.newest, lost_at=int(time.time()) - seconds_ago))
     return ledger.newest.lost_at
@@ -55,28 +55,28 @@ async def test_a_clean_up_follows_only_a_loss(module, leader):
     module.answers += [QueryResult(Outcome.FAILED, "timed out"), *[QueryResult(Outcome.DONE)] * 5]
     await async_wait_until(lambda: not module.answers)
     assert not module.clean_ups
-    lost_at = lose(leader, 0)
+    lost_at = record_loss(leader, 0)
     await async_wait_until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
 
 
 @pytest.mark.ci
 async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, leader):
     module.left_over = "undrain n1"
-    lose(leader, 3600)
-    await async_wait_until(lambda: "undrain n1" in str(report(leader).warnings))
+    record_loss(leader, 3600)
+    await async_wait_until(lambda: "undrain n1" in str(service_report(leader).warnings))
     module.left_over = ""
-    await async_wait_until(lambda: not report(leader).warnings)
+    await async_wait_until(lambda: not service_report(leader).warnings)
 
 
 @pytest.mark.ci
 async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
     module.commands = ("scancel 7",)
-    first = lose(leader, 3600)
-    await async_wait_until(lambda: "lost` has the steps" in str(report(leader).warnings))
-    second = lose(leader, 1800)
+    first = record_loss(leader, 3600)
+    await async_wait_until(lambda: "lost` has the steps" in str(service_report(leader).warnings))
+    second = record_loss(leader, 1800)
     await async_wait_until(lambda: module.surveys[-4:] == [first, second] * 2)
     module.commands = ()
-    await async_wait_until(lambda: not report(leader).warnings)
+    await async_wait_until(lambda: not service_report(leader).warnings)
     (history,) = tmp_path.rglob("history")
     await async_wait_until(lambda: history.read_text().count('"count":0') == 2)
     assert history.read_text().count('"job_harmed"') == 2
@@ -154,19 +154,19 @@ async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
 @pytest.mark.ci
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
     module.next_id = 50
-    await async_wait_until(lambda: "job ids below 100" in str(report(leader).faults))
-    assert report(leader).ids.next_id == 100
+    await async_wait_until(lambda: "job ids below 100" in str(service_report(leader).faults))
+    assert service_report(leader).ids.next_id == 100
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("error", [KeyError("the cause"), OSError(errno.ETIMEDOUT, "the cause")])
 async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader, error):
     module.error = error
-    await async_wait_until(lambda: "the cause" in str(report(leader).faults))
+    await async_wait_until(lambda: "the cause" in str(service_report(leader).faults))
     lacks, _ = await leader.member._service.examine("cm2", ())
     assert "the cause" in lacks
     module.error = None
-    await async_wait_until(lambda: not report(leader).faults)
+    await async_wait_until(lambda: not service_report(leader).faults)
     assert leader.member.driver.state.controllee.restarts == 0
     assert leader.supervisor.running
 
@@ -182,11 +182,13 @@ async def test_an_error_without_a_message_is_not_taken_for_success(module, leade
 
 
 @pytest.mark.ci
-async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader):
+async def test_a_misread_job_counter_is_remembered_until_the_scheduler_confirms_the_counter(
+    module, leader
+):
     module.agrees = False
-    await async_wait_until(lambda: report(leader).ids.is_misread and module.is_misread)
+    await async_wait_until(lambda: service_report(leader).ids.is_misread and module.is_misread)
     module.agrees = True
-    await async_wait_until(lambda: not (report(leader).ids.is_misread or module.is_misread))
+    await async_wait_until(lambda: not (service_report(leader).ids.is_misread or module.is_misread))
 
 
 @pytest.mark.ci
@@ -210,7 +212,7 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
     async with pool_of(tmp_path, 2, with_slow_timing) as pool:
         first = await wait_for_stable_leader(pool)
         (second,) = (one for one in pool if one is not first)
-        second.member._service._service = newer = Module()
+        second.member._service._service = newer = StandInService()
         newer.release, newer.conversion = "new", lambda *_: ""
         watch, driver = first.member._service, first.member.driver
 
@@ -234,7 +236,7 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
 
 
 async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monkeypatch, tmp_path):
-    """Other obstacles must last, here for ever."""
+    """Other obstacles are reported only after a delay, which is endless in this test."""
     monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=replace(FAST, obstacle=1e9)))
     found = [
         Obstacle(Severity.UNABLE, "no munge", FaultName.MUNGE_FAILS),
@@ -255,7 +257,7 @@ async def test_in_a_drill_silence_is_blamed_on_the_head_node_on_trial(module, le
         request = DrillRequest(id="1", home=leader.name, step=kind, seconds=seconds)
         return await leader.member._drill.step(request)
 
-    await async_wait_until(lambda: report(leader).is_served)
+    await async_wait_until(lambda: service_report(leader).is_served)
     await step(DrillRequest.JOIN)
     assert (await step(DrillRequest.QUERY)).ok
     module.ask = lambda **_: QueryResult(Outcome.FAILED, "timed out")

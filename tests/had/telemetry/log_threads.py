@@ -4,6 +4,6 @@ from hadelect.history.history_file import History
 from hadelect.log import Log
 
 
-def written(file: Log | History) -> None:
-    """Its end, however busy the thread that writes: for a hung disk a daemon waits a second."""
+def finish_writing(file: Log | History) -> None:
+    """Wait much longer than `close` does, because the machine may be busy."""
     file._writer.stop_within(60)

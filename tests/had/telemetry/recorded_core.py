@@ -51,5 +51,5 @@ class RecordedCore:
     def lines(self) -> list[RecordLine]:
         return [line for path in files_in(self.directory) for _, line in Flight(path).lines()]
 
-    def written(self, count: int) -> None:
+    def wait_for_lines(self, count: int) -> None:
         wait_until(lambda: self.directory.exists() and len(self.lines()) >= count)

@@ -60,7 +60,7 @@ class Collector:
         return replace(config, advertise=self.program)
 
     def ads(self) -> list[dict[str, object]]:
-        """In the order of HAD_LIST."""
+        """Return the ads in the order of HAD_LIST."""
         found = [ad_of(path.read_text()) for path in (self.home / "ads").iterdir()]
         return sorted(found, key=lambda ad: int(str(ad["HadIndex"])))
 
@@ -85,10 +85,9 @@ def collector(tmp_path: Path) -> Iterator[Collector]:
 
 
 @pytest.mark.full
-async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> None:
-    """With condor_had's attributes; the leader's is active. A clean stop withdraws it, and the next
-    leader's says so.
-    """
+async def test_every_member_has_an_ad_like_that_of_condor_had_until_it_stops(
+    tmp_path: Path, collector: Collector
+) -> None:
     async with pool_of(tmp_path, 3, collector.used) as pool:
         leader = await wait_for_stable_leader(pool)
         await async_wait_until(
@@ -111,8 +110,9 @@ async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> N
 
 
 @pytest.mark.ci
-async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collector) -> None:
-    """The program hangs: the pool leads, hands over and ends as ever."""
+async def test_a_hanging_condor_advertise_delays_neither_the_leader_nor_its_stop(
+    tmp_path: Path, collector: Collector
+) -> None:
     (collector.home / "hangs").touch()
     async with pool_of(tmp_path, 2, collector.used) as pool:
         leader = await wait_for_stable_leader(pool)
@@ -125,8 +125,9 @@ async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collect
 
 @pytest.mark.full
 @pytest.mark.parametrize("installed", [False, True])
-async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed: bool) -> None:
-    """Nothing where HTCondor is not installed; else why the collectors know nothing, once."""
+async def test_a_failure_of_condor_advertise_is_logged_once_and_its_absence_never(
+    tmp_path: Path, collector: Collector, installed: bool
+) -> None:
     (collector.home / "fails").touch()
     if not installed:
         collector.program.unlink()
@@ -146,8 +147,8 @@ async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed
         assert log.read_text().count("couldn't locate collector: cm1 is not known") == installed
 
 
-async def test_a_witness_has_no_place_in_the_list(tmp_path: Path) -> None:
-    """Nor has a member that was removed and runs on: they have an ad all the same."""
+async def test_the_ad_of_a_member_outside_had_list_has_no_index(tmp_path: Path) -> None:
+    """Such a member is a witness, or was removed and still runs."""
     async with pool_of(tmp_path, 1) as (running,):
         rules = running.member.rules
         removed = replace(rules, identity=replace(rules.identity, members=(Name("cm2:1"),)))
@@ -182,8 +183,7 @@ def test_a_dead_collector_keeps_no_other_one_from_learning_who_leads(tmp_path, c
     assert (home / "query").exists() is leads
 
 
-def test_text_stays_text() -> None:
-    """A value of the administrator's cannot become an attribute of its own, or end the text."""
+def test_a_value_cannot_add_an_attribute_to_the_ad() -> None:
     (me,) = addresses(1)
     text = text_of({"Name": f'{me.name}"\nHadIsActive = true', "HadIndex": 0, "MyAddress": ""})
     assert text == f'Name = "{me.name}\\"\\nHadIsActive = true"\nHadIndex = 0\n'

@@ -19,25 +19,25 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.history.history_file import History
 from hadelect.log import Log
 from hadelect.supervisor.linux import Notifier
-from tests.had.telemetry.log_threads import written
+from tests.had.telemetry.log_threads import finish_writing
 
 A, B, C = Name("cm1:1"), Name("cm2:1"), Name("cm3:1")
 RULES = Rules(A, Identity("pool", (A, B, C), (), Arbitration.MAJORITY, "NEGOTIATOR"))
 
 
 def test_history_is_one_json_line_per_change(tmp_path: Path) -> None:
-    """Appended to what is there."""
     for term in (64, 65):
         history = History(tmp_path / "history", 4_000_000)
         history.append({"term": term, "cause": "silence"})
         assert history.dropped == 0
-        written(history)
+        finish_writing(history)
     lines = [json.loads(line) for line in (tmp_path / "history").read_text().splitlines()]
     assert [line["term"] for line in lines] == [64, 65]
 
 
-def test_a_full_disk_refuses_no_history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An earlier life was cut off in a line, and there is no room for its end."""
+def test_a_history_with_a_torn_last_line_opens_on_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = tmp_path / "history"
     path.write_bytes(b'{"half')
     opened = Path.open
@@ -51,12 +51,11 @@ def test_a_full_disk_refuses_no_history(tmp_path: Path, monkeypatch: pytest.Monk
         patch.setattr(Path, "open", full)
         history = History(path, 0)
     history.append({"a": 1})
-    written(history)
+    finish_writing(history)
     assert path.read_bytes() == b'{"half{"a":1}\n'
 
 
-def test_systemd_hears_ready_status_watchdog_and_stopping(tmp_path: Path) -> None:
-    """By datagram to NOTIFY_SOCKET; half of the watchdog's time."""
+def test_systemd_gets_ready_status_watchdog_and_stopping(tmp_path: Path) -> None:
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(path)
@@ -72,8 +71,8 @@ def test_systemd_hears_ready_status_watchdog_and_stopping(tmp_path: Path) -> Non
     notifier.close()
 
 
-def test_no_reason_gives_systemd_an_order(tmp_path: Path) -> None:
-    """A line of its own, such as MAINPID=1, would be one."""
+def test_a_line_break_in_a_reason_is_escaped_for_systemd(tmp_path: Path) -> None:
+    """Otherwise systemd would take a line such as MAINPID=1 as a command."""
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(path)
@@ -88,13 +87,12 @@ def test_no_reason_gives_systemd_an_order(tmp_path: Path) -> None:
         EventLog(RULES, readers, lambda: None).emit(led, "")
         heard = listener.recv(1000).decode()
         readers.systemd.close()
-    written(log)
-    written(history)
+    finish_writing(log)
+    finish_writing(history)
     assert heard == r"STATUS=LEADER (was ELECTION), term 64: votes\nMAINPID=1"
 
 
-def test_without_systemd_nothing_is_said() -> None:
-    """Nor is a watchdog fed."""
+def test_without_notify_socket_there_is_no_watchdog() -> None:
     notifier = Notifier({"WATCHDOG_USEC": "10000000"})
     notifier.ready("PASSIVE")
     assert notifier.watchdog_seconds is None
@@ -110,8 +108,7 @@ def values(metrics: Metrics) -> dict[str, float]:
     }
 
 
-def test_the_metrics_of_the_contract_are_exposed() -> None:
-    """The names that dashboards use, for the member and its peers."""
+def test_events_and_messages_are_counted_in_the_metrics() -> None:
     metrics = Metrics()
     metrics.count_event(
         Emit(Role.ELECTION, Term(0), logged(Kind.RESIGNED, because=""), Cause.SILENCE, Role.PASSIVE)

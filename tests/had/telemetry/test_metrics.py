@@ -44,7 +44,7 @@ NOT_FROM_THE_CORE = (
 
 
 def samples(text: str) -> dict[str, set[str]]:
-    """Name -> its labels, of every sample in an exposition."""
+    """Map the name of every sample to the names of its labels."""
     found: dict[str, set[str]] = {}
     for line in text.splitlines():
         if not line.startswith("#"):
@@ -53,8 +53,8 @@ def samples(text: str) -> dict[str, set[str]]:
     return found
 
 
-def full() -> Metrics:
-    """Everything that is counted has been counted once."""
+def used_metrics() -> Metrics:
+    """Return metrics whose counters with labels each have a sample."""
     metrics = Metrics()
     told = Emit(
         Role.ELECTION, Term(64), logged(Kind.RESIGNED, because="why"), Cause.SILENCE, Role.PASSIVE
@@ -67,22 +67,20 @@ def full() -> Metrics:
 
 
 def value(text: str, sample: str) -> float:
-    """Of one sample, as it is written."""
     (line,) = (line for line in text.splitlines() if line.startswith(f"{sample} "))
     return float(line.rsplit(" ", 1)[1])
 
 
 @pytest.mark.parametrize("name", re.findall(r"\w+(?:\{[\w,]+\})?", CONTRACT + PEERS))
 def test_every_name_of_the_contract_is_exposed(name: str) -> None:
-    """With exactly its labels, and the prefix."""
-    found = samples(full().text(RULES, follower(), NOW, NOT_FROM_THE_CORE).decode())
+    found = samples(used_metrics().text(RULES, follower(), NOW, NOT_FROM_THE_CORE).decode())
     plain, _, labels = name.removesuffix("}").partition("{")
     assert found[f"hadelect_{plain}"] == set(filter(None, labels.split(",")))
 
 
 @pytest.mark.ci
 async def test_a_running_member_has_a_value_for_every_metric(tmp_path) -> None:
-    """Except those that need a pause, a fault or replication."""
+    """The exceptions are the metrics that need a pause, a fault or replication."""
     async with pool_of(tmp_path, 2) as pool:
         text = (await http_get(await wait_for_stable_leader(pool), "/metrics"))[1]
     empty = [one.name for one in text_string_to_metric_families(text) if not one.samples]
@@ -97,7 +95,7 @@ def without(name):
 
 @pytest.mark.parametrize("guests", [(), (C,)])
 def test_a_removed_member_leaves_no_series(guests) -> None:
-    metrics, rules = full(), replace(without(C), guests=guests)
+    metrics, rules = used_metrics(), replace(without(C), guests=guests)
     state = replace(follower(), replica=THEIRS, replica_at=NOW)
     assert f'"{C}"' in metrics.text(RULES, state, NOW).decode()
     state = replace(state, peers=tuple(state.peer(name) for name in rules.peers))
@@ -106,9 +104,9 @@ def test_a_removed_member_leaves_no_series(guests) -> None:
 
 def test_a_removed_member_shows_only_its_release_unless_its_scheduler_is_stuck() -> None:
     rules, state = without(RULES.me), follower()
-    assert set(samples(full().text(rules, state, NOW).decode())) == {"hadelect_build_info"}
+    assert set(samples(used_metrics().text(rules, state, NOW).decode())) == {"hadelect_build_info"}
     left = replace(state, fitness=replace(state.fitness, leftover="pid 9"))
-    assert value(full().text(rules, left, NOW).decode(), "hadelect_stop_failed") == 1
+    assert value(used_metrics().text(rules, left, NOW).decode(), "hadelect_stop_failed") == 1
 
 
 @pytest.mark.parametrize("daemon", [Metrics, ReplicationMetrics])
@@ -121,58 +119,55 @@ def test_only_gauges_have_a_member_as_a_label(daemon) -> None:
 
 def test_two_faults_with_the_same_labels_are_one_series() -> None:
     twice = [("fault", 1, "config_warning", A, "warning", "none")] * 2
-    assert full().text(RULES, follower(), NOW, twice).count(b"hadelect_fault{") == 1
+    assert used_metrics().text(RULES, follower(), NOW, twice).count(b"hadelect_fault{") == 1
 
 
-def test_a_standby_alone_tells_of_its_peers() -> None:
-    """Who leads, whether the scheduler runs there, whether it is stuck, who is gone."""
-    text = full().text(RULES, follower(), NOW).decode()
+def test_the_metrics_of_a_standby_show_the_state_of_its_peers() -> None:
+    text = used_metrics().text(RULES, follower(), NOW).decode()
     assert value(text, "hadelect_leaders_seen") == 1
     assert value(text, f'hadelect_peer_is_leader{{peer="{A}"}}') == 1
     assert value(text, f'hadelect_peer_term{{peer="{A}"}}') == 64
     assert value(text, f'hadelect_peer_controllee_up{{peer="{A}"}}') == 1
     assert value(text, f'hadelect_peer_up{{peer="{C}"}}') == 0
     assert value(text, f'hadelect_peer_last_heard_seconds{{peer="{C}"}}') == float("inf")
-    later = full().text(RULES, follower(), Millis(NOW + 3000)).decode()
+    later = used_metrics().text(RULES, follower(), Millis(NOW + 3000)).decode()
     assert value(later, "hadelect_leaders_seen") == 0
     assert value(later, f'hadelect_peer_controllee_up{{peer="{A}"}}') == 0
 
 
-def test_a_standby_alone_sees_two_leaders_and_a_stuck_tree() -> None:
-    """What HadelectTwoLeaders and HadelectStopFailed need."""
+def test_the_metrics_of_a_standby_show_two_leaders_and_a_failed_stop() -> None:
+    """The alerts HadelectTwoLeaders and HadelectStopFailed need these values."""
     state = follower()
     stuck = Controllee("NEGOTIATOR", ControlleeState.STOP_FAILED)
     also = replace(LEADS, leader=C, controllee=stuck)
     state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
-    text = full().text(RULES, state, NOW).decode()
+    text = used_metrics().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_leaders_seen") == 2
     assert value(text, f'hadelect_peer_stop_failed{{peer="{C}"}}') == 1
     left = replace(state, fitness=replace(state.fitness, leftover="pid 9"))
-    assert value(full().text(RULES, left, NOW).decode(), "hadelect_stop_failed") == 1
+    assert value(used_metrics().text(RULES, left, NOW).decode(), "hadelect_stop_failed") == 1
 
 
-def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
-    """Not as old as they were when their members said it."""
+def test_the_lag_includes_the_time_from_the_report_to_the_scrape() -> None:
     state = replace(follower(), replica=replace(THEIRS, lag_ms=Millis(50)), replica_at=NOW)
     copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
     state = with_peer(
         state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=copied)
     )
-    text = full().text(RULES, state, Millis(NOW + 700)).decode()
+    text = used_metrics().text(RULES, state, Millis(NOW + 700)).decode()
     assert value(text, "hadelect_replica_lag_seconds") == 0.75
     assert value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}') == 0.8
 
 
-def test_nobody_knows_how_old_the_copy_of_a_silent_peer_is() -> None:
-    """0 would say that nothing would be lost."""
+def test_an_unknown_lag_is_nan() -> None:
+    """A lag of 0 would promise that nothing can be lost."""
     state = replace(follower(), replica=UNKNOWN_YET, replica_at=NOW)
-    text = full().text(RULES, state, NOW).decode()
+    text = used_metrics().text(RULES, state, NOW).decode()
     assert isnan(value(text, "hadelect_replica_lag_seconds"))
     assert isnan(value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}'))
 
 
-def test_a_leader_tells_of_itself() -> None:
-    """What is left of its lease, who could take its place, that it is drained: as it is now."""
+def test_the_metrics_of_a_leader_show_its_present_lease_redundancy_and_drain() -> None:
     leader = leader_of(rules_of(), *rules_of().peers)
 
     def now(sample: str) -> float:
@@ -201,8 +196,7 @@ class Counted(Member):
         return effects
 
 
-def test_a_failover_is_measured() -> None:
-    """From the last sign of the old leader until our scheduler runs."""
+def test_a_failover_is_measured_from_the_last_heartbeat_to_the_start_of_the_scheduler() -> None:
     member = Counted(rules_of(arbitration=Arbitration.NONE))
     member.wait(3000)
     member.follow(member.rules.peers[0], 65)
@@ -217,8 +211,7 @@ def test_a_failover_is_measured() -> None:
     assert value(text, "hadelect_failover_seconds_sum") == (member.now - heard) / 1000 == 3.5
 
 
-def test_replication_daemons_that_cannot_talk() -> None:
-    """Whichever of the two says it; nothing is known of a peer that is not reached."""
+def test_a_replication_peer_is_unreachable_if_either_side_says_so() -> None:
     name = f'hadelect_peer_replica_unreachable{{peer="{C}"}}'
     state = replace(follower(), replica=THEIRS, replica_at=NOW)
     reached = replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW)
@@ -226,16 +219,15 @@ def test_replication_daemons_that_cannot_talk() -> None:
     def shown(ours: Replica, theirs: Replica) -> float:
         peer = replace(reached, peer_state=replace(LEADS, role=Role.PASSIVE, replica=theirs))
         told = replace(with_peer(state, peer), replica=ours)
-        return value(full().text(RULES, told, NOW).decode(), name)
+        return value(used_metrics().text(RULES, told, NOW).decode(), name)
 
     assert shown(THEIRS, THEIRS) == 0
     assert shown(replace(THEIRS, unreachable=((C, "no answer"),)), THEIRS) == 1
     assert shown(THEIRS, replace(THEIRS, unreachable=((RULES.me, "no answer"),))) == 1
-    assert isnan(value(full().text(RULES, state, NOW).decode(), name))
+    assert isnan(value(used_metrics().text(RULES, state, NOW).decode(), name))
 
 
 def test_a_pause_shows_who_asked_why_and_until_when() -> None:
-    """The operator's words stay text, and the sample goes with the pause."""
     metrics, because = Metrics(), 'new "core" switch\\\n(alice)'
 
     def shown(hold):
@@ -249,12 +241,12 @@ def test_a_pause_shows_who_asked_why_and_until_when() -> None:
 
 
 def test_warnings_about_copies_are_counted() -> None:
-    """Those of a peer, too: one member alone can raise the alert."""
+    """The warnings of peers are included, so that one member alone can raise the alert."""
     state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
     warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
     state = with_peer(
         state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)
     )
-    text = full().text(RULES, state, NOW).decode()
+    text = used_metrics().text(RULES, state, NOW).decode()
     assert value(text, "hadelect_replica_warnings") == 1
     assert value(text, f'hadelect_peer_replica_warnings{{peer="{C}"}}') == 2
