@@ -6,7 +6,6 @@ setup/cutover.py decides what these commands do on each member.
 import asyncio
 import contextlib
 import fcntl
-import json
 import os
 import secrets
 import signal
@@ -15,16 +14,17 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 
 import click
 
 from hadelect.cli.admin import STAYS_SECONDS, dry_run_option, send, wait_option
 from hadelect.cli.check import report_for
-from hadelect.cli.client import NoAnswer, ask_here, boottime
+from hadelect.cli.client import NoAnswer, Say, ask_here, boottime
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import Command, ConfigSource, config_options, format_option
-from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.cli.replication import adoption_at_start
+from hadelect.cli.output import Exit, Failure, has_terminal, print_json, print_line
+from hadelect.cli.replication import send_to_daemon, wait_for_daemon
 from hadelect.cli.survey import ANSWER_SECONDS, take_survey
 from hadelect.cli.targets import check_socket, loaded, pool_to_change
 from hadelect.config.load import load
@@ -39,6 +39,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
+from hadelect.pb.replication_pb2 import AdoptRequest
 from hadelect.schedulers.recipe import CheckCommand, Instruction, SetupError
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import dependents, steps
@@ -140,7 +141,11 @@ def activate(here: bool, standby: bool, wait: float, form: str, **given: object)
     """
     if here and standby:
         raise click.UsageError("give either --here or --standby, not both")
-    _carry_out(lambda machine: machine.activate(here=here, standby=standby, wait=wait), form, given)
+    _carry_out(
+        lambda machine: machine.activate(_consents, here=here, standby=standby, wait=wait),
+        form,
+        given,
+    )
 
 
 @click.command()
@@ -161,13 +166,13 @@ def deactivate(form: str, **given: object) -> None:
     _carry_out(ThisMachine.deactivate, form, given)
 
 
-def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
+def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, Any]) -> None:
     """Call `work`, print the report, and exit. During `work`, SIGTERM acts like Ctrl-C."""
     # Ignore SIGHUP, because a broken ssh connection must not leave the cluster without a scheduler.
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        machine = ThisMachine(**given)  # type: ignore[arg-type]  # click has checked them.
+        machine = ThisMachine(say=_say, **given)
         with machine.alone():
             work(machine)
     except SetupError as error:
@@ -181,7 +186,7 @@ def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str
 
 def _print(report: Report, form: str) -> None:
     if form == "json":
-        click.echo(json.dumps(asdict(report), indent=2))
+        print_json(asdict(report))
         return
     preface = "dry run, nothing was changed; afterwards: " * bool(report.dry_run and report.stage)
     for line in (preface + report.text).split("\n"):
@@ -214,10 +219,11 @@ def _say(text: str) -> None:
         print_line(text, err=True)
 
 
-def _warn(warnings: Iterable[Instruction]) -> None:
-    for step in warnings:
-        for line in _in_lines([Instruction(f"warning: {step.text}", step.commands)]):
-            _say(line)
+def _consents(doubt: str) -> bool:
+    if not has_terminal():
+        return False
+    _say(f"{doubt}.")
+    return click.confirm("Begin on this machine?", err=True)
 
 
 class ThisMachine:
@@ -226,8 +232,10 @@ class ThisMachine:
     Every method may raise SetupError. In a dry run, each action is printed instead of done.
     """
 
-    def __init__(self, source: ConfigSource, lost: Sequence[str], unit: str, dry_run: bool) -> None:
-        self._source, self._lost = source, lost
+    def __init__(
+        self, source: ConfigSource, lost: Sequence[str], unit: str, dry_run: bool, say: Say
+    ) -> None:
+        self._source, self._lost, self._say = source, lost, say
         self._pool = pool_to_change(source)
         self._config = loaded(load, source.path, source.settings)
         if self._config.controllee.external is not None:
@@ -235,7 +243,7 @@ class ThisMachine:
                 "another manager runs this scheduler, so only you know its steps: follow"
                 f" {manual('admin/external.md')}"
             )
-        self._own = OwnScheduler(self._config, unit, _say)
+        self._own = OwnScheduler(self._config, unit, say)
         self._me = self._config.me.name
         self.report = Report(dry_run)
 
@@ -257,7 +265,10 @@ class ThisMachine:
 
     # --- activate ---
 
-    def activate(self, *, here: bool, standby: bool, wait: float) -> None:
+    def activate(
+        self, consents: Callable[[str], bool], *, here: bool, standby: bool, wait: float
+    ) -> None:
+        """`consents` shows a doubt to the user, and asks whether to begin on this machine."""
         survey = self._survey()
         # On an active member the scheduler's own unit is disabled already, so a refusal would
         # prevent no harm.
@@ -265,7 +276,7 @@ class ThisMachine:
             return
         sessions = self._sessions(survey)
         if survey.me.runs_own_scheduler and not standby:
-            _warn(sessions.at_first_move())
+            self._warn(sessions.at_first_move())
         if survey.me.stage is not Stage.ACTIVE:
             self._require_good_configuration()
         plan = plan_activation(survey, as_standby=standby, begins_here=here)
@@ -275,7 +286,7 @@ class ThisMachine:
             self._own.require_means_to_stop()
         elif survey.me.stage is not Stage.ACTIVE:
             self._own.require_idle_unit()
-        if plan.doubt and not here and not self._consents(plan.doubt):
+        if plan.doubt and not here and (self.report.dry_run or not consents(plan.doubt)):
             how = f"{plan.doubt}. To begin on this machine, run `{HADELECT} activate --here`"
             if survey.me.runs_own_scheduler:
                 raise SetupError(how)
@@ -299,8 +310,8 @@ class ThisMachine:
         recipe, files = self._own.recipe, UnitFiles()
         if self._config.witness:
             return list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
-        named = self._source.config or os.environ.get("HADELECT_CONFIG")
-        conf = Path(named).absolute() if named else conf_of(pool_name.chosen())
+        named = self._source.named_file
+        conf = named.absolute() if named else conf_of(pool_name.chosen())
         return advice_on_units(recipe, self._config.controllee, conf, files)
 
     def _mind_the_primary(self, sessions: Sessions) -> None:
@@ -310,7 +321,7 @@ class ThisMachine:
             return
         move = f"with HAD_USE_PRIMARY, the scheduler moves to {primary.name} after the cut-over"
         if sessions.names == []:
-            _warn([Instruction(f"{move}, so change the clients at once")])
+            self._warn([Instruction(f"{move}, so change the clients at once")])
             return
         raise SetupError(
             f"{move}, which breaks the sessions. Let them end first. Or write HAD_USE_PRIMARY ="
@@ -323,14 +334,8 @@ class ThisMachine:
         if check.errors:
             raise SetupError("\n".join([f"check config: {check.summary}", *check.findings()]))
         for line in check.findings():
-            _say(line)
+            self._say(line)
         _require_none(self._own.recipe.required_changes(self._own.pool))
-
-    def _consents(self, doubt: str) -> bool:
-        if self.report.dry_run or sys.stdin is None or not sys.stdin.isatty():
-            return False
-        _say(f"{doubt}.")
-        return click.confirm("Begin on this machine?", err=True)
 
     def _prepare(self, survey: Survey, stage: Stage) -> None:
         self._take_over(survey, stage)
@@ -348,7 +353,9 @@ class ThisMachine:
         else:
             self._run(own.disable())
         for unit in own.unnamed_units():
-            _say(f"warning: {unit} starts the same program; if that is the scheduler, disable it")
+            self._say(
+                f"warning: {unit} starts the same program; if that is the scheduler, disable it"
+            )
         self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
         wanted = Activation(
             stage, state_changed=own.state_changed() if stage is Stage.WAITING else 0
@@ -414,7 +421,12 @@ class ThisMachine:
             self._do("", lambda: activation.cancel_adoption(state_dir))
 
     def _adopt(self) -> None:
-        reply = asyncio.run(adoption_at_start(self._source))
+        """Ask the replication daemon whether it has adopted this machine's files at its start."""
+        asyncio.run(wait_for_daemon(self._source))
+        request = AdoptRequest(at_start=True)
+        reply = asyncio.run(
+            send_to_daemon(self._source, request, lambda text: self._say(f"hadelect: {text}"))
+        )
         if not reply.ok:
             raise SetupError(reply.text)
 
@@ -480,7 +492,7 @@ class ThisMachine:
                 try:
                     self._set(one.name, Activation())
                 except SetupError as error:
-                    _say(f"warning: {error}; run `{HADELECT} activate` on {one.name}")
+                    self._say(f"warning: {error}; run `{HADELECT} activate` on {one.name}")
 
     # --- deactivate ---
 
@@ -499,7 +511,7 @@ class ThisMachine:
             return
         sessions = self._sessions(survey)
         rescue = sessions.keep_address(own.pool.address)
-        _warn(sessions.at_way_back(has_rescue=bool(rescue)))
+        self._warn(sessions.at_way_back(has_rescue=bool(rescue)))
         if restore := unfinished_restore.read(self._config.state_dir):
             raise SetupError(restore.advice)
         _require_none(own.recipe.required_changes_without_pool(own.pool))
@@ -584,8 +596,13 @@ class ThisMachine:
             self.report.ok, self.report.steps = False, [one.step for one in advice]
             self.report.text = "refused, and nothing was changed. Do these steps, and try again"
             return True
-        _warn(one.step for one in advice)
+        self._warn(one.step for one in advice)
         return False
+
+    def _warn(self, warnings: Iterable[Instruction]) -> None:
+        for step in warnings:
+            for line in _in_lines([Instruction(f"warning: {step.text}", step.commands)]):
+                self._say(line)
 
     def _sessions(self, survey: Survey) -> Sessions:
         runs_here = survey.me.runs_own_scheduler or survey.me.runs_our_scheduler
@@ -604,11 +621,11 @@ class ThisMachine:
                 with _uninterrupted():
                     self._own.run([command])
             elif not isinstance(command, CheckCommand):
-                _say(f"would run: {command}")
+                self._say(f"would run: {command}")
 
     def _do(self, what: str, act: Callable[[], None]) -> None:
         if what:
-            _say(f"would {what}" if self.report.dry_run else f"+ {what}")
+            self._say(f"would {what}" if self.report.dry_run else f"+ {what}")
         if not self.report.dry_run:
             act()
 

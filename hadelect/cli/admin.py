@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import functools
 import inspect
-import json
 import os
 import pwd
 import sys
@@ -19,7 +18,7 @@ from typing import Any, NoReturn
 import click
 
 from hadelect.cli.client import (
-    Answers,
+    Say,
     ask,
     boottime,
     entry_of,
@@ -28,14 +27,8 @@ from hadelect.cli.client import (
     warn_if_unfit,
     warn_of_hold,
 )
-from hadelect.cli.options import (
-    Command,
-    ConfigSource,
-    config_options,
-    format_option,
-    reason_option,
-)
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.options import Command, ConfigSource, config_options, format_option, reason_option
+from hadelect.cli.output import Exit, Failure, print_json, print_line, warn
 from hadelect.cli.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
@@ -147,14 +140,14 @@ def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> 
     if isinstance(reply, CommandReply):
         late, more = reply.late, {"leader": reply.leader or None, "late": reply.late, **more}
         if reply.paused:
-            print_line(f"hadelect: {reply.paused}", err=True)
+            warn(reply.paused)
     if form == "json":
-        click.echo(json.dumps({"ok": reply.ok, "text": reply.text, **more}, indent=2))
+        print_json({"ok": reply.ok, "text": reply.text, **more})
     elif reply.ok:
         print_line(reply.text or "done")
     else:
         refused = "" if late else "refused: "
-        print_line(f"hadelect: {refused}{reply.text or 'no reason given'}", err=True)
+        warn(f"{refused}{reply.text or 'no reason given'}")
     return Exit.OK if reply.ok else Exit.REFUSED
 
 
@@ -229,19 +222,19 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     to = await entry_of(pool, to or member)
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
     request.even_if_not_ready = even_if_not_ready
-    return await move(pool, request)
+    return await move(pool, request, warn)
 
 
-async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
+async def move(pool: PoolView, request: HandoverRequest, warn: Say) -> CommandReply:
     """Order a handover, and wait until the scheduler runs on the new leader.
 
     Raises Failure if a call fails.
     """
     until = boottime() + request.wait_seconds
-    before = _leader(await ask(pool))
+    before = await only_leader(pool)
     reply = await send(pool, request, request.wait_seconds)
     if reply.warning:
-        print_line(f"hadelect: warning: {reply.warning}", err=True)
+        warn(f"warning: {reply.warning}")
     if request.dry_run or not reply.ok:
         return reply
     with if_interrupted(f"the scheduler moves anyway; see `{HADELECT} status`"):
@@ -253,6 +246,7 @@ async def move_then(
     request: HandoverRequest,
     act: Callable[[], Awaitable[CommandReply]],
     what: str,
+    warn: Say,
 ) -> CommandReply:
     """Order a handover. If it succeeds, call `act` and return its reply.
 
@@ -260,7 +254,7 @@ async def move_then(
     fails.
     """
     with if_interrupted(f"the scheduler may move to {request.to}, but this command did not {what}"):
-        reply = await move(pool, request)
+        reply = await move(pool, request, warn)
     if not reply.ok:
         reply.text += f"; this command did not {what}"
     elif request.dry_run:
@@ -280,25 +274,25 @@ async def _wait_until_moved(
     is a time of `boottime()`.
     """
     while True:
-        now = _leader(await ask(pool))
+        now = await only_leader(pool)
         # If the old leader still leads, that counts as a move only if `reply` names that member.
         moved = now is not None and (now.member != before.member or now.member == reply.leader)
         if now and not moved and reply.leader and now.term > before.term:
             return _ended_again(reply.leader, now)
         if now and moved and now.controllee.state == RUNNING:
             text = reply.text or f"{now.member} leads in term {now.term}"
-            return await _stays_up(pool, now, CommandReply(ok=True, text=text, leader=now.member))
+            return await stays_up(pool, now, CommandReply(ok=True, text=text, leader=now.member))
         if boottime() + RETRY_SECONDS > until:
             return _too_late(now if moved else None)
         await asyncio.sleep(RETRY_SECONDS)
 
 
-async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
+async def stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
     """Return `reply` if the scheduler that has just started still runs after STAYS_SECONDS."""
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
         await asyncio.sleep(RETRY_SECONDS)
-        now = _leader(await ask(pool)) or now
+        now = await only_leader(pool) or now
     # Only the last status must show RUNNING, because the member that we ask may learn of the start
     # late.
     runs = _same_run(now, started) and now.controllee.state == RUNNING
@@ -336,8 +330,8 @@ def _too_late(now: MemberStatus | None) -> CommandReply:
     return CommandReply(ok=False, text=text, leader=now.member, late=True)
 
 
-def _leader(answers: Answers) -> MemberStatus | None:
-    found = leaders(merge_answers(answers))
+async def only_leader(pool: PoolView) -> MemberStatus | None:
+    found = leaders(merge_answers(await ask(pool)))
     return found[0] if len(found) == 1 else None
 
 
@@ -374,7 +368,7 @@ async def undrain(source: ConfigSource, member: str, reason: str) -> CommandRepl
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
-    await warn_if_unfit(pool, member)
+    await warn_if_unfit(pool, warn, member)
     return reply
 
 
@@ -416,8 +410,8 @@ async def restart(
     request = RestartRequest(member=member, reason=reason, wait_seconds=wait, force=force)
     reply = await send(pool, request, wait)
     with if_interrupted(f"the scheduler was restarted; see `{HADELECT} status`"):
-        now = _leader(await ask(pool)) if reply.ok else None
-        return await _stays_up(pool, now, reply) if now else reply
+        now = await only_leader(pool) if reply.ok else None
+        return await stays_up(pool, now, reply) if now else reply
 
 
 # --- hadelect reload ---
@@ -442,7 +436,7 @@ def reload(source: ConfigSource, form: str) -> None:
     if pool.replication and reply.ok and not reply.taken_by_had:
         _correct_earlier_release(reply)
     if form == "json":
-        click.echo(json.dumps(_reload_dict(reply), indent=2))
+        print_json(_reload_dict(reply))
     else:
         _print_reload(reply)
     sys.exit(Exit.OK if reply.ok else Exit.REFUSED)
@@ -450,7 +444,7 @@ def reload(source: ConfigSource, form: str) -> None:
 
 async def _reload(pool: PoolView) -> ReloadReply:
     reply: ReloadReply = await send_here(pool, ReloadRequest(operator=operator()), RELOAD_SECONDS)
-    await asyncio.gather(warn_of_hold(pool), warn_if_unfit(pool))
+    await asyncio.gather(warn_of_hold(pool, warn), warn_if_unfit(pool, warn))
     return reply
 
 
@@ -468,10 +462,10 @@ def _correct_earlier_release(reply: ReloadReply) -> None:
 
 def _print_reload(reply: ReloadReply) -> None:
     for warning in reply.warnings:
-        print_line(f"hadelect: warning: {warning}", err=True)
+        warn(f"warning: {warning}")
     verdict = "only HAD has reloaded" if reply.taken_by_had else "refused"
     for problem in reply.problems:
-        print_line(f"hadelect: {verdict}: {problem}", err=True)
+        warn(f"{verdict}: {problem}")
     if reply.problems and not reply.taken_by_had:
         click.echo("hadelect: the old configuration stays in use", err=True)
         return

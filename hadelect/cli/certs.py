@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import json
 import os
 import signal
 import socket
@@ -20,7 +19,7 @@ from hadelect.cli.census import Census, Machine
 from hadelect.cli.client import require_no_other_pool, send_here
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.output import Exit, Failure, print_json, print_line, warn
 from hadelect.cli.pool_option import follow_file
 from hadelect.cli.replication import SOCKET
 from hadelect.cli.status import console
@@ -203,7 +202,7 @@ def list_(source: ConfigSource, form: str) -> None:
         in_use = list(_rows_in_use(site))
     rows = [*own, *issued, *in_use]
     if form == "json":
-        click.echo(json.dumps([asdict(row) for row in rows], indent=2))
+        print_json([asdict(row) for row in rows])
     else:
         console().print(Table([_cells(row) for row in rows]))
         for row in in_use:
@@ -466,7 +465,7 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
 def _write(site: Site, files: list[File]) -> None:
     """Write all these files or none, and print any warnings. Raises SetupError."""
     for warning in write_all(files, site.home):
-        print_line(f"hadelect: {warning}", err=True)
+        warn(warning)
 
 
 def _install(site: Site, files: list[File]) -> None:

@@ -4,17 +4,14 @@ The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 i
 critical, and 3 is unknown, which means that a file cannot be read.
 """
 
-import os
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from pathlib import Path
 
 import click
 
 from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format_option
 from hadelect.cli.output import counted, end_as_plugin
-from hadelect.cli.pool_option import CONFIG
 from hadelect.config import commands
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load, load_pool
@@ -149,8 +146,8 @@ def report_for(
     try:
         if because := lacks():
             raise ConfigError([because])
-        subject, file = load_for_check(source, port), source.config or os.environ.get(CONFIG)
-        subject.file = Path(file) if file else None
+        subject = load_for_check(source, port)
+        subject.file = source.named_file
         return checked(subject, checks)
     except ConfigError as error:
         return report_of_error(error)

@@ -16,7 +16,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # gRPC is not used after
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,7 +25,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.output import Exit, Failure
 from hadelect.cli.targets import (
     check_socket,
     entry_named,
@@ -54,6 +54,9 @@ LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
 POOL_SECONDS = 1.0
 SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 WATCH_SECONDS = 1.0  # `subscribe` asks for the status again after this time, even without a change.
+STATUS_SECONDS = 10.0
+
+Say = Callable[[str], None]  # Shows one line to the user.
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +75,7 @@ class Answers:
     missing: tuple[NoAnswer, ...]
     local: bool  # The only answer is from the member on this machine, and covers the whole pool.
     at: float  # When the answers were complete, by `boottime()`.
+    refusals: tuple[str, ...] = ()  # Why HAD on this machine last refused to start.
 
 
 def boottime() -> float:
@@ -144,7 +148,8 @@ def _answers(
     found = tuple(found)
     replies = tuple(one for one in found if isinstance(one, StatusReply))
     missing = tuple(one for one in found if isinstance(one, NoAnswer))
-    return Answers(pool, replies, missing, local, at=boottime())
+    refusals = () if local else tuple(refused_start.problems(pool.state_dir))
+    return Answers(pool, replies, missing, local, boottime(), refusals)
 
 
 async def entry_of(pool: PoolView, given: str) -> str:
@@ -158,7 +163,7 @@ async def entry_of(pool: PoolView, given: str) -> str:
     try:
         return entry_named(pool.members + pool.witnesses, given)
     except Failure:
-        status = await _status_here(pool)
+        status = await _status_or_empty(pool)
         if not status.HasField("agreed"):
             raise
         now = status.agreed.now
@@ -166,22 +171,22 @@ async def entry_of(pool: PoolView, given: str) -> str:
         return entry_named(tuple(map(address, names)), given, "not a member of this pool")
 
 
-async def warn_of_hold(pool: PoolView) -> None:
+async def warn_of_hold(pool: PoolView, warn: Say) -> None:
     """Warn if the member on this machine says that the pool is paused or disabled."""
-    for text in hold_warning(await _status_here(pool)):
-        print_line(f"hadelect: {text}", err=True)
+    for text in hold_warning(await _status_or_empty(pool)):
+        warn(text)
 
 
-async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
+async def warn_if_unfit(pool: PoolView, warn: Say, member: str = "") -> None:
     """Warn if `member` is unfit. The default is the member on this machine."""
-    view = await _status_here(pool)
+    view = await _status_or_empty(pool)
     name = member or view.answered_by
     for row in (row for row in view.members if row.member == name and not view.HasField("paused")):
         if row.unfit_because and not row.witness:
-            print_line(f"hadelect: {name} is not fit: {row.unfit_because}", err=True)
+            warn(f"{name} is not fit: {row.unfit_because}")
 
 
-async def _status_here(pool: PoolView) -> StatusReply:
+async def _status_or_empty(pool: PoolView) -> StatusReply:
     """Return the local member's status, or an empty status if it does not answer."""
     found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS)
     return found if isinstance(found, StatusReply) else StatusReply()
@@ -347,7 +352,7 @@ def _notices(
 
 
 def _notices_of_this_machine(answers: Answers) -> Iterator[Notice]:
-    refusals = refused_start.problems(answers.pool.state_dir)
+    refusals = answers.refusals
     texts = [f"HAD on this machine has refused to start: {text}" for text in refusals]
     if refusals:
         texts.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
@@ -468,6 +473,12 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
         if isinstance(request, StatusRequest):
             return status
         return await call(member, request, seconds)
+
+
+async def status_here(pool: PoolView) -> StatusReply:
+    """Return the status from the member on this machine. Raises Failure if it does not answer."""
+    status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
+    return status
 
 
 async def call(stub: object, request: Any, seconds: float) -> Any:

@@ -9,7 +9,6 @@ A head node fails only by a fault of its own. If anything else ends its trial, s
 
 import asyncio
 import contextlib
-import json
 import secrets
 import sys
 import time
@@ -20,9 +19,17 @@ from typing import NoReturn
 import click
 
 from hadelect.cli.admin import if_interrupted, send
-from hadelect.cli.client import boottime, send_here
+from hadelect.cli.client import Say, boottime, status_here
 from hadelect.cli.options import ConfigSource, config_options, format_option
-from hadelect.cli.output import Exit, Failure, PluginStatus, counted, print_line
+from hadelect.cli.output import (
+    Exit,
+    Failure,
+    PluginStatus,
+    counted,
+    has_terminal,
+    print_json,
+    print_line,
+)
 from hadelect.cli.status import Text, console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import pool_to_change
@@ -31,13 +38,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.faults.health import Health, HealthCode, judge_pool
 from hadelect.faults.rows import RUNNING, is_held_back
-from hadelect.pb.control_pb2 import (
-    CommandReply,
-    DrillRequest,
-    HandoverRequest,
-    StatusReply,
-    StatusRequest,
-)
+from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest, StatusReply
 
 LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN for this long.
 RENEW_SECONDS = 1.0
@@ -115,13 +116,13 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     head node has failed, and 3 if the drill could not begin or finish.
     """
     try:
-        if not yes and (sys.stdin is None or not sys.stdin.isatty()):
+        if not yes and not has_terminal():
             raise CannotBegin("without a terminal, add --yes")
         pool = pool_to_change(source)
-        view = asyncio.run(_healthy(pool))
+        view = asyncio.run(wait_until_healthy(pool, _progress))
         if not yes:
             _confirm(view)
-        report = asyncio.run(Drill(pool, view, stay, wait).run())
+        report = asyncio.run(Drill(pool, view, stay, wait, _progress).run())
     except (CannotBegin, Failure) as error:
         if isinstance(error, Failure) and error.exit_code == Exit.INTERRUPTED:
             raise
@@ -130,39 +131,34 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     sys.exit(PluginStatus[report.status.upper()])
 
 
-async def _status(pool: PoolView) -> StatusReply:
-    view: StatusReply = await send_here(pool, StatusRequest(), ANSWER_SECONDS)
-    return view
-
-
 def _may_begin(health: Health) -> bool:
     """Two members in mode majority survive no failure, but can make planned moves."""
     names = {fault.name for fault in health.all if fault.degrades}
     return health.code is HealthCode.OK or names == {FaultName.NEEDS_BOTH_MEMBERS}
 
 
-async def _healthy(pool: PoolView) -> StatusReply:
+async def wait_until_healthy(pool: PoolView, say: Say) -> StatusReply:
     """Wait until `hadelect status` would report no problem, and return the status of the pool.
 
     Raises CannotBegin if the pool stays degraded or has only one head node, and Failure if no
     member answers here.
     """
     began, is_told = boottime(), False
-    while not _may_begin(health := judge_pool(view := await _status(pool))):
+    while not _may_begin(health := judge_pool(view := await status_here(pool))):
         faults = "; ".join(health.faults or (health.line,))
         is_starting = any(row.mute or row.unready_because for row in view.members)
         if boottime() - began > (START_SECONDS if is_starting else SETTLE_SECONDS):
             raise CannotBegin(f"a drill needs a healthy pool: {faults}")
         if not is_told:
-            _progress(f"waits for a healthy pool: {faults}")
+            say(f"waits for a healthy pool: {faults}")
             is_told = True
         await asyncio.sleep(RETRY_SECONDS)
-    if len(_turns(view)) < 2:
+    if len(turns_of(view)) < 2:
         raise CannotBegin("the pool has only one head node")
     return view
 
 
-def _turns(view: StatusReply) -> list[str]:
+def turns_of(view: StatusReply) -> list[str]:
     """Return the head nodes in the order of the drill, with the present leader last."""
     members = [row.member for row in view.members if not row.witness]
     return sorted(members, key=lambda name: name == view.leader)
@@ -170,7 +166,7 @@ def _turns(view: StatusReply) -> list[str]:
 
 def _confirm(view: StatusReply) -> None:
     """Say what the drill will do, and raise CannotBegin unless the user agrees."""
-    name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
+    name, turns = view.members[0].controllee.name or "the scheduler", turns_of(view)
     print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
     print_line(
         "A mistake in its configuration that all head nodes share would leave it down.", err=True
@@ -184,12 +180,14 @@ def _confirm(view: StatusReply) -> None:
 
 
 class Drill:
-    def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
-        self._pool, self._stay, self._wait = pool, stay, wait
+    def __init__(
+        self, pool: PoolView, view: StatusReply, stay: float, wait: float, say: Say
+    ) -> None:
+        self._pool, self._stay, self._wait, self._say = pool, stay, wait, say
         self._id = secrets.token_hex(8)
         self._home, self._here = view.leader, view.answered_by
         self._voters = [row.member for row in view.members]
-        self._trials = [Trial(name) for name in _turns(view)]
+        self._trials = [Trial(name) for name in turns_of(view)]
         self._proved: dict[str, int] = {}
         self._failed: dict[str, int] = {}
         self._report = Report("ok", "", members=self._trials)
@@ -285,12 +283,12 @@ class Drill:
         if not reply.ok:
             raise CannotBegin(f"{self._home}: {reply.text}")
         self._report.saved = f"{self._home}: {reply.text}"
-        _progress(self._report.saved)
+        self._say(self._report.saved)
 
     async def _take_turns(self) -> None:
         leader = self._home
         for trial in self._trials:
-            _progress(f"{trial.member}: takes over")
+            self._say(f"{trial.member}: takes over")
             began, reply = await self._hand_over(trial.member)
             if reply.ok or reply.late:
                 await self._try(trial, began, reply)
@@ -320,7 +318,7 @@ class Drill:
             reply.text += f" (the handover: {moved.text})"
         if reply.ok:
             trial.seconds_without_scheduler = round(boottime() - began, 2)
-            _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; checking it")
+            self._say(f"{name}: runs after {trial.seconds_without_scheduler:g} s; checking it")
             reply = await self._step(name, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
             reply = await self._serves_and_stays(name)
@@ -352,7 +350,7 @@ class Drill:
         name = trial.member
         trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
         if has_failed:
-            _progress(f"{name}: failed")
+            self._say(f"{name}: failed")
             trial.verdict, self._failed[name] = FAILED, int(time.time())
             trial.remedy = (
                 f"see the scheduler's log there, repair the cause, run `{HADELECT} retry {name}`,"
@@ -365,7 +363,7 @@ class Drill:
         Return False if no leader is known, or if the head node is drained or `is_held_back`.
         """
         try:
-            view = await _status(self._pool)
+            view = await status_here(self._pool)
         except Failure:
             return False
         for row in view.members:
@@ -410,7 +408,7 @@ class Drill:
 
     async def _return(self, to: str) -> None:
         """Move the scheduler to `to` after a failed trial. If time runs out, raise no error."""
-        _progress(f"the scheduler returns to {to}")
+        self._say(f"the scheduler returns to {to}")
         until = boottime() + min(self._wait, RETURN_SECONDS)
         while not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
             if boottime() > until:
@@ -427,7 +425,7 @@ class Drill:
     async def _judged(self) -> Report:
         report = self._report
         try:
-            view = await _status(self._pool)
+            view = await status_here(self._pool)
         except Failure:
             view = StatusReply()
         report.leader = view.leader or None
@@ -453,7 +451,7 @@ def _progress(text: str) -> None:
 
 def _print(report: Report, form: str) -> None:
     if form == "json":
-        click.echo(json.dumps(asdict(report), indent=2))
+        print_json(asdict(report))
         return
     print_line(f"{report.status.upper()}: {report.summary}")
     if report.members:

@@ -19,6 +19,7 @@ import click
 
 from hadelect.cli.client import (
     NoAnswer,
+    Say,
     ask_here,
     ask_member,
     credentials_of,
@@ -28,7 +29,7 @@ from hadelect.cli.client import (
 )
 from hadelect.cli.moves import move_line
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import Exit, Failure, counted, print_line, print_wrapped
+from hadelect.cli.output import Exit, Failure, counted, print_wrapped, warn
 from hadelect.cli.targets import pool_to_ask
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
@@ -117,20 +118,20 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     async def read() -> None:
         if not (member or whole or moves):
             await require_no_other_pool(pool)
-        await warn_of_hold(pool)
+        await warn_of_hold(pool, warn)
         names = [await entry_of(pool, member)] if member else []
         if whole or moves:
             names = [entry.name for entry in pool.members + pool.witnesses]
         sources: list[HistorySource] = [RemoteHistory(pool, name) for name in names]
         sources = sources or [LocalHistory(pool)]
         if moves:
-            for move in await _moves(pool, sources, since):
+            for move in await read_moves(pool, sources, since, warn):
                 if not until or move["time"] < until:
                     _print(move, move_line, form)
             return
         if whole:
-            _warn(CLOCKS_NOTE)
-        async for entry in merged_entries(sources, since, follow=follow):
+            warn(CLOCKS_NOTE)
+        async for entry in merged_entries(sources, since, warn, follow=follow):
             if not until or entry["time"] < until:
                 _print(entry, line_of, form)
 
@@ -148,9 +149,9 @@ def _print(entry: Entry, in_words: Callable[[Entry], str], form: str) -> None:
 
 
 async def merged_entries(
-    sources: "Sequence[HistorySource]", since: str, *, follow: bool
+    sources: "Sequence[HistorySource]", since: str, warn: Say, *, follow: bool
 ) -> AsyncIterator[Entry]:
-    """Yield the entries of these histories in the order of time, and print warnings on stderr.
+    """Yield the entries of these histories in the order of time.
 
     With `follow`, wait for new entries for ever. Otherwise, raise Failure if no history can be
     read.
@@ -160,7 +161,7 @@ async def merged_entries(
         firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
         if not any(source.was_read for source in sources) and not follow:
             raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
-        _warn_of(sources)
+        _warn_of(sources, warn)
         heads = {stream: first for stream, first in zip(streams, firsts, strict=True) if first}
         while heads:
             stream = min(heads, key=lambda one: str(heads[one]["time"]))
@@ -169,18 +170,20 @@ async def merged_entries(
                 heads[stream] = entry
             else:
                 del heads[stream]
-        _warn_of(sources)
+        _warn_of(sources, warn)
         if not follow:
             break
         await asyncio.sleep(FOLLOW_SECONDS)
     for source in sources:
         if source.half_written:
-            _warn(f"{source.name}: the last line is half-written: skipped")
+            warn(f"{source.name}: the last line is half-written: skipped")
     if any(source.withheld for source in sources):
-        _warn(WITHHELD)
+        warn(WITHHELD)
 
 
-async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
+async def read_moves(
+    pool: PoolView, sources: "Sequence[HistorySource]", since: str, warn: Say
+) -> Iterator[Move]:
     """Return one record for each change of the leader. Raises Failure if no history can be read."""
 
     async def milestones(source: HistorySource) -> list[Milestone]:
@@ -201,7 +204,7 @@ async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str)
     answered = frozenset(source.name for source in sources if source.was_read)
     if not answered:
         raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
-    _warn_of(sources)
+    _warn_of(sources, warn)
     read = [source for source in sources if source.was_read and not source.trouble]
     starts = await asyncio.gather(*(_scheduler_start(pool, source) for source in read))
     active = {source.name: at for source, at in zip(read, starts, strict=True) if at is not None}
@@ -222,14 +225,10 @@ async def _scheduler_start(pool: PoolView, source: "HistorySource") -> float | N
     return None
 
 
-def _warn_of(sources: "Sequence[HistorySource]") -> None:
+def _warn_of(sources: "Sequence[HistorySource]", warn: Say) -> None:
     for source in sources:
         for text in (*source.new_warnings(), *source.new_clock_warning()):
-            _warn(text)
-
-
-def _warn(text: str) -> None:
-    print_line(f"hadelect: {text}", err=True)
+            warn(text)
 
 
 def line_of(entry: Entry) -> str:

@@ -8,26 +8,14 @@ is the head node that has the scheduler during the hold.
 
 import click
 
-from hadelect.cli.admin import (
-    ORDER_SECONDS,
-    dry_run_option,
-    move_then,
-    order,
-    send,
-)
-from hadelect.cli.client import entry_of, send_here
+from hadelect.cli.admin import ORDER_SECONDS, dry_run_option, move_then, order, send
+from hadelect.cli.client import entry_of, status_here
 from hadelect.cli.options import UNITS, ConfigSource, parse_length, reason_option
+from hadelect.cli.output import warn
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
-from hadelect.pb.control_pb2 import (
-    CommandReply,
-    HandoverRequest,
-    HoldRequest,
-    StatusReply,
-    StatusRequest,
-)
+from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, HoldRequest, StatusReply
 
-STATUS_SECONDS = 10.0
 WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would ignore --dry-run, and really do the work.
 
 
@@ -115,7 +103,7 @@ async def disable(
     pool = pool_to_change(source)
     request = await _begin_request(pool, lost, reason, dry_run=dry_run)
     request.holder = await entry_of(pool, on)
-    status = await _status(pool)
+    status = await status_here(pool)
     if request.holder and status.leader not in ("", request.holder):
         return await _disable_elsewhere(pool, status, request)
     return await _hold(pool, request)
@@ -139,7 +127,7 @@ async def _disable_elsewhere(
         to=to, reason=request.reason, wait_seconds=ORDER_SECONDS, dry_run=request.dry_run
     )
     return await move_then(
-        pool, handover, lambda: _hold(pool, request), "disable high availability"
+        pool, handover, lambda: _hold(pool, request), "disable high availability", warn
     )
 
 
@@ -186,17 +174,11 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
     """Send the request, unless it uses an option that the release of some member lacks."""
-    if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
+    if (request.dry_run or request.absent) and (old := _old_releases(await status_here(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
     reply.paused = ""  # The text of the reply already says that the pool is paused.
     return reply
-
-
-async def _status(pool: PoolView) -> StatusReply:
-    """Return the status from the member on this machine. Raises Failure if it does not answer."""
-    status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
-    return status
 
 
 def _old_releases(status: StatusReply) -> str:

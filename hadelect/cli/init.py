@@ -4,7 +4,6 @@ On the first head node, the settings come from the options. On each other member
 file that the first head node has written.
 """
 
-import json
 import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
@@ -15,7 +14,15 @@ import click
 
 from hadelect.cli.check import STORE_CHECK, ConfigReport, report_for
 from hadelect.cli.options import ConfigSource, Setting, format_option
-from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
+from hadelect.cli.output import (
+    Exit,
+    Failure,
+    PluginStatus,
+    has_terminal,
+    print_json,
+    print_line,
+    warn,
+)
 from hadelect.cli.pool_option import OPTION, follow_file
 from hadelect.config import service_address, values
 from hadelect.config.errors import InvalidValue
@@ -170,7 +177,7 @@ def init(
     report.steps = [*plan.precautions, CORRECT_FIRST] if is_bad else plan.steps
     _print(report, form)
     if top != Path("/"):
-        print_line(f"hadelect: this was a trial in {top}: do not do these steps", err=True)
+        warn(f"this was a trial in {top}: do not do these steps")
     sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
 
 
@@ -316,7 +323,7 @@ def _ask(
 
     With `optional`, the answer may be empty. Raises click.UsageError if there is no terminal.
     """
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not has_terminal():
         raise click.UsageError(f"{option} is needed")
     while True:
         typed: str = click.prompt(question, "" if optional else None, show_default=False, err=True)
@@ -363,7 +370,7 @@ def _path(text: str) -> Path:
 
 def _print(report: Report, form: str) -> None:
     if form == "json":
-        click.echo(json.dumps(asdict(report), indent=2))
+        print_json(asdict(report))
         return
     for choice in report.choices:
         print_line(choice)

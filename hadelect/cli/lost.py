@@ -10,7 +10,7 @@ import click
 from hadelect.cli.history import Entry, RemoteHistory, merged_entries
 from hadelect.cli.loss_report import KINDS, Job, Loss, losses_in
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import counted, print_line, print_wrapped
+from hadelect.cli.output import counted, print_line, print_wrapped, warn
 from hadelect.cli.targets import pool_to_ask
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.history.milestones import event_of
@@ -58,7 +58,7 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
     sources = [RemoteHistory(pool, entry.name) for entry in pool.members]
 
     async def read() -> list[Entry]:
-        entries = merged_entries(sources, since, follow=False)
+        entries = merged_entries(sources, since, warn, follow=False)
         return [entry async for entry in entries if event_of(entry)[0] in KINDS]
 
     losses = [loss for loss in losses_in(asyncio.run(read())) if loss["time"] >= since]

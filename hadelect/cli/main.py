@@ -13,7 +13,7 @@ import click
 
 from hadelect import __version__
 from hadelect.cli.options import CommandTable, LazyGroup
-from hadelect.cli.output import Exit, close_stdout, print_line
+from hadelect.cli.output import Exit, close_stdout, warn
 from hadelect.cli.pool_option import pool_option
 from hadelect.system.manual import manual
 
@@ -196,10 +196,7 @@ def _report_bug(error: Exception) -> None:
     if os.environ.get("HADELECT_TRACEBACK"):
         raise error
     what = f"{type(error).__name__}: {error}"
-    print_line(
-        f"hadelect: internal error, please report it: {what} (HADELECT_TRACEBACK=1 shows where)",
-        err=True,
-    )
+    warn(f"internal error, please report it: {what} (HADELECT_TRACEBACK=1 shows where)")
 
 
 if __name__ == "__main__":

@@ -9,7 +9,6 @@
 import asyncio
 import contextlib
 import functools
-import json
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, field
@@ -29,21 +28,16 @@ from hadelect.cli.admin import (
 )
 from hadelect.cli.client import (
     NoAnswer,
+    Say,
     ask_all,
     ask_member,
     boottime,
     credentials_of,
-    send_here,
+    status_here,
     warn_of_hold,
 )
-from hadelect.cli.options import (
-    Command,
-    ConfigSource,
-    config_options,
-    format_option,
-    reason_option,
-)
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.options import Command, ConfigSource, config_options, format_option, reason_option
+from hadelect.cli.output import Exit, Failure, has_terminal, print_json, print_line, warn
 from hadelect.cli.status import console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import entry_named, loaded, pool_of, pool_to_change
@@ -69,7 +63,6 @@ from hadelect.pb.control_pb2 import (
 from hadelect.status.agreement import file_difference
 from hadelect.system.text import printable
 
-STATUS_SECONDS = 10.0
 NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.
 START_SECONDS = 6.0  # A new member may still be starting, so it is asked again for this long.
 FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
@@ -98,34 +91,34 @@ def list_members(source: ConfigSource, form: str) -> None:
     The exit code is 0 if all files agree, 1 if a file differs or its member does not answer, and 3
     if no member answers on this machine.
     """
-    status, replies = asyncio.run(_list(pool_of(source)))
+    status, replies = asyncio.run(ask_members(pool_of(source), warn))
     differences = {
         name: file_difference(reply.agreed.file, status.agreed.now)
         for name, reply in replies.items()
     }
     rows = [_row(each, differences) for each in status.members]
     if form == "json":
-        click.echo(json.dumps(_list_dict(status.agreed, rows), indent=2))
+        print_json(_list_dict(status.agreed, rows))
     else:
         _print_list(status.agreed, rows)
     all_agree = all(differences.get(each.member) == "" for each in status.members)
     sys.exit(Exit.OK if all_agree else Exit.DEGRADED)
 
 
-async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
+async def ask_members(pool: PoolView, warn: Say) -> tuple[StatusReply, Replies]:
     """Return one status that shows the pool's present members, and each member's own status.
 
     The first status comes from the HAD on this machine. If that HAD is not a member of the pool,
     the status comes from the member with the newest list of members.
     """
-    status = await _status(pool)
-    await warn_of_hold(pool)
+    status = await agreed_status(pool)
+    await warn_of_hold(pool, warn)
     replies = await _ask_voters(pool, status.agreed.now)
     if _is_member(status):
         return status, replies
     # This machine is no member, so the members do not talk to it. It knows neither which of them
     # run, nor whether there is a newer list.
-    print_line(f"hadelect: {stranger(status.answered_by)}", err=True)
+    warn(stranger(status.answered_by))
     members = filter(_is_member, replies.values())
     status = max(members, key=lambda one: (one.agreed.term, one.agreed.number), default=status)
     return status, await _ask_voters(pool, status.agreed.now)
@@ -135,13 +128,13 @@ def _is_member(reply: StatusReply) -> bool:
     return any(row.member == reply.answered_by for row in reply.members)
 
 
-async def _status(pool: PoolView) -> StatusReply:
+async def agreed_status(pool: PoolView) -> StatusReply:
     """Return the status from the member on this machine.
 
     Raises Failure if that member does not answer, or if the pool has not agreed on a list of
     members yet.
     """
-    status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
+    status = await status_here(pool)
     if not status.HasField("agreed"):
         text = (
             "the pool has had no leader yet,"
@@ -210,7 +203,7 @@ def _cells(row: dict[str, Any]) -> dict[str, str]:
     }
 
 
-def _voters(proposal: PoolProposal) -> list[str]:
+def voters_of(proposal: PoolProposal) -> list[str]:
     return [*proposal.members, *proposal.witnesses]
 
 
@@ -240,7 +233,7 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
         **given: object,
     ) -> NoReturn:
         pool = pool_to_change(source)
-        status = asyncio.run(_status(pool))
+        status = asyncio.run(agreed_status(pool))
         if takes_file:
             _require_reloaded(source, pool, status.agreed.file)
         new, now = wanted(status.agreed, **given), status.agreed.now
@@ -262,29 +255,26 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
             dry_run=dry_run,
             reason=reason,
         )
-        reply, result = asyncio.run(_change(pool, status, new, request))
-        if result.write_on:
-            _warn_of_one_voter(status, new, "hadelect.conf")
+        reply, result = asyncio.run(change_members(pool, status, new, request, warn))
         _end(reply, result, form)
 
     return with_exit_codes(run)
 
 
-def _warn_of_one_voter(status: StatusReply, new: PoolProposal, outdated: str) -> None:
-    if status.arbitration == "majority" and len(_voters(new)) == 1:
-        warning = f"correct {outdated} now, or HAD refuses to start after the next reboot"
-        print_line(f"hadelect: warning: {warning}", err=True)
+def _warn_of_one_voter(status: StatusReply, new: PoolProposal, outdated: str, warn: Say) -> None:
+    if status.arbitration == "majority" and len(voters_of(new)) == 1:
+        warn(f"warning: correct {outdated} now, or HAD refuses to start after the next reboot")
 
 
 def _warn_of_two_voters(status: StatusReply, new: PoolProposal, *, asks: bool) -> None:
     """Warn if the pool shrinks to two voters. Raises Failure if a user at a terminal declines."""
-    voters = _voters(new)
-    if status.arbitration != "majority" or not len(_voters(status.agreed.now)) > len(voters) == 2:
+    voters = voters_of(new)
+    if status.arbitration != "majority" or not len(voters_of(status.agreed.now)) > len(voters) == 2:
         return
     harm = needs_both(voters, has_witness=bool(new.witnesses))
     see = f"see `{HADELECT} help {FaultName.NEEDS_BOTH_MEMBERS}`"
-    print_line(f"hadelect: warning: after this change, {harm}; {see}", err=True)
-    if asks and sys.stdin is not None and sys.stdin.isatty():
+    warn(f"warning: after this change, {harm}; {see}")
+    if asks and has_terminal():
         with contextlib.suppress(click.Abort):
             if click.confirm("Go on?", err=True):
                 return
@@ -327,16 +317,16 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
     side = wanted.witnesses if witness else wanted.members
     place = len(side)
     if before:
-        before = _known(before, agreed.now)
+        before = known_entry(before, agreed.now)
         if before not in side:
             kind = "witness" if witness else "head node"
             raise Failure(f"--before: {before} is not a {kind}", Exit.REFUSED)
         place = list(side).index(before)
-    side.insert(place, _new_entry(new, agreed.now))
+    side.insert(place, new_entry(new, agreed.now))
     return wanted
 
 
-def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
+def with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
     """Return a copy of `now` in which `new` replaces `old`. Without `new`, `old` is removed."""
     members, witnesses = (
         [put for name in names for put in (new if name == old else (name,))]
@@ -357,7 +347,7 @@ def remove(agreed: Agreement, old: str) -> PoolProposal:
     In mode majority, two members survive no failure. If only two would remain, the command warns
     first. At a terminal, it also asks whether to go on.
     """
-    return _with_instead(agreed.now, _known(old, agreed.now))
+    return with_instead(agreed.now, known_entry(old, agreed.now))
 
 
 @member.command(short_help="Replace one member with another.")
@@ -372,7 +362,7 @@ def replace(agreed: Agreement, old: str, new: str) -> PoolProposal:
     just start HAD there.
     """
     now = agreed.now
-    return _with_instead(now, _known(old, now), _new_entry(new, now))
+    return with_instead(now, known_entry(old, now), new_entry(new, now))
 
 
 @member.command(short_help="Make the pool use the members and the lease of this file.")
@@ -389,15 +379,15 @@ def apply(agreed: Agreement) -> PoolProposal:
     return agreed.file
 
 
-async def _change(
-    pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
+async def change_members(
+    pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest, warn: Say
 ) -> tuple[CommandReply, "Result"]:
     """Check and send the change to `new`. Return the reply, and what is left to do.
 
     `status` describes the pool before the change. Raises Failure if a call fails.
     """
-    names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
-    newcomers = await _ask_newcomers(pool, names, waits=not request.force)
+    names = [name for name in voters_of(new) if name not in voters_of(status.agreed.now)]
+    newcomers = await _ask_newcomers(pool, names, warn, waits=not request.force)
     # A new member that this user cannot ask is assumed to run, unless the user has given --force.
     running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
     alive = _reachable(status) + (running if request.force else names)
@@ -408,38 +398,42 @@ async def _change(
         refused = CommandReply(ok=False, text=refusal, leader=status.leader)
         return refused, Result(dry_run=request.dry_run)
     if status.leader and status.leader not in request.members:
-        reply = await _hand_over_and_change(pool, status, request, alive)
+        reply = await _hand_over_and_change(pool, status, request, alive, warn)
     else:
         reply = await _send_change(pool, request)
-    return reply, await _result(pool, status, new, request, reply, alive)
+    result = await _result(pool, status, new, request, reply, alive)
+    if result.write_on:
+        _warn_of_one_voter(status, new, "hadelect.conf", warn)
+    return reply, result
 
 
 def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
     """Return an error message if the members `alive` are no majority of `new`, and otherwise ""."""
-    silent = [name for name in _voters(new) if name not in alive]
-    if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
+    silent = [name for name in voters_of(new) if name not in alive]
+    if (
+        status.arbitration != "majority"
+        or not status.leader
+        or 2 * len(silent) < len(voters_of(new))
+    ):
         return ""
     return f"the new list would have no majority: {' '.join(silent)} does not answer"
 
 
 async def _ask_newcomers(
-    pool: PoolView, names: list[str], *, waits: bool
+    pool: PoolView, names: list[str], warn: Say, *, waits: bool
 ) -> dict[str, StatusReply | NoAnswer]:
     """Ask the machines that are to be added to the pool for their status.
 
     With `waits`, a machine that does not answer is asked again for up to START_SECONDS, because its
-    HAD may still be starting. If this user may not read this machine's certificate, print a note
-    and return an empty dict.
+    HAD may still be starting. If this user may not read this machine's certificate, warn and
+    return an empty dict.
     """
     if not names:
         return {}
     try:
         credentials = credentials_of(pool.tls)
     except Failure as failure:
-        print_line(
-            f"hadelect: these members could not be checked: {' '.join(names)}: {failure.message}",
-            err=True,
-        )
+        warn(f"these members could not be checked: {' '.join(names)}: {failure.message}")
         return {}
     until = boottime() + START_SECONDS
 
@@ -469,8 +463,8 @@ def _newcomer_refusal(
         return (
             f"{name} belongs to another pool: HAD_POOL is {answer.pool} there and {ours.pool} here"
         )
-    known = {*_voters(answer.agreed.now), *_voters(answer.agreed.file)}
-    if known and known.isdisjoint(_voters(ours.agreed.now)):
+    known = {*voters_of(answer.agreed.now), *voters_of(answer.agreed.file)}
+    if known and known.isdisjoint(voters_of(ours.agreed.now)):
         return f"{name} belongs to another pool: its HAD_LIST names no member of this one"
     is_witness = name in answer.agreed.file.witnesses if known else own.witness
     if is_witness and name in request.members:
@@ -489,11 +483,11 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
         if request.dry_run or failure.exit_code == Exit.INTERRUPTED:
             raise
         text = f"{failure.message}\n`{HADELECT} member list` shows whether the list has changed"
-        raise Failure(text, Exit(failure.exit_code)) from failure
+        raise Failure(text, failure.exit_code) from failure
 
 
 async def _hand_over_and_change(
-    pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
+    pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str], warn: Say
 ) -> CommandReply:
     """Hand over to a head node that stays, and then send the `request` that removes the leader.
 
@@ -520,7 +514,9 @@ async def _hand_over_and_change(
         wait_seconds=ORDER_SECONDS,
         dry_run=request.dry_run,
     )
-    return await move_then(pool, handover, lambda: _send_change(pool, request), f"remove {leader}")
+    return await move_then(
+        pool, handover, lambda: _send_change(pool, request), f"remove {leader}", warn
+    )
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
@@ -537,17 +533,17 @@ def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[s
     return ""
 
 
-def _new_entry(given: str, now: PoolProposal) -> str:
+def new_entry(given: str, now: PoolProposal) -> str:
     """Return the entry HOST:PORT for a new member.
 
     The port may be left out if all present members have the same port. Raises Failure if `given` is
     invalid, or is a member already.
     """
-    ports = {_address(name).port for name in _voters(now)}
+    ports = {_address(name).port for name in voters_of(now)}
     if ":" not in given and len(ports) == 1:
         given = f"{given}:{ports.pop()}"
     entry = _address(given).name
-    if entry in _voters(now):
+    if entry in voters_of(now):
         raise Failure(f"{entry} is a member already", Exit.REFUSED)
     return entry
 
@@ -560,9 +556,9 @@ def _address(name: str) -> Address:
         raise Failure(printable(text), Exit.REFUSED) from refused
 
 
-def _known(given: str, now: PoolProposal) -> str:
+def known_entry(given: str, now: PoolProposal) -> str:
     """Return the full name of a member in `now`. Raises Failure unless exactly one matches."""
-    return entry_named(tuple(map(_address, _voters(now))), given, "not a member")
+    return entry_named(tuple(map(_address, voters_of(now))), given, "not a member")
 
 
 # --- What a change means, and what is left to do ---
@@ -599,18 +595,18 @@ async def _result(  # noqa: PLR0913, PLR0917 - The pool before, the change, and 
     if not reply.ok:
         return Result(dry_run, changed=None if reply.late and not dry_run else False)
     members, witnesses = len(new.members), len(new.witnesses)
-    dead = [name for name in _voters(new) if name not in alive]
+    dead = [name for name in voters_of(new) if name not in alive]
     dead_members = sum(name in dead for name in new.members)
     survives_now = min((members + witnesses - 1) // 2 - len(dead), members - 1 - dead_members)
     counts_votes = status.arbitration == "majority"
     write_on, write = ([], []) if dry_run else await _corrections(pool, new)
-    gone = [row.member for row in status.members if row.member not in _voters(new)]
+    gone = [row.member for row in status.members if row.member not in voters_of(new)]
     return Result(
         dry_run=dry_run,
         changed=not dry_run,
         members=list(new.members),
         witnesses=list(new.witnesses),
-        survives=_survives(members, witnesses) if counts_votes else None,
+        survives=failures_survived(members, witnesses) if counts_votes else None,
         survives_now=max(0, survives_now) if counts_votes else None,
         unreachable=dead,
         stop_on=[] if dry_run or request.lost else gone,
@@ -623,7 +619,7 @@ def _reachable(status: StatusReply) -> list[str]:
     return [row.member for row in status.members if row.reachable]
 
 
-def _survives(members: int, witnesses: int) -> int:
+def failures_survived(members: int, witnesses: int) -> int:
     """Return how many failures such a pool survives in mode majority."""
     return min((members + witnesses - 1) // 2, members - 1)
 
@@ -638,7 +634,7 @@ async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], li
     except Failure:  # This user may not read the certificate, but the change is already made.
         replies = {}
     files = {name: reply.agreed.file for name, reply in replies.items()}
-    wrong = [name for name in _voters(new) if files.get(name) != new]
+    wrong = [name for name in voters_of(new) if files.get(name) != new]
     theirs = [files[name] for name in wrong if name in files]
     lines = [f"HAD_LIST = {', '.join(new.members)}"]
     if pool.replication:
@@ -685,13 +681,13 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
 
 def _survives_in_words(result: Result) -> str:
     members, witnesses = len(result.members or ()), len(result.witnesses or ())
-    most = _survives(members, witnesses)
+    most = failures_survived(members, witnesses)
     if result.survives_now != most:
         silent = " ".join(result.unreachable)
         return f"{result.survives_now} now (no answer from {silent}); when all run: {most}"
-    if _survives(members, witnesses + 1) > most:
+    if failures_survived(members, witnesses + 1) > most:
         return f"{most}; with one more head node or witness: {most + 1}"
-    if _survives(members + 1, witnesses) > most:
+    if failures_survived(members + 1, witnesses) > most:
         return f"{most}; with one more head node: {most + 1}"
     return str(most)
 
@@ -721,25 +717,32 @@ def force(
     scheduler.
     """
     pool = pool_to_change(source)
-    status = asyncio.run(_status(pool))
-    now = status.agreed.now
-    names = [_known(name, now) for name in lost or _ask_for_the_lost(status)]
+    status = asyncio.run(agreed_status(pool))
+    names = [known_entry(name, status.agreed.now) for name in lost or _ask_for_the_lost(status)]
     request = ChangeMembersRequest(lost=names, dry_run=dry_run, reason=reason)
-    reply = asyncio.run(_send_change(pool, request))
-    new = functools.reduce(_with_instead, names, now)
+    reply, result = asyncio.run(remove_lost(pool, status, request, warn))
+    _end(reply, result, form)
+
+
+async def remove_lost(
+    pool: PoolView, status: StatusReply, request: ChangeMembersRequest, warn: Say
+) -> tuple[CommandReply, Result]:
+    """Remove `request.lost` without a majority. Return the reply, and what is left to do."""
+    reply = await _send_change(pool, request)
+    new = functools.reduce(with_instead, request.lost, status.agreed.now)
     if not new.members:  # The command runs on a machine that had been removed.
         new.members.append(status.answered_by)
-    if reply.ok and not dry_run:
-        _warn_of_one_voter(status, new, "HAD_LIST")
+    if reply.ok and not request.dry_run:
+        _warn_of_one_voter(status, new, "HAD_LIST", warn)
     alive = [status.answered_by, *_reachable(status)]
-    _end(reply, asyncio.run(_result(pool, status, new, request, reply, alive)), form)
+    return reply, await _result(pool, status, new, request, reply, alive)
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
     """Ask which members are gone for ever. Raises Failure without a terminal, or after Ctrl-C."""
     silent = " ".join(row.member for row in status.members if not row.reachable)
     print_line(f"members that do not answer: {silent or 'none'}", err=True)
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not has_terminal():
         text = "nothing was done; without a terminal, name each lost member with --lost MEMBER"
         raise Failure(text, Exit.REFUSED)
     words = "type the names of the members that are gone for ever, and switched off"

@@ -19,7 +19,7 @@ import click
 from hadelect.cli.client import Answers, ask_all, merge_answers
 from hadelect.cli.history import HistoryUnreadable, RemoteHistory
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import Exit, Failure, end_as_plugin, print_line
+from hadelect.cli.output import Exit, Failure, end_as_plugin, warn
 from hadelect.cli.targets import loaded, pool_of
 from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
@@ -32,13 +32,7 @@ from hadelect.history.history_file import Excerpt, entry_of
 from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.announcing import Announcement, NotSent, announce
-from hadelect.monitor.failures import (
-    CLOCKS_APART,
-    Limits,
-    Present,
-    What,
-    find,
-)
+from hadelect.monitor.failures import CLOCKS_APART, Limits, Present, What, find
 from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
@@ -93,21 +87,21 @@ def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
     try:
         pool, spec = pool_of(source), loaded(load_monitor, source.path, source.settings)
         if test:
-            report = _test(pool, spec)
+            report = send_test(pool, spec)
         elif since:
-            report = _look_back(pool, spec, datetime.fromisoformat(since).timestamp())
+            report = look_back(pool, spec, datetime.fromisoformat(since).timestamp())
         else:
-            report = _run(pool, spec)
+            report = announce_new_failures(pool, spec)
     except Failure as failure:
         first, *others = failure.message.splitlines()
         report = Report("unknown", first, "", problems=(first, *others))
     for problem in report.problems:  # Cron mails stderr, even if stdout goes to /dev/null.
-        print_line(f"hadelect: {problem}", err=True)
+        warn(problem)
     shown = asdict(report)
     end_as_plugin(shown, shown.pop("lines"), form)
 
 
-def _test(pool: PoolView, spec: MonitorSpec) -> Report:
+def send_test(pool: PoolView, spec: MonitorSpec) -> Report:
     text = f"this is a test of `{HADELECT} monitor` on {socket.gethostname()}"
     try:
         announce(spec, Announcement(pool.pool, "ok", text, (text,)))
@@ -117,13 +111,13 @@ def _test(pool: PoolView, spec: MonitorSpec) -> Report:
     return Report("ok", f"a test was sent by {way}", "")
 
 
-def _look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
+def look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
     """Return a report of all failures since this time, without announcing or storing anything."""
     outcome = asyncio.run(_read_and_judge(pool, spec, Memory(since)))
     return _report(since, outcome.memory.known, outcome, ())
 
 
-def _run(pool: PoolView, spec: MonitorSpec) -> Report:
+def announce_new_failures(pool: PoolView, spec: MonitorSpec) -> Report:
     """Lock the file HAD_MONITOR_STATE, and announce the failures since the last run.
 
     Raises Failure if another run has the lock, or if that file cannot be used.

@@ -7,7 +7,9 @@ on to the supervisor, so it need not wait for the import of the parser.
 import difflib
 import functools
 import importlib
+import os
 import re
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -16,7 +18,7 @@ from typing import Any
 
 import click
 
-from hadelect.cli.output import Exit, close_stdout
+from hadelect.cli.output import Exit, Failure, close_stdout, print_failure, print_json
 from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
 
 Command = Callable[..., Any]
@@ -36,6 +38,12 @@ class ConfigSource:
     @property
     def path(self) -> Path | None:
         return Path(self.config) if self.config else None
+
+    @property
+    def named_file(self) -> Path | None:
+        """The file that --config or $HADELECT_CONFIG names."""
+        name = self.config or os.environ.get("HADELECT_CONFIG")
+        return Path(name) if name else None
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -76,15 +84,32 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
 
 
 def format_option(command: Command) -> Command:
-    """Add --format to a command, which receives "table" or "json" in its argument `form`."""
-    return click.option(
+    """Add --format to a command, which receives "table" or "json" in its argument `form`.
+
+    With "json", a Failure of the command is also printed on stdout as JSON.
+    """
+
+    @click.option(
         "--format",
         "form",
         type=click.Choice(["table", "json"]),
         default="table",
         show_default=True,
         help="Print text for people, or JSON for programs.",
-    )(command)
+    )
+    @functools.wraps(command)
+    def run(*, form: str, **given: object) -> Any:
+        try:
+            return command(form=form, **given)
+        except Failure as failure:
+            if form == "json":
+                try:
+                    print_json({"ok": False, "text": failure.message})
+                except OSError:
+                    close_stdout()
+            raise
+
+    return run
 
 
 def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
@@ -224,6 +249,14 @@ class LazyGroup(click.Group):
         command: click.Command = getattr(importlib.import_module(module), attribute)
         add_pool_option(command)
         return command
+
+    def main(self, *args: Any, **kwargs: Any) -> Any:
+        """Parse and run the command line. After a Failure, print its message and exit."""
+        try:
+            return super().main(*args, **kwargs)
+        except Failure as failure:
+            print_failure(failure)
+            sys.exit(int(failure.exit_code))
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, and exit quietly if the reader of stdout has gone."""

@@ -13,9 +13,11 @@ import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
-from typing import IO, Any, NoReturn
+from typing import NoReturn
 
 import click
+
+from hadelect.system.text import printable
 
 
 class Exit(IntEnum):
@@ -43,28 +45,12 @@ class Exit(IntEnum):
     BROKEN_PIPE = 141  # 128 + SIGPIPE: the reader of stdout has gone.
 
 
-class Failure(click.ClickException):
-    """Ends a command with an error message and an exit code.
-
-    The message goes to stderr. With `--format json`, it is also printed on stdout as JSON.
-    """
+class Failure(Exception):
+    """Ends a command with an error message and an exit code."""
 
     def __init__(self, message: str, code: Exit) -> None:
         super().__init__(message)
-        self.exit_code = int(code)  # type: ignore[misc]  # click reads it from the instance.
-        context = click.get_current_context(silent=True)
-        self._form = context.params.get("form") if context else None
-
-    def show(self, file: IO[Any] | None = None) -> None:
-        if self._form == "json":
-            try:
-                click.echo(json.dumps({"ok": False, "text": self.message}, indent=2))
-            except OSError:
-                close_stdout()
-        for line in self.message.split("\n"):
-            # An indented line gets no prefix, so that the user can copy and paste it.
-            prefix = "" if line.startswith("    ") else "hadelect: "
-            click.echo(f"{prefix}{_printable(line)}", err=True, file=file)
+        self.message, self.exit_code = message, code
 
 
 class PluginStatus(IntEnum):
@@ -80,7 +66,7 @@ def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str)
     """Print the report as a Nagios plug-in does, and exit with the code of `report["status"]`."""
     status = str(report["status"]).upper()
     if form == "json":
-        click.echo(json.dumps(report, indent=2))
+        print_json(report)
     else:
         for line in (f"{status}: {report['summary']}", *lines):
             print_line(line)
@@ -89,7 +75,27 @@ def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str)
 
 def print_line(text: str, *, err: bool = False) -> None:
     """Print the text as one line. Line breaks and control characters become escapes."""
-    click.echo(_printable(text), err=err)
+    click.echo(printable(text), err=err)
+
+
+def warn(text: str) -> None:
+    print_line(f"hadelect: {text}", err=True)
+
+
+def print_json(value: object) -> None:
+    click.echo(json.dumps(value, indent=2))
+
+
+def print_failure(failure: Failure) -> None:
+    for line in failure.message.split("\n"):
+        # An indented line gets no prefix, so that the user can copy and paste it.
+        prefix = "" if line.startswith("    ") else "hadelect: "
+        print_line(f"{prefix}{line}", err=True)
+
+
+def has_terminal() -> bool:
+    """Return whether the user can be asked a question."""
+    return sys.stdin is not None and sys.stdin.isatty()
 
 
 def print_wrapped(text: str) -> None:
@@ -97,7 +103,7 @@ def print_wrapped(text: str) -> None:
 
     In a pipe, the entry stays one line, so that grep finds all of it.
     """
-    text = _printable(text)
+    text = printable(text)
     if sys.stdout is None or not sys.stdout.isatty():
         click.echo(text)
         return
@@ -153,9 +159,3 @@ def age(seconds: float) -> str:
 def close_stdout() -> None:
     """Send all further output to /dev/null, after a write to stdout has failed."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-
-
-def _printable(text: str) -> str:
-    from hadelect.system.text import printable  # noqa: PLC0415 - It is slow to import.
-
-    return printable(text)

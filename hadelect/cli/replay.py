@@ -16,19 +16,10 @@ import click
 
 from hadelect import __version__
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.output import Exit, Failure, print_line, warn
 from hadelect.cli.targets import pool_of
 from hadelect.core.effects import Emit
-from hadelect.core.record import (
-    Beginning,
-    Foreign,
-    Head,
-    NewRules,
-    Played,
-    Replay,
-    Snapshot,
-    Step,
-)
+from hadelect.core.record import Beginning, Foreign, Head, NewRules, Played, Replay, Snapshot, Step
 from hadelect.core.texts.sentences import happening, line
 from hadelect.core.vocabulary import Millis, public_name
 from hadelect.had.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
@@ -193,7 +184,7 @@ class ReplayPrinter:
             print_line(f"{at}  {text}")
 
     def note(self, text: str) -> None:
-        print_line(f"hadelect: {text}", err=True)
+        warn(text)
 
     def difference(self, path: Path, number: int, played: Played) -> None:
         what = next(_event_text(played), "")

@@ -5,7 +5,6 @@ who may use them. A restore goes to the leader's HAD instead, if there is a lead
 """
 
 import asyncio
-import json
 import signal
 import sys
 from collections.abc import AsyncIterator, Sequence
@@ -28,7 +27,7 @@ from rich.progress import (
 
 from hadelect.cli import backup_file
 from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
-from hadelect.cli.client import ask_here, call, channel_here, entry_of, warn_of_hold
+from hadelect.cli.client import Say, ask_here, call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
     ListByDefault,
@@ -36,7 +35,7 @@ from hadelect.cli.options import (
     format_option,
     reason_option,
 )
-from hadelect.cli.output import Exit, Failure, age, print_line
+from hadelect.cli.output import Exit, Failure, age, has_terminal, print_json, print_line, warn
 from hadelect.cli.status import Text, console
 from hadelect.cli.tables import Row, Table
 from hadelect.cli.targets import (
@@ -114,7 +113,7 @@ def show(source: ConfigSource, version: str, form: str) -> None:
     """
     entries = asyncio.run(_entries(source, version))
     if form == "json":
-        click.echo(json.dumps([entry_dict(entry) for entry in entries], indent=2))
+        print_json([entry_dict(entry) for entry in entries])
     else:
         console().print(Table([_entry_row(entry) for entry in entries]))
 
@@ -136,10 +135,10 @@ def backup(source: ConfigSource, file: str, form: str) -> None:
     """
     result = asyncio.run(_back_up(source, backup_file.path_of(file)))
     for text in result.warnings:
-        print_line(f"hadelect: warning: {text}", err=True)
+        warn(f"warning: {text}")
     if form == "json":
         told = {"ok": True, "text": f"{file} is written", "version": result.version}
-        click.echo(json.dumps(told | {"lag_seconds": result.lag_ms / 1000}, indent=2))
+        print_json(told | {"lag_seconds": result.lag_ms / 1000})
 
 
 async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
@@ -149,7 +148,7 @@ async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
     if isinstance(view := await ask_here(pool, StatusRequest()), StatusReply):
         require_watched_files(view)
         faults = faults_of(view)
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         return await backup_file.write(daemon, file, faults)
 
 
@@ -243,7 +242,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
         return await _restore_backup(source, pool, request, Path(name))
     if backup_file.is_file_here(name):
         text = f"{request.name} means a version or saved copy; for the file, type ./{request.name}"
-        print_line(f"hadelect: warning: {text}", err=True)
+        warn(f"warning: {text}")
     return await _restore(source, pool, request)
 
 
@@ -255,11 +254,11 @@ async def _restore_backup(
     The saved copy stays only if the restore may still need it.
     """
     _require_copy(pool)
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         loaded = await backup_file.load(daemon, file)
         print_line(f"{request.name} is intact: {loaded.text}.", err=True)
         if loaded.warning:
-            print_line(f"hadelect: warning: {request.name}: {loaded.warning}", err=True)
+            warn(f"warning: {request.name}: {loaded.warning}")
         request.name, request.member, request.is_backup = loaded.name, loaded.member, True
         try:
             reply = await _restore(source, pool, request)
@@ -319,7 +318,7 @@ class Declined(Failure):
 
 def _confirm(what: str) -> None:
     """Print `what`, and ask "Go on?". Raises Declined after a no, or if there is no terminal."""
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not has_terminal():
         raise Declined(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
     # asyncio's own handler would delay Ctrl-C until the question is answered.
@@ -353,7 +352,7 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
         name=name, member=request.member, prefer_own=True, unsaved=request.unsaved
     )
     try:
-        async with daemon_of(source) as daemon:
+        async with daemon_of(source, warn) as daemon:
             fetched = await call(daemon, wanted, COMMAND_SECONDS)
     except Failure as failure:
         if not is_unknown_call(failure.__cause__):
@@ -365,9 +364,11 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
         if not fetched.ok:
             return pb.OrderReply(ok=False, text=fetched.text)
         if fetched.warning:
-            print_line(f"hadelect: {fetched.warning}", err=True)
+            warn(fetched.warning)
         name = fetched.name
-    return await _send(source, pb.RestoreRequest(version=name, reason=request.reason))
+    return await send_to_daemon(
+        source, pb.RestoreRequest(version=name, reason=request.reason), warn
+    )
 
 
 @state.command()
@@ -380,18 +381,8 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
     you have moved the state to another disk. The scheduler must not run. The state that these files
     replace becomes a saved copy.
     """
-    await _daemon_has_started(source)
-    return await _send(source, pb.AdoptRequest(reason=reason))
-
-
-async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
-    """Ask the replication daemon whether it has adopted this machine's files at its start.
-
-    `hadelect activate` orders that adoption before it starts the daemon. Raises Failure if the
-    daemon does not answer.
-    """
-    await _daemon_has_started(source)
-    return await _send(source, pb.AdoptRequest(at_start=True))
+    await wait_for_daemon(source)
+    return await send_to_daemon(source, pb.AdoptRequest(reason=reason), warn)
 
 
 ACCEPTANCES = {
@@ -431,7 +422,7 @@ async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderRe
     if len(given) != 1:
         names = ", ".join(f"--{name.replace('_', '-')}" for name in ACCEPTANCES)
         raise click.UsageError(f"give exactly one of {names}")
-    return await _send(source, pb.AcceptRequest(what=given[0], reason=reason))
+    return await send_to_daemon(source, pb.AcceptRequest(what=given[0], reason=reason), warn)
 
 
 @state.command()
@@ -451,9 +442,11 @@ async def forget(source: ConfigSource, aside: str, in_pool: bool, reason: str) -
     this command.
     """
     if not in_pool:
-        return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
+        return await send_to_daemon(source, pb.ForgetRequest(aside=aside, reason=reason), warn)
     try:
-        return await _send(source, pb.ForgetInPoolRequest(aside=aside, reason=reason))
+        return await send_to_daemon(
+            source, pb.ForgetInPoolRequest(aside=aside, reason=reason), warn
+        )
     except Failure as failure:
         if not is_unknown_call(failure.__cause__):
             raise
@@ -468,13 +461,13 @@ START_SECONDS = 10
 
 
 @asynccontextmanager
-async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
+async def daemon_of(source: ConfigSource, warn: Say) -> AsyncIterator[StateStub]:
     """Connect to the replication daemon on this machine.
 
     Raises Failure if the daemon does not answer, or belongs to another pool.
     """
     pool = pool_of(source)
-    await warn_of_hold(pool)
+    await warn_of_hold(pool, warn)
     socket = pool.state_dir / SOCKET
     if problem := check_socket(socket):
         text = f"{problem.text}; {problem.remedy}"
@@ -493,7 +486,7 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
         yield daemon
 
 
-async def _daemon_has_started(source: ConfigSource) -> None:
+async def wait_for_daemon(source: ConfigSource) -> None:
     """Wait until the replication daemon listens, because `systemctl start` may return sooner."""
     socket = pool_of(source).state_dir / SOCKET
     for _ in range(START_SECONDS * 10):
@@ -503,22 +496,22 @@ async def _daemon_has_started(source: ConfigSource) -> None:
         await asyncio.sleep(0.1)
 
 
-async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:
+async def send_to_daemon(source: ConfigSource, request: Any, warn: Say) -> pb.OrderReply:
     request.operator = operator()
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         with if_interrupted(may_still_be_done()):
             reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
     return reply
 
 
 async def _list(source: ConfigSource) -> pb.StateReply:
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         reply: pb.StateReply = await daemon.List(pb.StateRequest(), timeout=ANSWER_SECONDS)
     return reply
 
 
 async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         pages = daemon.Show(pb.ShowRequest(version=version), timeout=COMMAND_SECONDS)
         return [entry async for page in pages for entry in page.entries]
 
@@ -526,7 +519,7 @@ async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
 async def _watch(source: ConfigSource, form: str) -> None:
     """Print the list of versions after each change, and show a bar during a transfer."""
     printed = pb.StateReply()
-    async with daemon_of(source) as daemon:
+    async with daemon_of(source, warn) as daemon:
         with TransferBar(quiet=form == "json") as bar:
             async for reply in daemon.Follow(pb.StateRequest()):
                 bar.show(reply)
@@ -547,7 +540,7 @@ def _without_ages(reply: pb.StateReply) -> pb.StateReply:
 
 def _print_state(reply: pb.StateReply, form: str) -> None:
     if form == "json":
-        click.echo(json.dumps(state_dict(reply), indent=2))
+        print_json(state_dict(reply))
     else:
         console().print(state_table(reply))
 

@@ -32,7 +32,7 @@ from hadelect.cli.client import (
     warn_of_hold,
 )
 from hadelect.cli.options import ConfigSource, config_options, format_option
-from hadelect.cli.output import Exit, Failure, age, counted
+from hadelect.cli.output import Exit, Failure, age, counted, print_json, warn
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.model import PoolView
@@ -96,7 +96,7 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     view = merge_answers(answers)
     health = judge_pool(view)
     if form == "json":
-        click.echo(json.dumps(status_dict(view), indent=2))
+        print_json(status_dict(view))
     else:
         console().print(pool_table(view, health, local=answers.local))
     sys.exit(health.code)
@@ -197,7 +197,7 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
     """
     reply = asyncio.run(_explain(pool_to_ask(source), member))
     if form == "json":
-        click.echo(json.dumps(explain_dict(reply), indent=2))
+        print_json(explain_dict(reply))
     else:
         console().print(_explanation(reply))
     sys.exit(Exit.OK)
@@ -206,7 +206,7 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
     # Both questions are asked at once, so that a member that hangs costs only one time limit.
     reasons = _ask_for_reasons(pool, member)
-    reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
+    reply, _ = await asyncio.gather(reasons, warn_of_hold(pool, warn))
     return reply
 
 

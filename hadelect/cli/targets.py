@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from hadelect.cli.options import ConfigSource
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.output import Exit, Failure, warn
 from hadelect.config.errors import ConfigError, InvalidValue
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
@@ -65,11 +65,7 @@ def pool_to_ask(source: ConfigSource) -> PoolView:
             raise
         first, *others = failure.message.splitlines()
         more = f" (and {len(others)} more: `{HADELECT} check config`)" if others else ""
-        print_line(
-            f"hadelect: {first}{more};"
-            " this command asks the running member on this machine instead",
-            err=True,
-        )
+        warn(f"{first}{more}; this command asks the running member on this machine instead")
         return pool
 
 

@@ -1,6 +1,5 @@
 """The options of `hadelect demo`, its output and its exit code."""
 
-import json
 import shutil
 import signal
 import sys
@@ -12,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from hadelect.cli.options import Setting, format_option
-from hadelect.cli.output import Exit, Failure, line_spans, print_line
+from hadelect.cli.output import Exit, Failure, line_spans, print_json, print_line, warn
 from hadelect.cli.targets import loaded
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_pool, load_timing
@@ -117,13 +116,13 @@ def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
         pool.end()
         result = Result(tuple(story.failovers), judge(pool.journal.read_text()))
         if form == "json":
-            click.echo(json.dumps(result.as_dict(), indent=2))
+            print_json(result.as_dict())
         elif result.failovers or not result.good:
             for line in ("", *result.lines()):
                 say(line)
         if not result.good:
             pool.keep = True
-            print_line(f"hadelect: the demo has failed; its logs are in {pool.directory}", err=True)
+            warn(f"the demo has failed; its logs are in {pool.directory}")
             sys.exit(Exit.REFUSED)
     sys.exit(Exit.INTERRUPTED if signals else Exit.OK)
 
