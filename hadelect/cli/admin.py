@@ -6,41 +6,31 @@ or to the member that the command is for.
 """
 
 import asyncio
-import contextlib
 import functools
 import inspect
-import os
-import pwd
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.client import (
-    Say,
-    ask,
-    boottime,
-    entry_of,
-    merge_answers,
-    send_here,
-    warn_if_unfit,
-    warn_of_hold,
-)
-from hadelect.cli.options import Command, ConfigSource, config_options, format_option, reason_option
-from hadelect.cli.output import Exit, Failure, print_json, print_line, warn
-from hadelect.cli.targets import loaded, pool_to_change
+from hadelect.cli.options import Command, config_options, format_option, reason_option
+from hadelect.cli.output import print_json, print_line, warn
+from hadelect.client.calls import entry_of, send_here, warn_if_unfit, warn_of_hold
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit
+from hadelect.client.handover import move, only_leader, stays_up
+from hadelect.client.orders import if_interrupted, operator, send
+from hadelect.client.targets import loaded, pool_to_change
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
 from hadelect.config.schema import VARIABLES, UsedBy
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
-from hadelect.faults.rows import RUNNING, leaders
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
     HandoverRequest,
-    MemberStatus,
     ReloadReply,
     ReloadRequest,
     RestartRequest,
@@ -48,13 +38,6 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.replication_pb2 import OrderReply
 
-RETRY_SECONDS = 0.1
-# A start counts as successful once the scheduler has kept running for this long.
-STAYS_SECONDS = 2.0
-# Added to the time limit of a command, because the member may answer just when that limit ends.
-GRACE_SECONDS = 2.0
-# The default time limit of a command. It is long, because the scheduler may have to stop first.
-ORDER_SECONDS = 60.0
 # Longer than a member may need to read its files, and then to agree on a new lease.
 RELOAD_SECONDS = 30.0
 
@@ -69,11 +52,6 @@ dry_run_option = click.option(
 
 
 # --- What these commands share with `hadelect member` and `hadelect state` ---
-
-
-def may_still_be_done() -> str:
-    """Return the message for Ctrl-C after a command was sent."""
-    return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
@@ -98,42 +76,6 @@ def with_exit_codes(command: Command) -> Command:
     return command
 
 
-async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
-    """Send a request in the operator's name to the member on this machine.
-
-    Raises Failure if the call fails or is interrupted.
-    """
-    request.operator = operator()
-    is_dry = getattr(request, "dry_run", False)
-    with if_interrupted("nothing was done" if is_dry else may_still_be_done()):
-        reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
-    return reply
-
-
-@contextlib.contextmanager
-def if_interrupted(text: str) -> Iterator[None]:
-    """Turn Ctrl-C within this block into a Failure with Exit.INTERRUPTED.
-
-    `text` tells the user what may happen all the same, such as "the pool may still carry it out".
-    If such blocks are nested, the text of the outer block is shown.
-    """
-    try:
-        yield
-    except (asyncio.CancelledError, Failure) as error:
-        if isinstance(error, Failure) and error.exit_code != Exit.INTERRUPTED:
-            raise
-        raise Failure(f"interrupted: {text}", Exit.INTERRUPTED) from None
-
-
-def operator() -> str:
-    if name := os.environ.get("SUDO_USER"):
-        return name
-    try:
-        return pwd.getpwuid(os.getuid()).pw_name
-    except KeyError:
-        return f"uid {os.getuid()}"
-
-
 def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> Exit:
     """Print a member's reply, and return the exit code. `more` adds keys to the JSON output."""
     late = False
@@ -152,9 +94,6 @@ def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> 
 
 
 # --- hadelect handover ---
-#
-# The command succeeds only when the scheduler keeps running on the new leader. It is not enough
-# that a member has agreed to lead.
 
 
 def wait_option(seconds: float) -> Callable[[Command], Command]:
@@ -223,116 +162,6 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
     request.even_if_not_ready = even_if_not_ready
     return await move(pool, request, warn)
-
-
-async def move(pool: PoolView, request: HandoverRequest, warn: Say) -> CommandReply:
-    """Order a handover, and wait until the scheduler runs on the new leader.
-
-    Raises Failure if a call fails.
-    """
-    until = boottime() + request.wait_seconds
-    before = await only_leader(pool)
-    reply = await send(pool, request, request.wait_seconds)
-    if reply.warning:
-        warn(f"warning: {reply.warning}")
-    if request.dry_run or not reply.ok:
-        return reply
-    with if_interrupted(f"the scheduler moves anyway; see `{HADELECT} status`"):
-        return await _wait_until_moved(pool, reply, before or MemberStatus(), until)
-
-
-async def move_then(
-    pool: PoolView,
-    request: HandoverRequest,
-    act: Callable[[], Awaitable[CommandReply]],
-    what: str,
-    warn: Say,
-) -> CommandReply:
-    """Order a handover. If it succeeds, call `act` and return its reply.
-
-    `what` names the action of `act` in messages, for example "remove cm1". Raises Failure if a call
-    fails.
-    """
-    with if_interrupted(f"the scheduler may move to {request.to}, but this command did not {what}"):
-        reply = await move(pool, request, warn)
-    if not reply.ok:
-        reply.text += f"; this command did not {what}"
-    elif request.dry_run:
-        reply.text += f", then {what}"
-    elif not (reply := await act()).ok:
-        # The handover is done, so set `late`, which keeps `print_reply` from saying "refused".
-        reply.text, reply.late = f"the scheduler has moved to {request.to}, but {reply.text}", True
-    return reply
-
-
-async def _wait_until_moved(
-    pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
-) -> CommandReply:
-    """Wait until the scheduler runs on the new leader, and return the reply to show to the user.
-
-    `reply` is the pool's answer to the handover, `before` is the old leader's status, and `until`
-    is a time of `boottime()`.
-    """
-    while True:
-        now = await only_leader(pool)
-        # If the old leader still leads, that counts as a move only if `reply` names that member.
-        moved = now is not None and (now.member != before.member or now.member == reply.leader)
-        if now and not moved and reply.leader and now.term > before.term:
-            return _ended_again(reply.leader, now)
-        if now and moved and now.controllee.state == RUNNING:
-            text = reply.text or f"{now.member} leads in term {now.term}"
-            return await stays_up(pool, now, CommandReply(ok=True, text=text, leader=now.member))
-        if boottime() + RETRY_SECONDS > until:
-            return _too_late(now if moved else None)
-        await asyncio.sleep(RETRY_SECONDS)
-
-
-async def stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Return `reply` if the scheduler that has just started still runs after STAYS_SECONDS."""
-    until, now = boottime() + STAYS_SECONDS, started
-    while _same_run(now, started) and boottime() < until:
-        await asyncio.sleep(RETRY_SECONDS)
-        now = await only_leader(pool) or now
-    # Only the last status must show RUNNING, because the member that we ask may learn of the start
-    # late.
-    runs = _same_run(now, started) and now.controllee.state == RUNNING
-    return reply if runs else _ended_again(started.member, now)
-
-
-def _ended_again(member: str, now: MemberStatus) -> CommandReply:
-    """Return the reply for a scheduler that has exited on `member`. `now` is the present leader."""
-    name = now.controllee.name or "its scheduler"
-    text = (
-        f"{name} could not start on {member}, or it ended again at once:"
-        f" `{HADELECT} history --member {member}` says why"
-    )
-    return CommandReply(ok=False, text=text, leader=now.member, late=True)
-
-
-def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
-    """Return whether two statuses of a leader show the same run of the scheduler.
-
-    The pid cannot decide this, because it changes when a scheduler forks to become a daemon.
-    """
-    return now.controllee.restarts == started.controllee.restarts and now.member == started.member
-
-
-def _too_late(now: MemberStatus | None) -> CommandReply:
-    """Return the reply for a handover that is late. `now` is the new leader, if there is one."""
-    if now is None:
-        text = (
-            "the handover was accepted, but no head node has taken over yet;"
-            f" see `{HADELECT} status`"
-        )
-        return CommandReply(ok=False, text=text, late=True)
-    name, state = now.controllee.name or "its scheduler", now.controllee.state or "unknown"
-    text = f"{now.member} leads, but {name} is not running there yet ({state}); see its log"
-    return CommandReply(ok=False, text=text, leader=now.member, late=True)
-
-
-async def only_leader(pool: PoolView) -> MemberStatus | None:
-    found = leaders(merge_answers(await ask(pool)))
-    return found[0] if len(found) == 1 else None
 
 
 # --- hadelect drain, undrain, retry, restart ---

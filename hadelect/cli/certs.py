@@ -14,17 +14,19 @@ from pathlib import Path
 
 import click
 
-from hadelect.cli.admin import RELOAD_SECONDS, operator
-from hadelect.cli.census import Census, Machine
-from hadelect.cli.client import require_no_other_pool, send_here
+from hadelect.cli.admin import RELOAD_SECONDS
 from hadelect.cli.init import print_steps
-from hadelect.cli.options import ConfigSource, ListByDefault, config_options, format_option
-from hadelect.cli.output import Exit, Failure, print_json, print_line, warn
+from hadelect.cli.options import ListByDefault, config_options, format_option
+from hadelect.cli.output import print_json, print_line, warn
 from hadelect.cli.pool_option import follow_file
-from hadelect.cli.replication import SOCKET
 from hadelect.cli.status import console
 from hadelect.cli.tables import Table
-from hadelect.cli.targets import check_socket, own_entry_of, pool_of
+from hadelect.client.calls import require_no_other_pool, send_here
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.orders import operator
+from hadelect.client.replication import SOCKET
+from hadelect.client.targets import check_socket, own_entry_of, pool_of
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
@@ -34,6 +36,7 @@ from hadelect.net.tls import DAY, WARNED
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
+from hadelect.setup.census import Census, Machine
 from hadelect.setup.certificates import (
     DAYS,
     Authority,

@@ -13,8 +13,10 @@ from typing import NoReturn
 
 import click
 
-from hadelect.cli.options import Command, ConfigSource, config_options
-from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.options import Command, config_options
+from hadelect.cli.output import print_line
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
 from hadelect.supervisor.linux import lacks
 from hadelect.system.paths import is_dir
 

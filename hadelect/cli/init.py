@@ -12,18 +12,11 @@ from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.check import STORE_CHECK, ConfigReport, report_for
-from hadelect.cli.options import ConfigSource, Setting, format_option
-from hadelect.cli.output import (
-    Exit,
-    Failure,
-    PluginStatus,
-    has_terminal,
-    print_json,
-    print_line,
-    warn,
-)
+from hadelect.cli.options import Setting, format_option
+from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line, warn
 from hadelect.cli.pool_option import OPTION, follow_file
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
 from hadelect.config import service_address, values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
@@ -35,6 +28,7 @@ from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.conf import InitRequest, choose, require_as_meant, text_of
+from hadelect.setup.config_report import STORE_CHECK, ConfigReport, report_for
 from hadelect.setup.files import Change, finish_writing, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout

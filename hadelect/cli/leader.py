@@ -10,11 +10,14 @@ import time
 
 import click
 
-from hadelect.cli.options import ConfigSource, config_options, format_option
-from hadelect.cli.output import Exit, print_line
-from hadelect.cli.targets import on_this_machine, pool_to_ask, status_json
+from hadelect.cli.options import config_options, format_option
+from hadelect.cli.output import print_line, warn
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit
+from hadelect.client.targets import on_this_machine, pool_to_ask, status_json
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.system.clock import boottime
 
 HTTP_SECONDS = 0.3
 RETRY_SECONDS = 0.2
@@ -40,7 +43,7 @@ def leader(source: ConfigSource, wait: float, form: str) -> None:
     knows a leader, no other member is asked. So in a split brain, the command may exit with 0 on
     each side of the broken network.
     """
-    pool = pool_to_ask(source)
+    pool = pool_to_ask(source, warn)
     name, code, why = leader_by_http(pool), Exit.OK, ""
     if not name:
         name, code, why = ask_for_leader(pool, wait)
@@ -75,17 +78,18 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     """
     import asyncio  # noqa: PLC0415 - It is slow to import.
 
-    from hadelect.cli import client  # noqa: PLC0415 - It is slow to import.
+    from hadelect.client import calls  # noqa: PLC0415 - It is slow to import.
     from hadelect.faults import health, rows  # noqa: PLC0415 - It is slow to import.
+    from hadelect.status.merge import merge_answers  # noqa: PLC0415 - It is slow to import.
 
-    until = client.boottime() + wait
+    until = boottime() + wait
     while True:
-        answers = asyncio.run(client.ask(pool))
-        view = client.merge_answers(answers)
+        answers = asyncio.run(calls.ask(pool))
+        view = merge_answers(answers)
         found = rows.leaders(view)
         if len(found) == 1:
             return found[0].member, Exit.OK, ""
-        if client.boottime() + RETRY_SECONDS > until:
+        if boottime() + RETRY_SECONDS > until:
             break
         time.sleep(RETRY_SECONDS)
     line = health.judge_pool(view).line

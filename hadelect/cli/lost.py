@@ -7,13 +7,15 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from hadelect.cli.history import Entry, RemoteHistory, merged_entries
-from hadelect.cli.loss_report import KINDS, Job, Loss, losses_in
-from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import counted, print_line, print_wrapped, warn
-from hadelect.cli.targets import pool_to_ask
+from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
+from hadelect.cli.output import print_line, print_wrapped, warn
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.histories import Entry, RemoteHistory, merged_entries
+from hadelect.client.targets import pool_to_ask
 from hadelect.core.texts.log_events import Kind, logged
+from hadelect.history.losses import KINDS, Job, Loss, losses_in
 from hadelect.history.milestones import event_of
+from hadelect.system.text import counted
 
 HEADINGS = {
     "jobs": "lost, and must be submitted again",
@@ -54,7 +56,7 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
 
     The exit code is 0, or 3 if no history could be read.
     """
-    pool = pool_to_ask(source)
+    pool = pool_to_ask(source, warn)
     sources = [RemoteHistory(pool, entry.name) for entry in pool.members]
 
     async def read() -> list[Entry]:

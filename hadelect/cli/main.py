@@ -13,8 +13,9 @@ import click
 
 from hadelect import __version__
 from hadelect.cli.options import CommandTable, LazyGroup
-from hadelect.cli.output import Exit, close_stdout, warn
+from hadelect.cli.output import close_stdout, warn
 from hadelect.cli.pool_option import pool_option
+from hadelect.client.failure import Exit
 from hadelect.system.manual import manual
 
 # `hadelect --help` shows one section for each task. Each sentence must fit into 63 columns.

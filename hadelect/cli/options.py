@@ -1,56 +1,29 @@
 """The options, the types of arguments and the command groups that commands share.
 
-Nothing here reads the configuration; targets.py does that. `hadelect had` only passes its options
-on to the supervisor, so it need not wait for the import of the parser.
+Nothing here reads the configuration. `hadelect had` only passes its options on to the supervisor,
+so it need not wait for the import of the parser.
 """
 
 import difflib
 import functools
 import importlib
-import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import click
 
-from hadelect.cli.output import Exit, Failure, close_stdout, print_failure, print_json
+from hadelect.cli.output import close_stdout, print_failure, print_json
 from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
 
 Command = Callable[..., Any]
 
 
 # --- Options ---
-
-
-@dataclass(frozen=True, slots=True)
-class ConfigSource:
-    """The values of --config, --set and --member, as the user typed them."""
-
-    config: str | None = None
-    settings: tuple[str, ...] = ()
-    member: str | None = None
-
-    @property
-    def path(self) -> Path | None:
-        return Path(self.config) if self.config else None
-
-    @property
-    def named_file(self) -> Path | None:
-        """The file that --config or $HADELECT_CONFIG names."""
-        name = self.config or os.environ.get("HADELECT_CONFIG")
-        return Path(name) if name else None
-
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        """The same options as command-line arguments for a daemon."""
-        settings = tuple(word for setting in self.settings for word in ("--set", setting))
-        config = ("--config", self.config) if self.config else ()
-        return config + settings + (("--member", self.member) if self.member else ())
 
 
 def config_options(command: Command, *, any_setting: bool = False) -> Command:

@@ -7,8 +7,8 @@ who may use them. A restore goes to the leader's HAD instead, if there is a lead
 import asyncio
 import signal
 import sys
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -25,26 +25,25 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli import backup_file
-from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
-from hadelect.cli.client import Say, ask_here, call, channel_here, entry_of, warn_of_hold
-from hadelect.cli.options import (
-    ConfigSource,
-    ListByDefault,
-    config_options,
-    format_option,
-    reason_option,
-)
-from hadelect.cli.output import Exit, Failure, age, has_terminal, print_json, print_line, warn
+from hadelect.cli.admin import order
+from hadelect.cli.options import ListByDefault, config_options, format_option, reason_option
+from hadelect.cli.output import age, has_terminal, print_json, print_line, warn
 from hadelect.cli.status import Text, console
 from hadelect.cli.tables import Row, Table
-from hadelect.cli.targets import (
-    check_socket,
-    own_entry_of,
-    pool_of,
-    pool_to_change,
-    require_same_pool,
+from hadelect.client import backup_file
+from hadelect.client.calls import ask_here, call, entry_of
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.orders import operator, send
+from hadelect.client.replication import (
+    ANSWER_SECONDS,
+    COMMAND_SECONDS,
+    SOCKET,
+    daemon_of,
+    send_to_daemon,
+    wait_for_daemon,
 )
+from hadelect.client.targets import check_socket, own_entry_of, pool_of, pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
@@ -59,8 +58,6 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
-ANSWER_SECONDS = 5.0
-COMMAND_SECONDS = 600.0  # A restore copies a whole state.
 # This limit can be generous, because the leader has its own time limit for each step of a restore.
 RESTORE_SECONDS = 3600.0
 OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.STATE_ELSEWHERE)
@@ -455,53 +452,6 @@ async def forget(source: ConfigSource, aside: str, in_pool: bool, reason: str) -
 
 
 # --- Calls to the replication daemon ---
-
-SOCKET = "replication.sock"
-START_SECONDS = 10
-
-
-@asynccontextmanager
-async def daemon_of(source: ConfigSource, warn: Say) -> AsyncIterator[StateStub]:
-    """Connect to the replication daemon on this machine.
-
-    Raises Failure if the daemon does not answer, or belongs to another pool.
-    """
-    pool = pool_of(source)
-    await warn_of_hold(pool, warn)
-    socket = pool.state_dir / SOCKET
-    if problem := check_socket(socket):
-        text = f"{problem.text}; {problem.remedy}"
-        if problem.exit_code is Exit.NO_ANSWER:
-            text = (
-                f"no replication daemon answers on {socket}: run"
-                f" `systemctl start {REPLICATION_UNIT}` on this machine, or name"
-                " its configuration with --config. A witness has no such daemon, so type this"
-                " command on a head node"
-            )
-        raise Failure(text, problem.exit_code)
-    async with channel_here(socket, "the replication daemon") as channel:
-        daemon = StateStub(channel)
-        own = await daemon.List(pb.StateRequest(), timeout=ANSWER_SECONDS)
-        require_same_pool(pool, own.pool, [own.member, *(peer.member for peer in own.peers)])
-        yield daemon
-
-
-async def wait_for_daemon(source: ConfigSource) -> None:
-    """Wait until the replication daemon listens, because `systemctl start` may return sooner."""
-    socket = pool_of(source).state_dir / SOCKET
-    for _ in range(START_SECONDS * 10):
-        problem = check_socket(socket)
-        if problem is None or problem.exit_code is not Exit.NO_ANSWER:
-            return
-        await asyncio.sleep(0.1)
-
-
-async def send_to_daemon(source: ConfigSource, request: Any, warn: Say) -> pb.OrderReply:
-    request.operator = operator()
-    async with daemon_of(source, warn) as daemon:
-        with if_interrupted(may_still_be_done()):
-            reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
-    return reply
 
 
 async def _list(source: ConfigSource) -> pb.StateReply:

@@ -18,23 +18,21 @@ from rich.live import Live
 from rich.style import Style
 from rich.styled import Styled
 
-from hadelect.cli.client import (
-    Answers,
-    NoAnswer,
+from hadelect.cli.options import config_options, format_option
+from hadelect.cli.output import age, print_json, warn
+from hadelect.cli.tables import Table
+from hadelect.client.calls import (
     ask,
     ask_here,
     ask_member,
-    boottime,
     credentials_of,
     entry_of,
-    merge_answers,
     subscribe,
     warn_of_hold,
 )
-from hadelect.cli.options import ConfigSource, config_options, format_option
-from hadelect.cli.output import Exit, Failure, age, counted, print_json, warn
-from hadelect.cli.tables import Table
-from hadelect.cli.targets import own_entry_of, pool_to_ask
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.targets import own_entry_of, pool_to_ask
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.replication import lag_limits
@@ -46,9 +44,10 @@ from hadelect.faults.health import Health, HealthCode, TakesOver, judge_pool, st
 from hadelect.faults.rows import RUNNING, UNREACHABLE, leaders
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
 from hadelect.status.explanation import explain_dict
+from hadelect.status.merge import Answers, NoAnswer, merge_answers
 from hadelect.status.status_json import status_dict
-from hadelect.system.clock import seconds_of, stamp_of
-from hadelect.system.text import printable
+from hadelect.system.clock import boottime, seconds_of, stamp_of
+from hadelect.system.text import counted, printable
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.
@@ -88,7 +87,7 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     than one, and 3 if no member has answered. With exit code 0, users are served, and each standby
     would take over without your consent.
     """  # noqa: D301 - click needs the character \b itself.
-    pool = pool_to_ask(source)
+    pool = pool_to_ask(source, warn)
     if watch:
         watch_pool(pool, form)
         return
@@ -195,7 +194,7 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 
     The exit code is 0, or 3 if no member has answered.
     """
-    reply = asyncio.run(_explain(pool_to_ask(source), member))
+    reply = asyncio.run(_explain(pool_to_ask(source, warn), member))
     if form == "json":
         print_json(explain_dict(reply))
     else:

@@ -11,8 +11,9 @@ import click
 from click.core import ParameterSource
 
 from hadelect.cli.options import Setting, format_option
-from hadelect.cli.output import Exit, Failure, line_spans, print_json, print_line, warn
-from hadelect.cli.targets import loaded
+from hadelect.cli.output import line_spans, print_json, print_line, warn
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.targets import loaded
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_pool, load_timing
 from hadelect.config.model import Config

@@ -25,9 +25,9 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
-from hadelect.cli.options import ConfigSource
-from hadelect.cli.output import Exit, Failure
-from hadelect.cli.targets import on_this_machine, pool_of
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.targets import on_this_machine, pool_of
 from hadelect.config.model import PoolView
 from hadelect.demo import toy_scheduler
 from hadelect.history.history_file import FILE, excerpt

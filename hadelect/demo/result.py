@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Any
 
-from hadelect.cli.output import counted
 from hadelect.demo.journal import Gap, Nanos, Verdict
 from hadelect.demo.pool import Blow
+from hadelect.system.text import counted
 
 MS = 1_000_000
 # The value of the JSON key `released` for each cause in the history.

@@ -11,14 +11,15 @@ from dataclasses import dataclass, field
 from itertools import cycle
 from typing import TypeVar
 
-from hadelect.cli.client import ask_all, merge_answers
-from hadelect.cli.output import Exit, Failure
+from hadelect.client.calls import ask_all
+from hadelect.client.failure import Exit, Failure
 from hadelect.config.model import Config, failover_bound
 from hadelect.config.schema import LONG_LEASE, VARIABLES
 from hadelect.demo.journal import Gap, Run, gap_after, recent
 from hadelect.demo.pool import Blow, DemoPool
 from hadelect.demo.result import Failover, duration
 from hadelect.faults.health import Health, HealthCode, judge_pool
+from hadelect.status.merge import merge_answers
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""Does the work of `hadelect init`, `certs`, `activate` and `deactivate`.
+"""Does the work of `hadelect init`, `check config`, `certs`, `activate` and `deactivate`.
 
 No daemon imports this package.
 """

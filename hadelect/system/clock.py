@@ -36,3 +36,8 @@ def seconds_of(text: str) -> float | None:
 def stamp_of(seconds: int) -> str:
     """Return these seconds since 1970 as a time in UTC, such as "2026-11-25T17:01:22Z"."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def boottime() -> float:
+    """Return the seconds of CLOCK_BOOTTIME, which never jumps and also counts a suspend."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)

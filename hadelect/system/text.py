@@ -1,4 +1,4 @@
-"""Makes text from users, programs and other machines safe to print."""
+"""Makes text from users, programs and other machines safe to print, and forms plurals."""
 
 # Python treats these characters as unprintable, but people write them: the joiners in Persian and
 # Indian words and in emoji, and spaces of all widths.
@@ -20,3 +20,8 @@ def _shown(char: str) -> str:
     if char.isprintable() or char in _KEPT:
         return char
     return " " if char == "\t" else repr(char)[1:-1]
+
+
+def counted(number: int, what: str) -> str:
+    """Return a number with its noun, such as "1 restart" or "2 restarts"."""
+    return f"{number} {what}{'' if number == 1 else 's'}"

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from hadelect.cli import admin, client, history
 from hadelect.cli.main import cli
+from hadelect.client import calls, handover, histories
 from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import StandInPool
 
@@ -67,10 +67,10 @@ def impatient_hadelect(pool: StandInPool) -> Terminal:
 def hadelect(pool: StandInPool, monkeypatch: pytest.MonkeyPatch) -> Terminal:
     """A terminal with longer time limits: a slow machine must not look like a missing answer."""
     for module, limit in (
-        (client, "LOCAL_SECONDS"),
-        (client, "POOL_SECONDS"),
-        (history, "ANSWER_SECONDS"),
+        (calls, "LOCAL_SECONDS"),
+        (calls, "POOL_SECONDS"),
+        (histories, "ANSWER_SECONDS"),
     ):
         monkeypatch.setattr(module, limit, PAUSE)
-    monkeypatch.setattr(admin, "STAYS_SECONDS", 0.3)
+    monkeypatch.setattr(handover, "STAYS_SECONDS", 0.3)
     return Terminal(pool)

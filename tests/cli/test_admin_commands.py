@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from hadelect.cli import admin
-from hadelect.cli.targets import check_socket
+from hadelect.client import handover
+from hadelect.client.targets import check_socket
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
@@ -94,7 +94,7 @@ def test_handover_waits_until_the_new_leaders_scheduler_runs(
 def test_the_command_fails_if_the_scheduler_ends_soon_after_its_start(
     pool: StandInPool, hadelect: Terminal, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
-    monkeypatch.setattr(admin, "STAYS_SECONDS", 60.0)
+    monkeypatch.setattr(handover, "STAYS_SECONDS", 60.0)
     one, two, _ = pool.names
     member = pool.start_local(healthy(pool.names, one))
     leader = one if command == "restart" else two

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.cli.output import Exit
+from hadelect.client.failure import Exit
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge
 from hadelect.demo.pool import Blow, DemoPool

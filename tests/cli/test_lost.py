@@ -2,7 +2,6 @@
 
 import time
 
-from hadelect.cli.loss_report import losses_in
 from hadelect.cli.lost import commands_of, lines_of, what_to_repeat
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.had.service.loss_events import (
@@ -12,6 +11,7 @@ from hadelect.had.service.loss_events import (
     job_lost,
     repeat_since,
 )
+from hadelect.history.losses import losses_in
 from hadelect.schedulers.service import Fate, Loss, LostJob, StartPlan, Survey
 from hadelect.system.clock import stamp_at
 

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.cli import monitor
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
 from hadelect.history.milestones import Mark, Milestone
@@ -323,7 +322,7 @@ def test_a_history_that_is_too_long_for_one_run_is_left_to_the_next(
 ) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     with monkeypatch.context() as patched:
-        patched.setattr(monitor, "READ_SECONDS", 0)
+        patched.setattr("hadelect.monitor.run.READ_SECONDS", 0)
         answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert answer.out.count("it is too long for one run") == 3

@@ -4,7 +4,6 @@ from pathlib import Path
 
 from google.protobuf.json_format import ParseDict
 
-from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.texts.sentences import stranger
 from hadelect.faults.rows import leaders
@@ -15,6 +14,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     TaggedWarning,
 )
+from hadelect.status.merge import Answers, NoAnswer, merge_answers
 from hadelect.status.pool_warnings import NOBODY_FIT
 from hadelect.status.status_json import status_dict
 from tests.cli.stand_in_members import leading, row, view

@@ -5,9 +5,9 @@ from typing import Never
 
 import pytest
 
-from hadelect.cli import client
-from hadelect.cli.client import LOCAL_SECONDS
-from hadelect.cli.output import Exit, Failure
+from hadelect.client import calls
+from hadelect.client.calls import LOCAL_SECONDS
+from hadelect.client.failure import Exit, Failure
 from hadelect.pb.control_pb2 import Hold, TaggedWarning
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
@@ -259,8 +259,8 @@ def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
         raise Failure("cannot read it", Exit.CONFIG)
 
     if not readable:
-        monkeypatch.setattr(client, "credentials_of", unreadable)
-    monkeypatch.setattr(client, "LOCAL_SECONDS", LOCAL_SECONDS)
+        monkeypatch.setattr(calls, "credentials_of", unreadable)
+    monkeypatch.setattr(calls, "LOCAL_SECONDS", LOCAL_SECONDS)
     pool.start_local(healthy(pool.names, pool.names[0])).status_delay = 2 * LOCAL_SECONDS
     assert hadelect("status", "--format", "json").json["answered_by"] == pool.names[0]
 

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from hadelect.cli.check import check
-from hadelect.cli.client import reason_of
+from hadelect.client.calls import reason_of
 from hadelect.config.model import TlsSpec
 from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal

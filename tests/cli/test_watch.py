@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from hadelect.cli.client import Answers
 from hadelect.cli.status import watch_screen
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
+from hadelect.status.merge import Answers
 from tests.cli.stand_in_members import StandInPool, healthy
 from tests.processes import command_line, our_environment
 

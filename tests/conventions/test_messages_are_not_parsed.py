@@ -31,7 +31,7 @@ FOREIGN = {
         "Unknown error",
         "|[Tt]imed? out|Connection reset|End of File",
     },
-    "cli/targets.py": {"too long"},  # Python
+    "client/targets.py": {"too long"},  # Python
     "had/admin/commands.py": {"failed to connect"},  # gRPC
     "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
     "setup/conf.py": {MOUNT_HOOK.pattern},  # A command that release 0.5.0 has written.

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from hadelect.cli.history import HistorySource
+from hadelect.client.histories import HistorySource
 from hadelect.config.model import Config
 from hadelect.history.history_file import Excerpt, History, excerpt
 from hadelect.history.milestones import MemberSource, milestone_of

@@ -10,10 +10,10 @@ import msgspec
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from hadelect.cli.lost import losses_in
 from hadelect.core.messages import JobIds
 from hadelect.core.replication.versions import Version
 from hadelect.history import history_file
+from hadelect.history.losses import losses_in
 from hadelect.history.milestones import event_of
 from hadelect.monitor import memory as monitor_memory
 from hadelect.net.wire import Wire

@@ -7,9 +7,9 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from hadelect.cli import history as command
-from hadelect.cli.client import ask_member, credentials_of
-from hadelect.cli.history import LocalHistory, RemoteHistory
+from hadelect.client import histories
+from hadelect.client.calls import ask_member, credentials_of
+from hadelect.client.histories import LocalHistory, RemoteHistory
 from hadelect.config.load import load_pool
 from hadelect.config.model import Config, PoolView
 from hadelect.core.effects import Emit
@@ -73,7 +73,7 @@ async def lose_a_job(pool: list[RunningMember]) -> RunningMember:
 
 @pytest.fixture(autouse=True)
 def long_answer_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(command, "ANSWER_SECONDS", DEADLINE)
+    monkeypatch.setattr(histories, "ANSWER_SECONDS", DEADLINE)
 
 
 @pytest.mark.ci

@@ -17,14 +17,15 @@ from google.protobuf import descriptor_pb2 as proto
 from prometheus_client import Counter, Histogram, Metric
 
 from hadelect import pb
-from hadelect.cli import activate
 from hadelect.cli.main import cli
-from hadelect.cli.output import Exit, PluginStatus
+from hadelect.cli.output import PluginStatus
+from hadelect.client.failure import Exit
 from hadelect.config import schema
 from hadelect.core.fault_names import FaultName
 from hadelect.had.telemetry import metrics as had_metrics
 from hadelect.metrics import Gauges
 from hadelect.replication import metrics as replication_metrics
+from hadelect.setup import this_machine
 from tests.interface.listing import REQUIRES, Listing
 
 ANY = "*"  # The value that we give to a label, in order to learn its name.
@@ -41,7 +42,7 @@ def declared() -> Listing:
     add_metrics(listing, "replication", replication_metrics.Metrics())
     add_protos(listing)
     # These two commands need systemd, which the pool of observed.py lacks.
-    add_json_keys(listing, "json activate, deactivate ", activate.Report)
+    add_json_keys(listing, "json activate, deactivate ", this_machine.Report)
     return listing
 
 

@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.cli import census
 from hadelect.config.errors import ConfigError
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.setup import in_use
+from hadelect.setup import census, in_use
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import certificates_in, names_of
 from tests.certificates import certify

@@ -2,12 +2,12 @@
 
 import pytest
 
-from hadelect.cli.check import report_of
 from hadelect.config.load import load
 from hadelect.config.schema import LONG_LEASE
 from hadelect.schedulers.recipe import deploy
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.conf import LEASE, WHY_THE_LEASE
+from hadelect.setup.config_report import report_of
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 
 pytestmark = pytest.mark.ci

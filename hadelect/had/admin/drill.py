@@ -1,6 +1,6 @@
 """Carries out, on one member, the steps that the command `hadelect drill` asks for.
 
-The command itself directs the drill (cli/drill.py). A head node passes if the scheduler starts
+The command itself directs the drill (client/drill.py). A head node passes if the scheduler starts
 there, passes its probe, answers another member, and keeps running for some seconds. Each step is
 answered with a CommandReply. If something else has interrupted a step, such as a pause, that reply
 has the field `late` set, and the head node has neither passed nor failed.

@@ -9,8 +9,8 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from hadelect.cli.client import ask_here, ask_member, credentials_of
-from hadelect.cli.output import Failure
+from hadelect.client.calls import ask_here, ask_member, credentials_of
+from hadelect.client.failure import Failure
 from hadelect.config import values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, PoolView

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
-from hadelect.cli.client import NoAnswer, ask_here, ask_member, credentials_of
-from hadelect.cli.output import Exit, Failure
-from hadelect.cli.targets import check_socket, entry_named
+from hadelect.client.calls import ask_here, ask_member, credentials_of
+from hadelect.client.failure import Exit, Failure
+from hadelect.client.targets import check_socket, entry_named
 from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
 from hadelect.config.values import address
 from hadelect.core.vocabulary import Arbitration
@@ -16,6 +16,7 @@ from hadelect.setup.cutover import Survey, Voter
 from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Stage
+from hadelect.status.merge import NoAnswer
 from hadelect.system.paths import exists
 
 ANSWER_SECONDS = 5.0

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
-from hadelect.cli.options import ConfigSource
-from hadelect.cli.output import Exit, Failure, warn
+from hadelect.client.config_source import ConfigSource
+from hadelect.client.failure import Exit, Failure, Say
 from hadelect.config.errors import ConfigError, InvalidValue
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
@@ -48,7 +48,7 @@ def pool_to_change(source: ConfigSource) -> PoolView:
         raise Failure(f"{failure.message}\n{advice}", Exit.CONFIG) from failure
 
 
-def pool_to_ask(source: ConfigSource) -> PoolView:
+def pool_to_ask(source: ConfigSource, warn: Say) -> PoolView:
     """Read the members from the configuration, for a command that changes nothing.
 
     If a member runs on this machine, errors in the configuration only give a warning, because that

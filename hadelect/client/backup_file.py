@@ -13,8 +13,8 @@ from typing import BinaryIO
 
 import grpc.aio
 
-from hadelect.cli.client import reason_of
-from hadelect.cli.output import Exit, Failure
+from hadelect.client.calls import reason_of
+from hadelect.client.failure import Exit, Failure
 from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import REPLICATION_UNIT

@@ -12,9 +12,9 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from hadelect.cli.history import Entry
 from hadelect.core.texts.log_events import Kind
 from hadelect.history.milestones import event_of
+from hadelect.history.private_lines import Entry
 from hadelect.schedulers.service import Fate
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
 from hadelect.system.clock import stamp_at
