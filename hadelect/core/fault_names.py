@@ -141,13 +141,3 @@ class FaultName(StrEnum):
 
 # A head node that is not ready for one of these reasons cannot take over at all.
 NO_START = frozenset((FaultName.SCHEDULER_OLDER, FaultName.CANNOT_START, FaultName.STATE_DIR_FAILS))
-
-
-def with_subject(name: str, subject: str) -> str:
-    """Return a label for one of several faults with this name, such as one saved copy's alarm."""
-    return f"{name} {subject}".rstrip()
-
-
-def name_and_subject(label: str) -> tuple[str, str]:
-    name, _, subject = label.partition(" ")
-    return name or FaultName.UNNAMED, subject

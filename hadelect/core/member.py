@@ -76,7 +76,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.fitness import is_drained, unfit_because, unready_because
+from hadelect.core.queries.fitness import is_drained, unfit_because, why_unready
 from hadelect.core.queries.leases import leader_lives, longest_lease
 from hadelect.core.queries.misfits import blocking_misfits, unverified_peer
 from hadelect.core.queries.peers import reaches
@@ -728,7 +728,7 @@ def ask_for_place(rules: Rules, state: Draft) -> None:
 
     The request is repeated once in a lease. The primary never starts a scheduler beside the leader.
     """
-    if rules.primary != rules.me or unready_because(state) or not could_lead(rules, state):
+    if rules.primary != rules.me or why_unready(state) or not could_lead(rules, state):
         state.ask_at = None
         return
     assert state.leader is not None

@@ -8,6 +8,7 @@ is read.
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Replica, StateMark
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,
@@ -86,14 +87,12 @@ class ServiceReport:
     term: Term = Term(0)
     facts: Facts = ()
     ids: JobIds = JobIds()
-    faults: tuple[str, ...] = ()  # The findings that make the pool degraded.
-    warnings: tuple[str, ...] = ()
+    faults: tuple[ReportedFault, ...] = ()  # The findings that make the pool degraded.
+    warnings: tuple[ReportedFault, ...] = ()
     # The scheduler has answered the sender lately. A witness that lacks the scheduler's commands
     # sets neither this flag nor `unserved`.
     is_served: bool = False
     remedies: int = 0  # How many restarts and moves have been tried against the present hang.
-    fault_names: tuple[str, ...] = ()  # One for each of `faults`.
-    warning_names: tuple[str, ...] = ()  # One for each of `warnings`, but none before 0.5.0.
     # Identifies the state that the sender's scheduler has left at an unplanned end, or is "".
     final_state: str = ""
 
@@ -128,8 +127,8 @@ class PeerState:
     # Neither the sender's votes nor its acks count yet. The sender may have forgotten a promise, or
     # its mode is not confirmed.
     vote_embargoed: bool
-    fit: bool  # True exactly if `unfit_because` is "".
-    unfit_because: str
+    fit: bool  # True exactly if `unfit` is NO_FAULT.
+    unfit: ReportedFault
     drained: bool  # Already True while a drain of the sender waits for its decision.
     hears: tuple[Name, ...]  # The peers from which the sender has had a message within one lease.
     controllee: Controllee = Controllee()
@@ -140,29 +139,24 @@ class PeerState:
     longest_lease_ms: Millis = Millis(0)
     config: ConfigId = NO_CONFIG
     drained_because: str = ""
-    # Empty if the sender is ready. A leader sets it only while its scheduler is stopped.
-    unready_because: str = ""
+    # Why the sender is not ready. A leader sets it only while its scheduler is stopped.
+    unready: ReportedFault = NO_FAULT
     # The sender's record on disk may name another mode than its configuration (membership/mode.py).
     other_mode: bool = False
     lock: str = ""  # In mode lock, the id of the lock that the leader uses, or "" if it is unknown.
     # The state mark in the sender's record (scheduler/marks.py). An earlier release sends None.
     mark: StateMark | None = None
     mark_is_stored: bool = False  # The mark has reached the sender's disk.
-    is_unable: bool = False  # The reason in `unready_because` would make a planned move harmful.
+    is_unable: bool = False  # The reason in `unready` would make a planned move harmful.
     # A planned move to the sender cannot succeed, so a leader should not wait for the sender.
     declines: bool = False
     # The sender has handed over because of trouble on its own machine (scheduler/cooldown.py).
     has_made_way: bool = False
     twins: tuple[Name, ...] = ()  # The names under each of which the sender has seen two machines.
-    faults: tuple[str, ...] = ()  # What makes the pool degraded. The sender may still be fit.
+    faults: tuple[ReportedFault, ...] = ()  # What degrades the pool. The sender may still be fit.
     service: ServiceReport | None = None  # None without HAD_SCHEDULER.
     # The newest killed stop that the sender knows of, on any member (election/killed_stop.py).
     killed_stop: KilledStop | None = None
-    # The names (fault_names.py) for `unfit_because`, `unready_because` and each of `faults`.
-    # Releases before 0.5.0 send none.
-    unfit_name: str = ""
-    unready_name: str = ""
-    fault_names: tuple[str, ...] = ()
 
 
 @frozen_struct

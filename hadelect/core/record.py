@@ -16,7 +16,10 @@ from hadelect.core.blake2 import short_digest
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
-from hadelect.core.state import Decision, State
+from hadelect.core.messages import PeerState, ServiceReport
+from hadelect.core.replication.versions import Replica
+from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of, texts_of
+from hadelect.core.state import Decision, Fitness, State
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.sentences import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
@@ -119,22 +122,69 @@ def sequence(arguments: tuple[Any, ...]) -> Codec:
     return Codec(write, read)
 
 
+# A field with faults is stored under two keys: one for the texts, and one for the names.
+FAULT_KEYS: dict[tuple[type, str], tuple[str, str]] = {
+    (Fitness, "unready"): ("unready", "unready_name"),
+    (PeerState, "unfit"): ("unfit_because", "unfit_name"),
+    (PeerState, "unready"): ("unready_because", "unready_name"),
+    (PeerState, "faults"): ("faults", "fault_names"),
+    (Replica, "problem"): ("problem", "problem_name"),
+    (Replica, "warnings"): ("warnings", "warning_names"),
+    (ServiceReport, "faults"): ("faults", "fault_names"),
+    (ServiceReport, "warnings"): ("warnings", "warning_names"),
+}
+# The names stand before this key, or else at the end. A `digest` depends on the order of the keys.
+NAMES_BEFORE: dict[type, str] = {Replica: "needs_consent", ServiceReport: "final_state"}
+
+
+def stored_keys(kind: type) -> list[tuple[str, str, Codec]]:
+    """Return the keys of a struct in their stored order, each with its field and its codec."""
+    hints, order = typing.get_type_hints(kind), stored_names(kind)
+    keys, name_keys = [], []
+    for key, field in order.items():
+        if (kind, field) in FAULT_KEYS:
+            text_key, name_key = FAULT_KEYS[kind, field]
+            text_codec, name_codec = fault_codecs(hints[field])
+            keys.append((text_key, field, text_codec))
+            name_keys.append((name_key, field, name_codec))
+        else:
+            keys.append((key, field, codec_of(hints[field])))
+    place = list(order).index(NAMES_BEFORE[kind]) if kind in NAMES_BEFORE else len(keys)
+    return keys[:place] + name_keys + keys[place:]
+
+
+def fault_codecs(kind: Any) -> tuple[Codec, Codec]:
+    """Return the codecs for the texts and for the names of one fault, or of a tuple of faults."""
+    if kind is ReportedFault:
+        read = codec_of(str).decode
+        return Codec(lambda fault: fault.text, read), Codec(lambda fault: str(fault.name), read)
+    read = codec_of(tuple[str, ...]).decode
+    return Codec(texts_of, read), Codec(labels_of, read)
+
+
+def with_names(texts: Any, names: Any) -> Any:
+    return ReportedFault(names, texts) if isinstance(texts, str) else from_lists(texts, names)
+
+
 def structured(kind: type) -> Codec:
-    hints = typing.get_type_hints(kind)
-    names = stored_names(kind)
-    codecs = [(key, name, codec_of(hints[name])) for key, name in names.items()]
-    writers = [(key, name, codec.encode) for key, name, codec in codecs]
+    codecs = stored_keys(kind)
+    keys = {key for key, _, _ in codecs}
+    writers = [(key, field, codec.encode) for key, field, codec in codecs]
 
     def write(value: Any) -> Any:
-        return {key: writer(getattr(value, name)) for key, name, writer in writers}
+        return {key: writer(getattr(value, field)) for key, field, writer in writers}
 
     def read(plain: Any, where: str) -> Any:
         if not isinstance(plain, Mapping):
             raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
-        if odd := set(plain) ^ set(names):
+        if odd := set(plain) ^ keys:
             what = ", ".join(sorted(map(str, odd)))
             raise NotPlain(f"{where or kind.__name__}: missing or unknown here: {what}")
-        return kind(*[one.decode(plain[key], f"{where}.{key}") for key, _, one in codecs])
+        fields: dict[str, Any] = {}
+        for key, field, codec in codecs:
+            value = codec.decode(plain[key], f"{where}.{key}")
+            fields[field] = with_names(fields[field], value) if field in fields else value
+        return kind(**fields)
 
     return Codec(write, read)
 

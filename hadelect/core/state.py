@@ -22,6 +22,7 @@ from hadelect.core.messages import (
     ServiceReport,
 )
 from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.sentences import not_known
 from hadelect.core.vocabulary import (
@@ -330,7 +331,7 @@ class PrimaryReturns:
 class Fitness:
     """Why this member is unfit or not ready, and when its cooldown ends.
 
-    Each reason is a sentence for people, and is "" if it does not apply.
+    Each reason is a sentence for people, and is empty if it does not apply.
     """
 
     store: str = ""  # The record cannot be written. The member is unfit, and gives no vote.
@@ -340,7 +341,7 @@ class Fitness:
     foreign: str = ""  # A scheduler runs on this machine that hadelect did not start.
     # A scheduler here would not serve users well. The member is still fit, but ready head nodes are
     # preferred.
-    unready: str = ""
+    unready: ReportedFault = NO_FAULT
     # The reason in `unready` rules out a planned move to this member. For example, the member
     # cannot take the service address or the state.
     is_unable: bool = False
@@ -364,7 +365,6 @@ class Fitness:
     # A deactivated member gives no vote. So a member that has missed `hadelect deactivate` finds no
     # majority.
     is_deactivated: bool = False
-    unready_name: str = ""  # From fault_names.py.
 
 
 @frozen_struct

@@ -2,13 +2,21 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import chain, combinations, repeat
+from itertools import chain, combinations
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
-from hadelect.faults.rows import could_lead, is_held_back, leaders, named
+from hadelect.faults.rows import (
+    copy_problem,
+    copy_warnings,
+    could_lead,
+    has_fault,
+    is_held_back,
+    leaders,
+    unreachable_daemons,
+)
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 
@@ -26,11 +34,8 @@ def _others(view: StatusReply) -> Iterator[Fault]:
                 FaultName.REPLICATION_OFF, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
             )
     for row in heads:
-        for name, subject, text in named(row.replica.warnings, row.replica.warning_names):
-            facts = {"because": text, "subject": subject}
-            yield Fault(
-                name, FaultSeverity.DEGRADED, f"{row.member}: {text}", row.member, facts=facts
-            )
+        for warning in copy_warnings(row):
+            yield Fault.reported_by(row.member, warning, f"{row.member}: {warning.text}")
 
 
 def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
@@ -39,7 +44,7 @@ def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
     if len(leading) != 1 or view.HasField("paused"):
         return
     leader = leading[0]
-    must_go = FaultName.LEADER_CANNOT_SERVE in leader.fault_names
+    must_go = has_fault(leader, FaultName.LEADER_CANNOT_SERVE)
     able = [
         row for row in view.members if could_lead(row) and row != leader and row.replica.version
     ]
@@ -62,17 +67,9 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
     """Yield the faults that `StatusReply.warnings` repeats, because scripts look for them there."""
     heads, leading = _heads(view), leaders(view)
     for row in heads:
-        copy, name = row.replica, row.member
-        if copy.problem and row in leading:
-            text = f"the changes of the leader {name} reach no standby: {copy.problem}"
-            facts = {"because": copy.problem}
-            yield Fault(
-                copy.problem_name or FaultName.UNNAMED,
-                FaultSeverity.DEGRADED,
-                text,
-                name,
-                facts=facts,
-            )
+        if (problem := copy_problem(row)) and row in leading:
+            text = f"the changes of the leader {row.member} reach no standby: {problem.text}"
+            yield Fault.reported_by(row.member, problem, text)
     yield from _broken_links(heads)
     for row in heads:
         # Skip a standby whose copy has a `problem`, because that is already reported as the reason
@@ -131,8 +128,7 @@ def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:
     there = [row.member for row in heads]
     causes: dict[tuple[str, ...], str] = {}
     for row in heads:
-        reasons = chain(row.replica.unreachable_because, repeat(""))
-        for peer, why in zip(row.replica.unreachable, reasons, strict=False):
+        for peer, why in unreachable_daemons(row):
             if peer in there:
                 causes.setdefault(tuple(sorted((row.member, peer), key=there.index)), why)
     for (one, other), why in causes.items():

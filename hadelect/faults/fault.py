@@ -3,6 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum, auto
+from typing import Self
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.reported_fault import ReportedFault
 
 
 class FaultSeverity(IntEnum):
@@ -40,6 +44,15 @@ class Fault:
     member: str = ""  # Empty if the fault is about the whole pool.
     effect: Effect = Effect.NONE
     facts: Mapping[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def reported_by(
+        cls, member: str, reported: ReportedFault, text: str, effect: Effect = Effect.NONE
+    ) -> Self:
+        """Return a member's fault as one that degrades the pool, and that is shown as `text`."""
+        name = reported.name or FaultName.UNNAMED
+        facts = {"because": reported.text, "subject": reported.subject}
+        return cls(name, FaultSeverity.DEGRADED, text, member, effect, facts)
 
     @property
     def degrades(self) -> bool:

@@ -7,13 +7,23 @@ the start decide that, and the head node's row in the status has the results.
 from collections.abc import Iterator, Sequence
 
 from hadelect.core.fault_names import NO_START, FaultName
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.copies import copy_faults
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.leadership import leadership_fault
 from hadelect.faults.notices import HOLDS, hold_name, hold_warning, notices_of
-from hadelect.faults.rows import RUNNING, could_lead, is_held_back, leaders, named
+from hadelect.faults.rows import (
+    RUNNING,
+    could_lead,
+    has_fault,
+    is_held_back,
+    leaders,
+    reported_faults,
+    why_unfit,
+    why_unready,
+)
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 # The leader gives these as the reason why its scheduler does not run.
@@ -42,33 +52,21 @@ def _reported(view: StatusReply) -> Iterator[Fault]:
     """Yield the faults that the members have found, and have put into words themselves."""
     seen = set()  # Several members may report the same fault, such as two machines under one name.
     for row in (row for row in view.members if row.reachable):
-        for name, subject, text in named(row.faults, row.fault_names):
-            if text in seen:
+        for fault in reported_faults(row):
+            if fault.text in seen:
                 continue
-            seen.add(text)
-            if name in WHY_DOWN:
-                yield Fault(
-                    name,
-                    FaultSeverity.CRITICAL,
-                    text + _how_it_starts(view, row),
-                    row.member,
-                    Effect.OUTAGE,
-                )
+            seen.add(fault.text)
+            effect = Effect.OUTAGE if fault.name in OUTAGES else Effect.NONE
+            if fault.name in WHY_DOWN:
+                text = fault.text + _how_it_starts(view, row)
+                yield Fault(fault.name, FaultSeverity.CRITICAL, text, row.member, effect)
             else:
-                effect = Effect.OUTAGE if name in OUTAGES else Effect.NONE
-                yield Fault(
-                    name,
-                    FaultSeverity.DEGRADED,
-                    text,
-                    row.member,
-                    effect,
-                    {"subject": subject, "because": text},
-                )
+                yield Fault.reported_by(row.member, fault, fault.text, effect)
 
 
 def _scheduler(view: StatusReply, leader: MemberStatus) -> Iterator[Fault]:
     state = leader.controllee.state
-    if state != RUNNING and not set(WHY_DOWN).intersection(leader.fault_names):
+    if state != RUNNING and not has_fault(leader, *WHY_DOWN):
         severity = FaultSeverity.CRITICAL if state == "stopped" else FaultSeverity.DEGRADED
         advice = _how_it_starts(view, leader)
         name, text = DOWN.get(state, FaultName.SCHEDULER_STOPPED), scheduler_words(leader) + advice
@@ -82,7 +80,7 @@ def scheduler_words(leader: MemberStatus) -> str:
 
 def scheduler_state(row: MemberStatus) -> str:
     """Return the state of this member's scheduler, or "not started" if its start is refused."""
-    return "not started" if FaultName.START_REFUSED in row.fault_names else row.controllee.state
+    return "not started" if has_fault(row, FaultName.START_REFUSED) else row.controllee.state
 
 
 def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
@@ -166,37 +164,39 @@ def _of_member(
 ) -> Iterator[Fault]:
     """Yield what keeps this reachable member from taking over or voting."""
 
-    def fault(name: str, words: str, why: str = "", effect: Effect = Effect.NO_TAKEOVER) -> Fault:
-        text = f"{row.member} {words}{why and f': {why}'}"
-        name = name or FaultName.UNNAMED
-        return Fault(name, FaultSeverity.DEGRADED, text, row.member, effect, {"because": why})
+    def fault(words: str, why: ReportedFault, effect: Effect = Effect.NO_TAKEOVER) -> Fault:
+        text = f"{row.member} {words}: {why.text}" if why else f"{row.member} {words}"
+        return Fault.reported_by(row.member, why, text, effect)
 
+    def found(name: str, words: str, why: str = "") -> Fault:
+        return fault(words, ReportedFault(name, why))
+
+    unfit, unready = why_unfit(row), why_unready(row)
     is_unfit = not (row.fit or row.witness or is_held_back(view, row))
     if row.role == "PRE":
-        why = row.unfit_because if is_unfit else ""
-        yield fault(row.unfit_name or FaultName.MEMBER_STARTING, "is still starting (PRE)", why)
+        why = unfit.text if is_unfit else ""
+        yield found(unfit.name or FaultName.MEMBER_STARTING, "is still starting (PRE)", why)
         return
     yield from _drained(row)
     if is_unfit:
-        yield fault(row.unfit_name, "is not fit", row.unfit_because)
+        yield fault("is not fit", unfit)
     # A reason in NO_START is shown for an unfit member, too. It may explain the scheduler's exits
     # that have made the member unfit.
-    cannot_start = row.unready_name in NO_START
-    if row.unready_because and (cannot_start or not is_unfit) and not is_held_back(view, row):
+    cannot_start = unready.name in NO_START
+    if unready and (cannot_start or not is_unfit) and not is_held_back(view, row):
         effect = Effect.NO_TAKEOVER if cannot_start else Effect.LAST_RESORT
         cannot = "cannot vote" if row.witness else "cannot take over"
-        words = cannot if cannot_start else "is not ready yet"
-        yield fault(row.unready_name, words, row.unready_because, effect)
-    if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
-        yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
+        yield fault(cannot if cannot_start else "is not ready yet", unready, effect)
+    if row.mute and unfit.name == FaultName.MODE_UNCONFIRMED:
+        yield from [] if is_unfit else [fault("gives no vote", unfit)]
     elif row.mute:  # A fault, because the leader may lose its majority if another member stops now.
-        yield fault(FaultName.MEMBER_STARTING, "has just started", "it may not vote yet")
+        yield found(FaultName.MEMBER_STARTING, "has just started", "it may not vote yet")
     elif why := _why_not_elected(view, row):
-        yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
+        yield found(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
     elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):
-        yield fault(*_why_not_following(row, leader))
+        yield found(*_why_not_following(row, leader))
     elif leader and leader.hears and row.member not in (*leader.hears, leader.member):
-        yield fault(FaultName.FOLLOWS_ANOTHER, "is not heard by the leader")
+        yield found(FaultName.FOLLOWS_ANOTHER, "is not heard by the leader")
 
 
 def _why_not_following(row: MemberStatus, leader: MemberStatus) -> tuple[FaultName, str]:

@@ -1,9 +1,9 @@
 """Simple questions about the members' rows in a status."""
 
-from collections.abc import Iterator, Sequence
-from itertools import chain, repeat
+from collections.abc import Iterator
+from itertools import zip_longest
 
-from hadelect.core.fault_names import name_and_subject
+from hadelect.core.reported_fault import ReportedFault, from_lists
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 UNREACHABLE = "UNREACHABLE"
@@ -32,7 +32,33 @@ def is_held_back(view: StatusReply, row: MemberStatus) -> bool:
     return view.HasField("paused") and row.member != view.paused.holder and not row.witness
 
 
-def named(texts: Sequence[str], labels: Sequence[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield the name, the subject and the text of each fault. Earlier releases send no labels."""
-    for text, label in zip(texts, chain(labels, repeat("")), strict=False):
-        yield *name_and_subject(label), text
+# --- Decoding a row's faults, whose texts and names status/reply.py puts into separate fields ---
+
+
+def reported_faults(row: MemberStatus) -> tuple[ReportedFault, ...]:
+    return from_lists(row.faults, row.fault_names)
+
+
+def has_fault(row: MemberStatus, *names: str) -> bool:
+    return any(fault.name in names for fault in reported_faults(row))
+
+
+def why_unfit(row: MemberStatus) -> ReportedFault:
+    return ReportedFault(row.unfit_name, row.unfit_because)
+
+
+def why_unready(row: MemberStatus) -> ReportedFault:
+    return ReportedFault(row.unready_name, row.unready_because)
+
+
+def copy_problem(row: MemberStatus) -> ReportedFault:
+    return ReportedFault(row.replica.problem_name, row.replica.problem)
+
+
+def copy_warnings(row: MemberStatus) -> tuple[ReportedFault, ...]:
+    return from_lists(row.replica.warnings, row.replica.warning_names)
+
+
+def unreachable_daemons(row: MemberStatus) -> Iterator[tuple[str, str]]:
+    """Yield the peers that this member's replication daemon cannot talk to, with the reasons."""
+    return zip_longest(row.replica.unreachable, row.replica.unreachable_because, fillvalue="")

@@ -38,6 +38,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.replication.versions import Replica
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.state import State
@@ -349,11 +350,8 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        self._reported = replace(
-            self._doubted(SILENT_SECONDS),
-            problem=self._no_answer_text(),
-            problem_name=FaultName.REPLICATION_DOWN.value,
-        )
+        problem = ReportedFault(FaultName.REPLICATION_DOWN, self._no_answer_text())
+        self._reported = replace(self._doubted(SILENT_SECONDS), problem=problem)
         self._changed(self._reported, silent=True)
 
     def _overdue(self) -> None:

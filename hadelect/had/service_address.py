@@ -483,4 +483,4 @@ def rivals_for(
 
 def _ready_head_nodes(rules: Rules, state: State) -> list[str]:
     able = (peer for peer in state.peers if is_candidate_peer(rules, peer, state.now))
-    return [peer.name for peer in able if peer.peer_state and not peer.peer_state.unready_because]
+    return [peer.name for peer in able if peer.peer_state and not peer.peer_state.unready]

@@ -28,6 +28,7 @@ from hadelect.config.errors import InvalidValue
 from hadelect.core import messages as core
 from hadelect.core.frozen import asdict, frozen_struct
 from hadelect.core.replication.versions import Replica, StateMark, Version, is_state_id
+from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of, texts_of
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_CONFIG,
@@ -255,22 +256,26 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         known=put_version(replica.known),
         ready=replica.ready,
         lag_ms=min(replica.lag_ms, MAX_NUMBER),
-        problem=put_words(replica.problem),
+        problem=put_words(replica.problem.text),
         led=replica.led,
         unreachable=[
             replication_pb2.Unreachable(member=name, because=because[:MAX_WORDS])
             for name, because in replica.unreachable
         ],
-        warnings=fit_warnings(replica.warnings),
+        warnings=fit_warnings(texts_of(replica.warnings)),
         fetched_percent=replica.fetched_percent,
         forgotten_term=replica.forgotten_term,
         hindrance=fit_warnings([replica.hindrance])[0],
         state_id=replica.state_id,
-        problem_name=replica.problem_name,
-        warning_names=fit_names(replica.warning_names),
+        problem_name=replica.problem.name,
+        warning_names=fit_names(labels_of(replica.warnings)),
         needs_consent=replica.needs_consent,
         link_warning=fit_warnings([replica.link_warning])[0],
     )
+
+
+def take_faults(texts: Sequence[str], labels: Sequence[str]) -> tuple[ReportedFault, ...]:
+    return from_lists(fit_warnings(texts), fit_names(labels))
 
 
 def fit_names(names: Sequence[str]) -> tuple[str, ...]:
@@ -323,19 +328,17 @@ def take_replica(message: replication_pb2.Replica) -> Replica:
         known=take_version(message.known) if message.HasField("known") else None,
         ready=message.ready,
         lag_ms=Millis(bounded(message.lag_ms, "lag_ms", MAX_NUMBER)),
-        problem=words(message.problem, "problem"),
+        problem=ReportedFault(fit_name(message.problem_name), words(message.problem, "problem")),
         led=Term(bounded(message.led, "led", MAX_NUMBER)),
         unreachable=tuple(
             (Name(text(one.member, "unreachable")), words(one.because, "because"))
             for one in message.unreachable
         ),
-        warnings=fit_warnings(message.warnings),
+        warnings=take_faults(message.warnings, message.warning_names),
         fetched_percent=min(message.fetched_percent, 100) if is_fetching else None,
         forgotten_term=Term(bounded(message.forgotten_term, "forgotten_term", MAX_NUMBER)),
         hindrance=fit_warnings([message.hindrance])[0],
         state_id=take_state_id(message.state_id),
-        problem_name=fit_name(message.problem_name),
-        warning_names=fit_names(message.warning_names),
         needs_consent=message.needs_consent if message.HasField("needs_consent") else None,
         link_warning=fit_warnings([message.link_warning])[0],
     )
@@ -568,7 +571,7 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
         blank=peer_state.never_saw_leader,
         mute=peer_state.vote_embargoed,
         fit=peer_state.fit,
-        unfit_because=put_words(peer_state.unfit_because),
+        unfit_because=put_words(peer_state.unfit.text),
         drained=peer_state.drained,
         hears=peer_state.hears,
         controllee=pb.Controllee(
@@ -583,7 +586,7 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
         longest_lease_ms=peer_state.longest_lease_ms,
         config=put_config_id(peer_state.config) if peer_state.config != NO_CONFIG else None,
         drained_because=put_words(peer_state.drained_because),
-        unready_because=put_words(peer_state.unready_because),
+        unready_because=put_words(peer_state.unready.text),
         other_mode=peer_state.other_mode,
         lock=peer_state.lock,
         mark=put_mark(peer_state.mark),
@@ -592,10 +595,10 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
         declines=peer_state.declines,
         has_made_way=peer_state.has_made_way,
         twins=peer_state.twins,
-        faults=fit_warnings(peer_state.faults),
-        unfit_name=fit_name(peer_state.unfit_name),
-        unready_name=fit_name(peer_state.unready_name),
-        fault_names=fit_names(peer_state.fault_names),
+        faults=fit_warnings(texts_of(peer_state.faults)),
+        unfit_name=fit_name(peer_state.unfit.name),
+        unready_name=fit_name(peer_state.unready.name),
+        fault_names=fit_names(labels_of(peer_state.faults)),
         service=put_service(peer_state.service) if peer_state.service else None,
         killed_stop=put_killed_stop(peer_state.killed_stop) if peer_state.killed_stop else None,
     )
@@ -618,8 +621,8 @@ def put_service(report: core.ServiceReport) -> pb.ServiceReport:
         term=report.term,
         facts=put_facts(report.facts),
         ids=pb.JobIds(**asdict(report.ids)),
-        warnings=fit_warnings(report.warnings),
-        warning_names=fit_names(report.warning_names),
+        warnings=fit_warnings(texts_of(report.warnings)),
+        warning_names=fit_names(labels_of(report.warnings)),
         is_served=report.is_served,
         remedies=report.remedies,
         final_state=put_words(report.final_state),
@@ -922,7 +925,9 @@ def peer_state_in(data: bytes) -> core.PeerState:
         never_saw_leader=peer_state.blank,
         vote_embargoed=peer_state.mute,
         fit=peer_state.fit,
-        unfit_because=words(peer_state.unfit_because, "unfit_because"),
+        unfit=ReportedFault(
+            fit_name(peer_state.unfit_name), words(peer_state.unfit_because, "unfit_because")
+        ),
         drained=peer_state.drained,
         hears=tuple(named(name, "hears") for name in peer_state.hears),
         controllee=take_controllee(peer_state.controllee),
@@ -933,7 +938,9 @@ def peer_state_in(data: bytes) -> core.PeerState:
         ),
         config=take_config_id(peer_state.config),
         drained_because=words(peer_state.drained_because, "drained_because"),
-        unready_because=words(peer_state.unready_because, "unready_because"),
+        unready=ReportedFault(
+            fit_name(peer_state.unready_name), words(peer_state.unready_because, "unready_because")
+        ),
         other_mode=peer_state.other_mode,
         lock=text(peer_state.lock, "lock", least=0),
         mark=mark_within(peer_state),
@@ -942,10 +949,7 @@ def peer_state_in(data: bytes) -> core.PeerState:
         declines=peer_state.declines,
         has_made_way=peer_state.has_made_way,
         twins=tuple(named(name, "twins") for name in peer_state.twins[: 2 * TERM_STRIDE]),
-        faults=fit_warnings(peer_state.faults),
-        unfit_name=fit_name(peer_state.unfit_name),
-        unready_name=fit_name(peer_state.unready_name),
-        fault_names=fit_names(peer_state.fault_names),
+        faults=take_faults(peer_state.faults, peer_state.fault_names),
         service=take_service(peer_state.service) if peer_state.HasField("service") else None,
         killed_stop=killed_stop_within(peer_state),
     )
@@ -980,8 +984,7 @@ def take_service(report: pb.ServiceReport) -> core.ServiceReport:
             ids.lost_jobs,
             ids.is_misread,
         ),
-        warnings=fit_warnings(report.warnings),
-        warning_names=fit_names(report.warning_names),
+        warnings=take_faults(report.warnings, report.warning_names),
         is_served=report.is_served,
         remedies=report.remedies,
         final_state=words(report.final_state, "final_state"),

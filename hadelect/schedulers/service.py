@@ -31,6 +31,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Outcome
 
 
@@ -74,6 +75,10 @@ class Obstacle:
     severity: Severity
     text: str  # The message for the administrator. It must include the remedy.
     name: FaultName
+
+    @property
+    def fault(self) -> ReportedFault:
+        return ReportedFault(self.name, self.text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,6 @@ from hadelect.core.vocabulary import (
     seconds,
 )
 from hadelect.faults.notices import warnings
-from hadelect.faults.rows import named
 from hadelect.pb.control_pb2 import (
     Notice,
 )
@@ -91,8 +90,8 @@ def warnings_of(facts: Facts, digests: Digests, state: State, now: Millis) -> It
     heard = {peer.name: peer.peer_state for peer in state.peers if reaches(rules, peer, now)}
     reports = {me: state.service} | {name: says and says.service for name, says in heard.items()}
     for member, report in reports.items():
-        for label, _, text in named(report.warnings, report.warning_names) if report else ():
-            yield Notice(name=label, text=text, member=member)
+        for warning in report.warnings if report else ():
+            yield Notice(name=warning.name or FaultName.UNNAMED, text=warning.text, member=member)
     copies = {me: state.replica} | {name: says and says.replica for name, says in heard.items()}
     for member, copy in copies.items():
         if copy and copy.link_warning:

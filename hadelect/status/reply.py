@@ -6,6 +6,7 @@ from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.misfits import misfit_leaders
 from hadelect.core.queries.peers import reaches
 from hadelect.core.replication.versions import Replica
+from hadelect.core.reported_fault import labels_of, texts_of
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Check, PeerView, State
@@ -130,11 +131,10 @@ def _put_peer_state(rules: Rules, row: MemberStatus, peer_state: PeerState) -> N
     row.role = peer_state.role.value
     row.reachable = True
     row.fit = peer_state.fit
-    row.unfit_because = peer_state.unfit_because
-    row.unready_because = peer_state.unready_because
-    row.faults.extend(peer_state.faults)
-    row.unfit_name, row.unready_name = peer_state.unfit_name, peer_state.unready_name
-    row.fault_names.extend(peer_state.fault_names)
+    row.unfit_name, row.unfit_because = peer_state.unfit.name, peer_state.unfit.text
+    row.unready_name, row.unready_because = peer_state.unready.name, peer_state.unready.text
+    row.faults.extend(texts_of(peer_state.faults))
+    row.fault_names.extend(labels_of(peer_state.faults))
     row.mute = peer_state.vote_embargoed
     row.leader = peer_state.leader or ""
     row.hears.extend(peer_state.hears)
@@ -173,12 +173,12 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             lag_seconds=seconds(replica.lag_ms),
             known=str(replica.known or ""),
             ready=replica.ready,
-            problem=replica.problem,
+            problem=replica.problem.text,
             unreachable=[name for name, _ in replica.unreachable],
-            warnings=replica.warnings,
+            warnings=texts_of(replica.warnings),
             fetched_percent=replica.fetched_percent,
-            problem_name=replica.problem_name,
-            warning_names=replica.warning_names,
+            problem_name=replica.problem.name,
+            warning_names=labels_of(replica.warnings),
             unreachable_because=[why for _, why in replica.unreachable],
         )
     )

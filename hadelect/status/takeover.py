@@ -52,7 +52,7 @@ def _voters(said: Reports, standby: Name) -> list[Name]:
         if name != standby
         and one.role not in (Role.LEADER, Role.PRE)
         and not one.vote_embargoed
-        and NO_VOTE.isdisjoint((one.unfit_name, one.unready_name, *one.fault_names))
+        and NO_VOTE.isdisjoint(fault.name for fault in (one.unfit, one.unready, *one.faults))
     ]
 
 
@@ -87,7 +87,7 @@ def failures_survived(rules: Rules, state: State, now: Millis) -> int:
         if one.role is not Role.LEADER
         and one.fit
         and not one.drained
-        and one.unready_name not in NO_START
+        and one.unready.name not in NO_START
         and not (one.replica and needs_consent(rules, state, one.replica))
         and would_be_elected(rules, said, name)
     ]

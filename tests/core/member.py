@@ -18,6 +18,7 @@ from hadelect.core.messages import (
     Report,
     Vote,
 )
+from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.state import Draft, PeerView, State
 from hadelect.core.vocabulary import (
     Arbitration,
@@ -70,7 +71,7 @@ def peer_state(role: Role = Role.PASSIVE, **changes: object) -> PeerState:
         never_saw_leader=True,
         vote_embargoed=False,
         fit=True,
-        unfit_because="",
+        unfit=NO_FAULT,
         drained=False,
         hears=(A, B, C),
     )

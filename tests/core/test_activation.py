@@ -2,6 +2,7 @@
 
 from hadelect.core.events import ActivationChanged
 from hadelect.core.messages import Report
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
 from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of
@@ -44,4 +45,4 @@ def test_a_deactivated_witness_degrades_the_pool():
     witness = Member(rules)
     witness.feed(DEACTIVATED)
     says = peer_state_of(rules, witness.state, witness.state.now)
-    assert says.faults == (f"{C} gives no vote: it is off",)
+    assert texts_of(says.faults) == [f"{C} gives no vote: it is off"]

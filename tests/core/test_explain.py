@@ -59,6 +59,7 @@ from tests.core.member import (
     say_alive,
     with_peer,
 )
+from tests.unnamed_faults import unnamed
 
 MOVE = "`hadelect handover --to cm2:51450`"
 
@@ -139,7 +140,7 @@ def test_a_healthy_leader() -> None:
 def test_a_leader_whose_failover_is_held_back() -> None:
     """Nobody fit, too few voters: each is said, first."""
     member = leader_of(rules_of(), B, C)
-    unfit = peer_state(fit=False, unfit_because="HAD_STATE_DIR cannot be written")
+    unfit = peer_state(fit=False, unfit=unnamed("HAD_STATE_DIR cannot be written"))
     member.wait(2000)
     ack(member, B)
     member.hear(B, Report(unfit))
@@ -416,7 +417,7 @@ def test_a_witness() -> None:
     assert lines(member)[1] == "! a witness votes and never leads"
     assert Topic.PRIORITY not in topics(member)
     knows = follower(B, witnesses=(D,))
-    knows.hear(D, Report(peer_state(fit=False, unfit_because="a witness never leads")))
+    knows.hear(D, Report(peer_state(fit=False, unfit=unnamed("a witness never leads"))))
     assert Topic.PEER_COULD_NOT_LEAD not in topics(knows)
     assert of_peer(follower(B, witnesses=(D,)), D)[:3] == [
         "cm4:51450 did not answer, and cm2:51450 has not heard it since it started",
@@ -429,7 +430,7 @@ def test_a_witness() -> None:
 def test_a_peer_that_does_not_answer(leads: bool) -> None:
     """What is known of it, by whom, how old that is, and who leads instead."""
     member = leader_of(rules_of(), B, C) if leads else follower()
-    member.hear(C, Report(peer_state(fit=False, unfit_because="disk full")))
+    member.hear(C, Report(peer_state(fit=False, unfit=unnamed("disk full"))))
     member.wait(200)
     said = of_peer(member, C)
     me = member.rules.me
@@ -496,7 +497,7 @@ def test_a_mute_voter_is_no_reserve() -> None:
 def test_a_pause_is_not_repeated_for_each_peer() -> None:
     """It says nothing about that peer."""
     member = leader_of(rules_of(), B, C)
-    member.hear(C, Report(peer_state(fit=False, unfit_because=f"paused: {A} keeps the scheduler")))
+    member.hear(C, Report(peer_state(fit=False, unfit=unnamed(f"paused: {A} keeps the scheduler"))))
     paused = replace(member.rules, hold=Hold(A, is_pause=True, because="work", since=0, until=0))
     told = explain(paused, member.state, member.now)
     assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in told]

@@ -8,6 +8,7 @@ from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
 from tests.core.member import A, B, D, Member, leader_of, peer_state, rules_of
 from tests.core.test_start_gate import RULES, copy_of, elected, running, standby
+from tests.unnamed_faults import unnamed
 
 
 def lines(member: Member) -> list[str]:
@@ -44,7 +45,7 @@ def test_a_leader_says_what_its_start_waits_for() -> None:
 def test_a_leader_says_that_its_state_goes_nowhere() -> None:
     """It goes on; its scheduler runs."""
     member = running(copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, problem="no answer")))
+    member.feed(ReplicaChanged(copy_of(5, problem=unnamed("no answer"))))
     assert "! its changes reach no standby: no answer" in lines(member)
 
 

@@ -5,6 +5,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report
 from hadelect.core.queries.ranking import seniors_ahead
 from hadelect.core.replication.events import Warned
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.explain import explain
@@ -13,9 +14,10 @@ from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import B, C, Member, peer_state, sent
 from tests.core.replication.test_saving import stopped
 from tests.core.test_start_gate import RULES, copy_of, refusal, running, standby
+from tests.unnamed_faults import unnamed
 
 WHY = "/jail is a bind mount"
-HINDERED = copy_of(5, warnings=(WHY,), hindrance=WHY)
+HINDERED = copy_of(5, warnings=(unnamed(WHY),), hindrance=WHY)
 PRIMARY = replace(RULES, use_primary=True)
 MOVES = (Handover(1, B, "upgrade"), Handover(1, None, "upgrade"), Drain(1, True, "upgrade"))
 
@@ -27,15 +29,18 @@ def explained(member: Member) -> str:
 def test_the_first_text_of_a_warning_that_hinders_is_reported() -> None:
     """It hinders before it is shown, it keeps no scheduler from starting, and it can end."""
     daemon, *_ = stopped().daemons.values()
-    daemon.feed(Warned("saved", ("a copy",)))
+    daemon.feed(Warned.about("saved", ("a copy",)))
     assert daemon.replica.hindrance == ""
-    daemon.feed(Warned("view", (WHY, "more"), hinders=True, shown=False))
-    assert (daemon.replica.hindrance, daemon.replica.warnings) == (WHY, ("a copy",))
-    daemon.feed(Warned("view", (WHY, "more"), hinders=True))
-    assert (daemon.replica.hindrance, daemon.replica.warnings) == (WHY, ("a copy", WHY, "more"))
+    daemon.feed(Warned.about("view", (WHY, "more"), hinders=True, shown=False))
+    assert daemon.replica.hindrance == WHY
+    assert texts_of(daemon.replica.warnings) == ["a copy"]
+    daemon.feed(Warned.about("view", (WHY, "more"), hinders=True))
+    assert daemon.replica.hindrance == WHY
+    assert texts_of(daemon.replica.warnings) == ["a copy", WHY, "more"]
     assert daemon.replica.ready
-    daemon.feed(Warned("view", (), hinders=True))
-    assert (daemon.replica.hindrance, daemon.replica.warnings) == ("", ("a copy",))
+    daemon.feed(Warned.about("view", (), hinders=True))
+    assert daemon.replica.hindrance == ""
+    assert texts_of(daemon.replica.warnings) == ["a copy"]
 
 
 def test_a_move_from_a_hindered_leader_needs_force() -> None:
@@ -63,8 +68,8 @@ def test_sigterm_is_not_refused() -> None:
 
 def test_a_move_goes_past_a_hindered_standby() -> None:
     hindered, member = standby(HINDERED), running(copy_of(5))
-    says = peer_state_of(hindered.rules, hindered.state, hindered.now).unready_because
-    member.hear(B, Report(peer_state(replica=HINDERED, unready_because=says)))
+    says = peer_state_of(hindered.rules, hindered.state, hindered.now).unready.text
+    member.hear(B, Report(peer_state(replica=HINDERED, unready=unnamed(says))))
     member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert successor(member.rules, member.state) == C
 

@@ -91,7 +91,7 @@ def test_a_misfit_of_which_nothing_is_known(mode: Arbitration) -> None:
     assert member.role() is (Role.PASSIVE if mode is NONE else Role.ELECTION)
     if mode is NONE:
         assert (
-            sent(told, Report, C)[-1].peer_state.unfit_because
+            sent(told, Report, C)[-1].peer_state.unfit.text
             == f"{B} is incompatible, and might become a second leader: {WHY}"
         )
     member.wait(700)

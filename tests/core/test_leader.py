@@ -76,6 +76,7 @@ from tests.core.member import (
     say_alive,
     sent,
 )
+from tests.unnamed_faults import unnamed
 
 NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))
@@ -523,7 +524,7 @@ def test_a_frozen_supervisor_ends_the_leadership_without_a_secret() -> None:
     assert sent(told, Resign, B)[0].proof.secret == ""
     assert member.state.objected
     assert member.role() is Role.PASSIVE
-    assert "supervisor" in sent(member.wait(1500), Report)[0].peer_state.unfit_because
+    assert "supervisor" in sent(member.wait(1500), Report)[0].peer_state.unfit.text
     member.feed(SupervisorReady(hash_of("thawed")))
     assert member.state.secret_hash == hash_of("thawed")
 
@@ -574,7 +575,7 @@ def test_a_handover_that_cannot_be_is_refused(asked: Handover, words: str) -> No
 def test_a_handover_to_an_unfit_member_is_refused() -> None:
     """The reason is the member's own."""
     member = leader_of(rules_of(), B, C)
-    ack(member, B, fit=False, unfit_because="restart limit")
+    ack(member, B, fit=False, unfit=unnamed("restart limit"))
     ack(member, C, drained=True)
     assert "restart limit" in of(member.feed(Handover(1, B, "")), Answer)[0].text
     assert "undrain" in of(member.feed(Handover(1, C, "")), Answer)[0].text

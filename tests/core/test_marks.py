@@ -43,6 +43,7 @@ from tests.core.test_start_gate import (
     running,
     stored,
 )
+from tests.unnamed_faults import unnamed
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
 NONE_RULES = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
@@ -151,7 +152,7 @@ def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None
         member.feed(exits(member))
         member.wait(member.state.restart_at - member.now + 1)
     run = member.state.gate.run
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
     for peer in (B, C):
         member.hear(peer, Report(peer_state(fit=False)))
     member.feed(ActionFinished(run.id, UNKNOWN, "no answer"))

@@ -37,9 +37,10 @@ from tests.core.member import (
 )
 from tests.core.test_leader import dead, ended, keep_leading
 from tests.core.test_pool_config import agreed, order
+from tests.unnamed_faults import unnamed
 
 NO_DEVICE = "it has no device for the address"
-UNABLE = {"unready_because": NO_DEVICE, "is_unable": True, "declines": True}
+UNABLE = {"unready": unnamed(NO_DEVICE), "is_unable": True, "declines": True}
 TWO_HEADS = rules_of(members=(A, B), witnesses=(C,))
 
 
@@ -84,7 +85,7 @@ def test_its_own_option_and_sigterm_move_all_the_same(command):
 def test_a_member_that_is_only_not_ready_gets_a_warning():
     leader = leader_of(TWO_HEADS, B)
     assert not handover_warning(leader.rules, leader.state, None)
-    ack(leader, B, unready_because="its collector is empty")
+    ack(leader, B, unready=unnamed("its collector is empty"))
     assert "its collector is empty" in handover_warning(leader.rules, leader.state, None)
     assert answer_to(leader, Handover(1, B, "x", dry_run=True)).ok
 
@@ -92,7 +93,7 @@ def test_a_member_that_is_only_not_ready_gets_a_warning():
 def test_an_unable_member_comes_after_one_that_is_not_ready():
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, **UNABLE)
-    ack(leader, C, unready_because="its collector is empty")
+    ack(leader, C, unready=unnamed("its collector is empty"))
     assert best_successor(leader.rules, leader.state, leader.now) == C
 
 
@@ -158,7 +159,7 @@ def flushing():
 def test_the_wait_for_the_last_copy_ends_at_once_if_nobody_can_take_it():
     leader = flushing()
     ack(leader, C, fit=False)
-    ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem="no room"))
+    ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
     assert leader.role() is Role.ELECTION
 
 
@@ -174,7 +175,7 @@ def test_a_member_without_the_address_still_gets_the_last_copy():
 def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
     leader = flushing()
     ack(leader, C, replica=gate.copy_of(5, unreachable=((A, "no route"),)))
-    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem="no room"))
+    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
     assert [word.successor for word in sent(told, Resign, C)] == [A]
 
 
@@ -201,9 +202,9 @@ def test_a_primary_that_declines_stops_the_scheduler_only_once():
 
 
 def test_a_member_declines_for_a_full_disk_but_not_for_a_daemon_that_restarts():
-    member = gate.standby(gate.copy_of(5, problem="no room"))
+    member = gate.standby(gate.copy_of(5, problem=unnamed("no room")))
     assert declines(member.rules, member.state)
-    member.feed(ReplicaChanged(gate.copy_of(5, problem="it does not answer"), silent=True))
+    member.feed(ReplicaChanged(gate.copy_of(5, problem=unnamed("it does not answer")), silent=True))
     assert not declines(member.rules, member.state)
     member.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
     assert declines(member.rules, member.state)
@@ -218,18 +219,18 @@ def test_a_leader_that_makes_way_is_not_ready_until_its_cooldown_ends():
     assert not answer_to(leader, MakeWay(2, B, NO_DEVICE)).ok
     leader.feed(dead(64))
     says = peer_state_of(leader.rules, leader.state, leader.now)
-    assert NO_DEVICE in says.unready_because
+    assert NO_DEVICE in says.unready.text
     assert (says.fit, says.has_made_way) == (True, True)
     leader.feed(Retry(3, "repaired"))
     says = peer_state_of(leader.rules, leader.state, leader.now)
-    assert (says.unready_because, says.has_made_way) == ("", False)
+    assert (says.unready.text, says.has_made_way) == ("", False)
 
 
 @pytest.mark.parametrize(
     ("to", "says", "refusal"),
     [
         (D, {}, "could not lead"),
-        (B, {"unready_because": "cooldown"}, "is not ready either"),
+        (B, {"unready": unnamed("cooldown")}, "is not ready either"),
         (B, {"has_made_way": True}, "had trouble as leader, too"),
     ],
 )
@@ -248,8 +249,8 @@ def test_a_leader_without_trouble_forgets_that_it_has_made_way():
     keep_leading(leader, 3000, B)
     ack(leader, B, has_made_way=True)
     trouble, advice = peer_state_of(leader.rules, leader.state, leader.now).faults
-    assert NO_DEVICE in trouble
-    assert f"`hadelect retry {B}`" in advice
+    assert NO_DEVICE in trouble.text
+    assert f"`hadelect retry {B}`" in advice.text
     leader.feed(ReadinessChanged(""))
     keep_leading(leader, 1000, B)
     assert leader.state.fitness.has_made_way

@@ -23,6 +23,7 @@ from tests.core.member import (
     rules_of,
     sent,
 )
+from tests.unnamed_faults import unnamed
 
 EMPTY = "its collector is empty"
 
@@ -38,9 +39,9 @@ def unready(me=A, **options):
 def test_the_others_stand_before_it():
     member = unready()
     member.hear(B, Report(peer_state()))
-    member.hear(C, Report(peer_state(unready_because=EMPTY)))
+    member.hear(C, Report(peer_state(unready=unnamed(EMPTY))))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 1
-    assert peer_state_of(member.rules, member.state, member.now).unready_because == EMPTY
+    assert peer_state_of(member.rules, member.state, member.now).unready.text == EMPTY
     assert "ready to take over" in reasons(member.feed(ReadinessChanged("")))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 0
 
@@ -59,7 +60,7 @@ def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, sta
     """B objects to C only once. If B then waited, A would get its vote although it is not ready."""
     member = Member(rules_of(B))
     member.wait(LISTEN - 1)
-    member.hear(A, Report(peer_state(vote_embargoed=True, unready_because=because)))
+    member.hear(A, Report(peer_state(vote_embargoed=True, unready=unnamed(because))))
     member.hear(C, Report(peer_state()))
     told = member.hear(C, PreVote(Millis(1), None, None, peer_state(Role.ELECTION)))
     assert [reply.refusal for reply in sent(told, PreVoteReply, C)] == [VoteDenial.HIGHER_PRIORITY]
@@ -68,14 +69,14 @@ def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, sta
 
 def test_a_leader_prefers_a_successor_that_is_ready():
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready=unnamed(EMPTY))))
     assert best_successor(leader.rules, leader.state, leader.now) == C
 
 
 def test_a_planned_move_goes_past_a_member_that_is_not_ready():
     """A handover without a successor's name, as the manual says; drain and shutdown alike."""
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready=unnamed(EMPTY))))
     told = leader.feed(Handover(1, None, "kernel", dry_run=True))
     assert f"would move from {A} to {C}" in [each.text for each in told if type(each) is Answer]
 
@@ -96,7 +97,7 @@ def test_explain_says_that_it_is_not_ready():
     assert f"not ready yet: {EMPTY}; it leads only if no other head node can" in said
     assert f"it is the primary: once it is ready, it asks {B} to hand over" in said
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready_because=EMPTY)))
+    leader.hear(B, Report(peer_state(unready=unnamed(EMPTY))))
     said = [because(line) for line in explain(leader.rules, leader.state, leader.now)]
     assert f"{B} is not ready yet: {EMPTY}; other head nodes are preferred" in said
 
@@ -107,4 +108,4 @@ def test_it_leads_if_there_is_no_other():
     member.wait(1)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
-    assert not peer_state_of(member.rules, member.state, member.now).unready_because
+    assert not peer_state_of(member.rules, member.state, member.now).unready.text

@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 
 from hadelect.core.events import ControlleeChanged, ReadinessChanged, ReplicaChanged, Restart
-from hadelect.core.fault_names import FaultName, name_and_subject, with_subject
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, PeerState, Report
 from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica
+from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import PROOF_MS, peer_state_of
 from hadelect.core.state import Fitness
@@ -27,6 +28,7 @@ from tests.core.test_start_gate import (
     running,
     standby,
 )
+from tests.unnamed_faults import unnamed
 
 WITNESS = rules_of(C, members=(A, B), witnesses=(C,))
 LAST_WORDS = "exit code 1: fatal: Can not recover last_tres state"
@@ -37,19 +39,20 @@ def report(member: Member, **changes: Any) -> PeerState:
 
 
 def faults(said: PeerState) -> dict[str, str]:
-    return dict(zip(said.fault_names, said.faults, strict=True))
+    return {fault.name: fault.text for fault in said.faults}
 
 
 def test_a_label_carries_a_name_and_a_subject() -> None:
-    label = with_subject(FaultName.COOLDOWN, B)
-    assert name_and_subject(label) == ("cooldown", B)
-    assert with_subject(FaultName.COOLDOWN, "") == "cooldown"
-    assert name_and_subject("") == ("unnamed", "")  # An earlier release has sent the sentence.
+    named = (ReportedFault(FaultName.COOLDOWN, "one", B), ReportedFault(FaultName.COOLDOWN, "two"))
+    assert labels_of(named) == [f"cooldown {B}", "cooldown"]
+    assert from_lists(["one", "two"], labels_of(named)) == named
+    assert from_lists(["of an earlier release"], []) == (unnamed("of an earlier release"),)
+    assert labels_of([unnamed("of an earlier release")]) == []
 
 
 def test_a_healthy_standby_names_nothing() -> None:
     said = report(standby(copy_of(5)))
-    assert (said.unfit_name, said.unready_name, said.fault_names) == ("", "", ())
+    assert (said.unfit.name, said.unready.name, said.faults) == ("", "", ())
 
 
 @pytest.mark.parametrize(
@@ -68,25 +71,25 @@ def test_a_healthy_standby_names_nothing() -> None:
 )
 def test_the_name_belongs_to_the_reason_that_is_told(fitness: Fitness, name: str) -> None:
     said = report(standby(copy_of(5)), fitness=fitness)
-    assert said.unfit_because.startswith("why")
-    assert said.unfit_name == name
+    assert said.unfit.text.startswith("why")
+    assert said.unfit.name == name
 
 
 def test_the_other_reasons_of_an_unfit_standby_have_names() -> None:
     member = standby()
-    assert report(member).unfit_name == "replication_down"
-    member.feed(ReplicaChanged(copy_of(5, problem="why", problem_name="of_a_later_release")))
-    assert report(member).unfit_name == "of_a_later_release"
+    assert report(member).unfit.name == "replication_down"
+    member.feed(ReplicaChanged(copy_of(5, problem=ReportedFault("of_a_later_release", "why"))))
+    assert report(member).unfit.name == "of_a_later_release"
     stuck = Controllee(state=ControlleeState.STOP_FAILED)
-    assert report(member, controllee=stuck).unfit_name == "stop_failed"
-    assert report(member, secret_hash="").unfit_name == "member_starting"
+    assert report(member, controllee=stuck).unfit.name == "stop_failed"
+    assert report(member, secret_hash="").unfit.name == "member_starting"
     other_mode = replace(member.state.record, mode="none")
-    assert report(member, record=other_mode).unfit_name == "mode_unconfirmed"
+    assert report(member, record=other_mode).unfit.name == "mode_unconfirmed"
 
 
 def test_being_a_witness_is_no_fault() -> None:
     said = report(Member(WITNESS))
-    assert (said.fit, said.unfit_name, said.fault_names) == (False, "", ())
+    assert (said.fit, said.unfit.name, said.faults) == (False, "", ())
 
 
 def test_a_witness_names_its_faults_although_it_is_never_fit() -> None:
@@ -100,10 +103,10 @@ def test_a_witness_names_its_faults_although_it_is_never_fit() -> None:
 
 def test_why_a_standby_is_not_ready_has_a_name() -> None:
     member = standby(copy_of(5, hindrance="somebody writes"))
-    assert report(member).unready_name == "copy_warning"
-    assert report(member, fitness=Fitness(trouble="it hung")).unready_name == "cooldown"
+    assert report(member).unready.name == "copy_warning"
+    assert report(member, fitness=Fitness(trouble="it hung")).unready.name == "cooldown"
     member.feed(ReadinessChanged("munge fails", name=FaultName.MUNGE_FAILS))
-    assert report(member).unready_name == "munge_fails"
+    assert report(member).unready.name == "munge_fails"
 
 
 @pytest.mark.parametrize(
@@ -116,7 +119,7 @@ def test_a_standby_that_would_refuse_every_candidate_says_so_where_votes_count(
     assert denial_to_anybody(member.rules, member.state, member.now) is None
     dying = replace(member.state, controllee=Controllee(state=ControlleeState.STOPPING))
     assert denial_to_anybody(member.rules, dying, member.now) is VoteDenial.PROMISED
-    assert peer_state_of(member.rules, dying, member.now).fault_names == names
+    assert labels_of(peer_state_of(member.rules, dying, member.now).faults) == list(names)
 
 
 def test_a_member_without_its_record_gives_no_vote_until_it_has_heard_enough() -> None:
@@ -126,12 +129,12 @@ def test_a_member_without_its_record_gives_no_vote_until_it_has_heard_enough() -
     assert "it has lost its election.record" in faults(said)["gives_no_vote"]
     for peer in (B, C):
         member.hear(peer, Report(peer_state()))
-    assert report(member, embargo_until=Millis(0)).fault_names == ()
+    assert report(member, embargo_until=Millis(0)).faults == ()
 
 
 def test_a_refused_start_is_told_with_its_reason() -> None:
     member, _ = elected(copy_of(5, ready=False))
-    assert report(member).fault_names == ()
+    assert report(member).faults == ()
     ended(member, FAILED, "state 64.9 is out of reach")
     assert faults(report(member)) == {
         "start_refused": f"NEGOTIATOR does not start on {A}: state 64.9 is out of reach"
@@ -146,10 +149,10 @@ def test_a_scheduler_that_has_exited_is_shown_with_its_last_words_until_it_runs(
     }
     member.wait(1)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=8))
-    assert report(member).fault_names == ()
+    assert report(member).faults == ()
     member.feed(Restart(1, "an operator asks"))
     member.feed(replace(exits(member), asked=True))
-    assert report(member).fault_names == ()
+    assert report(member).faults == ()
 
 
 def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends() -> None:
@@ -160,7 +163,7 @@ def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends
         member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=pid))
     assert member.state.controllee.state is ControlleeState.RUNNING
     assert faults(report(member))["scheduler_exits"].endswith(LAST_WORDS)
-    assert peer_state_of(member.rules, member.state, member.now + PROOF_MS).fault_names == ()
+    assert peer_state_of(member.rules, member.state, member.now + PROOF_MS).faults == ()
 
 
 def test_a_program_that_cannot_be_started_is_shown_with_the_reason() -> None:
@@ -174,8 +177,9 @@ def test_a_program_that_cannot_be_started_is_shown_with_the_reason() -> None:
 def test_a_leader_that_cannot_serve_names_that_and_why_it_stays() -> None:
     member = running(copy_of(5))
     member.hear(B, Report(peer_state(has_made_way=True)))
-    fitness = Fitness(unready="the address is taken", is_unable=True, has_made_way=True)
-    assert report(member, fitness=fitness).fault_names == ("leader_cannot_serve", f"cooldown {B}")
+    fitness = Fitness(unready=unnamed("the address is taken"), is_unable=True, has_made_way=True)
+    said = report(member, fitness=fitness)
+    assert labels_of(said.faults) == ["leader_cannot_serve", f"cooldown {B}"]
 
 
 @pytest.mark.parametrize("rules", [RULES, WITNESS], ids=["head node", "witness"])

@@ -13,12 +13,14 @@ from hadelect.core.events import (
     ServiceLogged,
 )
 from hadelect.core.messages import Alive, JobIds, Report, ServiceReport
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core import test_start_gate as gate
 from tests.core.member import B, C, Member, leader_of, of, peer_state, reasons, rules_of, sent
+from tests.unnamed_faults import unnamed
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
 
@@ -41,11 +43,11 @@ def test_its_faults_degrade_the_pool():
     member = Member(rules_of())
     member.feed(
         ServiceChanged(
-            ServiceReport(faults=("users are not served",), fault_names=("users_not_served",))
+            ServiceReport(faults=(ReportedFault("users_not_served", "users are not served"),))
         )
     )
     said = peer_state_of(member.rules, member.state, member.now)
-    assert (said.faults, said.fault_names) == (("users are not served",), ("users_not_served",))
+    assert said.faults == (ReportedFault("users_not_served", "users are not served"),)
 
 
 def test_the_module_writes_into_the_history():
@@ -71,7 +73,7 @@ def test_a_planned_stop_is_not_disturbed():
 @pytest.mark.parametrize("cannot_save", [False, True])
 def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
     leader = gate.running(gate.copy_of(5), said=gate.copy_of(5))
-    leader.feed(ReplicaChanged(gate.copy_of(5, problem="No space left on device")))
+    leader.feed(ReplicaChanged(gate.copy_of(5, problem=unnamed("No space left on device"))))
     refusals = of(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
 

@@ -33,6 +33,7 @@ from hadelect.core.queries.copies import copy_of as copy_of_peer
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler.start_gate import (
     UNKNOWN_YET,
     age,
@@ -80,6 +81,7 @@ from tests.core.member import (
 from tests.core.test_hold import PAUSE, holding, resume
 from tests.core.test_leader import keep_leading
 from tests.core.test_pool_config import agree, config_of
+from tests.unnamed_faults import unnamed
 
 PREPARE, FLUSH = ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE
 DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
@@ -120,7 +122,7 @@ def test_peers_hear_at_once_of_a_lag_that_has_jumped(first: int, usual: int, jum
 def test_peers_hear_at_once_of_a_new_warning_about_the_copy() -> None:
     member = standby(copy_of(5))
     member.wait(100)
-    member.feed(ReplicaChanged(copy_of(5, warnings=("why",), warning_names=("copy_not_updated",))))
+    member.feed(ReplicaChanged(copy_of(5, warnings=(ReportedFault("copy_not_updated", "why"),))))
     assert sent(member.wait(1), Report)
 
 
@@ -293,7 +295,7 @@ def test_where_nothing_is_replicated_there_is_no_gate() -> None:
     """A member's standing says so, and what a daemon of another configuration says is not heard."""
     member = leader_of(rules_of(), B)
     assert peer_state_of(member.rules, member.state, member.now).replica is None
-    assert member.feed(ReplicaChanged(copy_of(1, problem="no"))) == ()
+    assert member.feed(ReplicaChanged(copy_of(1, problem=unnamed("no")))) == ()
     assert member.state.replica is None
     assert member.state.leading is not None
     assert member.state.leading.started
@@ -481,7 +483,7 @@ def test_the_leadership_goes_to_who_can_start_with_the_state() -> None:
     "theirs",
     [
         copy_of(6, ready=False),
-        copy_of(6, problem="no room"),
+        copy_of(6, problem=unnamed("no room")),
         copy_of(4),
         None,
     ],
@@ -553,7 +555,9 @@ def test_a_restart_asks_nothing_if_the_files_are_there() -> None:
     assert of(member.wait(1), Start)
 
 
-SILENCE = ReplicaChanged(copy_of(5, ready=False, problem="it does not answer"), silent=True)
+SILENCE = ReplicaChanged(
+    copy_of(5, ready=False, problem=unnamed("it does not answer")), silent=True
+)
 
 
 def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
@@ -567,7 +571,7 @@ def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
 def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
     """The leader stays: the standby's copy is older than its files."""
     member = running(copy_of(5), said=copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="STATE_FILE is empty")))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
     member.feed(SILENCE)
     member.feed(exits(member))
     assert asked(member.wait(1)).action is PREPARE
@@ -616,7 +620,7 @@ def test_a_start_after_a_backoff_asks_the_daemon() -> None:
 
 def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
     member = backing_off()
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
     assert of(member.wait(member.state.restart_at - member.state.now), Start)
 
 
@@ -656,7 +660,7 @@ def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
 def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
     """That member is not "ready" any more, because it has heard of this leadership."""
     member, _ = elected(copy_of(5, ready=False), said=copy_of(5, ready=False))
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="no answer"), silent=True))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
     assert of(ended(member, UNKNOWN, "no answer"), EndLeadership)
 
 
@@ -670,7 +674,7 @@ def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:
     """That is the daemon's word, and it counts."""
     member = running(copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="STATE_FILE is empty")))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
     member.feed(exits(member))
     member.wait(1)
     assert not of(ended(member, FAILED, "STATE_FILE is empty"), Start)
@@ -696,7 +700,7 @@ def test_a_start_that_finds_no_state_has_it_brought_back() -> None:
 def test_silence_after_a_refusal_is_no_consent() -> None:
     """Seed 431: the files were gone, its daemon had said so, and was frozen then."""
     member = running(copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem="STATE_FILE is empty")))
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
     member.feed(exits(member))
     member.wait(1)
     ended(member, FAILED, "STATE_FILE is empty")
@@ -878,7 +882,7 @@ def test_a_handover_to_who_has_no_copy_is_refused() -> None:
 def test_a_handover_whose_last_changes_cannot_be_copied_is_refused() -> None:
     """A daemon that is silent here copies nothing."""
     member = running(copy_of(5), said=copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, problem="it does not answer")))
+    member.feed(ReplicaChanged(copy_of(5, problem=unnamed("it does not answer"))))
     assert "could not be handed over: it does" in refusal(member, Handover(1, B, "an upgrade"))
     assert "could not be handed over: it does" in refusal(member, Drain(1, True, "maintenance"))
 
@@ -940,14 +944,17 @@ def test_a_planned_move_may_be_worth_a_moments_wait() -> None:
     member = running(copy_of(5), said=copy_of(5))
     assert not lacks_daemon(RULES, member.state, B)
     assert not lacks_daemon(RULES, member.state, Name("stranger:1"))
-    for own, theirs in ((apart(B), copy_of(5)), (copy_of(5), copy_of(5, problem="silent"))):
+    for own, theirs in (
+        (apart(B), copy_of(5)),
+        (copy_of(5), copy_of(5, problem=unnamed("silent"))),
+    ):
         member.feed(ReplicaChanged(own))
         member.hear(B, Report(peer_state(replica=theirs)))
         assert lacks_daemon(RULES, member.state, B)
         assert lacks_daemon(RULES, member.state, None)
     member.hear(B, Report(peer_state()))
     assert not lacks_daemon(RULES, member.state, B)
-    assert not lacks_daemon(RULES, standby(copy_of(5, problem="silent")).state, B)
+    assert not lacks_daemon(RULES, standby(copy_of(5, problem=unnamed("silent"))).state, B)
     assert not lacks_daemon(rules_of(), leader_of(rules_of(), B).state, B)
 
 
@@ -1014,7 +1021,7 @@ def elected_junior(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
         (copy_of(5), True),
         (copy_of(3, lag_ms=Millis(400_000)), False),
         (Replica(), False),
-        (copy_of(5, problem="no room"), False),
+        (copy_of(5, problem=unnamed("no room")), False),
     ],
 )
 def test_the_primary_asks_for_its_place_with_current_state_only(own: Replica, asks: bool) -> None:
@@ -1030,11 +1037,11 @@ def test_the_primary_asks_for_its_place_with_current_state_only(own: Replica, as
 def test_without_a_word_of_its_daemon_a_member_is_unfit() -> None:
     """From the start; a leader goes on."""
     member = standby()
-    assert unfit_because(member.rules, member.state) == UNKNOWN_YET.problem
+    assert unfit_because(member.rules, member.state) == UNKNOWN_YET.problem.text
     member.feed(ReplicaChanged(copy_of(5)))
     assert unfit_because(member.rules, member.state) == ""
     leader = running(copy_of(5))
-    effects = leader.feed(ReplicaChanged(copy_of(5, problem="it does not answer")))
+    effects = leader.feed(ReplicaChanged(copy_of(5, problem=unnamed("it does not answer"))))
     assert "it does not answer" in reasons(effects)
     assert not of(effects, EndLeadership)
     assert unfit_because(leader.rules, leader.state) == ""
@@ -1044,13 +1051,15 @@ def test_trouble_with_the_state_is_told_at_once_and_once() -> None:
     """To people and to the peers; a lag that runs is neither."""
     member = standby(copy_of(5))
     member.wait(1)
-    effects = member.feed(ReplicaChanged(copy_of(5, problem="no room")))
+    effects = member.feed(ReplicaChanged(copy_of(5, problem=unnamed("no room"))))
     assert "no room" in reasons(effects)
     assert sent(member.wait(1), Report, C)
-    assert member.feed(ReplicaChanged(copy_of(5, problem="no room", lag_ms=Millis(1)))) == ()
+    assert (
+        member.feed(ReplicaChanged(copy_of(5, problem=unnamed("no room"), lag_ms=Millis(1)))) == ()
+    )
     assert "no problem now (version: 64.5" in reasons(member.feed(ReplicaChanged(copy_of(5))))
     nothing = copy_of(5, version=None)
-    member.feed(ReplicaChanged(replace(nothing, problem="no room")))
+    member.feed(ReplicaChanged(replace(nothing, problem=unnamed("no room"))))
     assert "no problem now (version: none yet" in reasons(member.feed(ReplicaChanged(nothing)))
 
 

@@ -82,8 +82,8 @@ def test_nothing_is_stopped_while_it_starts_or_stops_or_runs_elsewhere() -> None
 def test_a_leader_tells_its_peers_why_it_is_not_ready_only_while_it_runs_nothing() -> None:
     member = running(copy_of(5))
     member.feed(ReadinessChanged("a restore is not finished"))
-    assert not peer_state_of(RULES, member.state, member.state.now).unready_because
+    assert not peer_state_of(RULES, member.state, member.state.now).unready.text
     stop(member)
     tree(member, ControlleeState.STOPPED)
     told = peer_state_of(RULES, member.state, member.state.now)
-    assert told.unready_because == "a restore is not finished"
+    assert told.unready.text == "a restore is not finished"

@@ -8,6 +8,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership import twins
 from hadelect.core.membership.pool_config import rules_in_force, settings_with
 from hadelect.core.messages import Hello, Report
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
 from tests.core.member import A, B, C, Member, ack, peer_state, reasons, rules_of
@@ -68,7 +69,7 @@ def test_the_pool_counts_the_machine_that_the_leader_hears():
 
 def test_the_pool_is_degraded_only_while_the_twin_calls():
     leader = pinned()
-    assert says(leader).faults == (TWO,)
+    assert texts_of(says(leader).faults) == [TWO]
     for _ in range(60):
         leader.wait(500)
         ack(leader, B)
@@ -86,7 +87,7 @@ def test_a_machine_that_reboots_is_no_twin():
 def test_two_machines_with_one_id_are_reported_and_cannot_be_told_apart():
     leader = pool()
     both_run(leader, "c", life="another")
-    assert (says(leader).faults, leader.state.leading.change) == ((TWO,), None)
+    assert (texts_of(says(leader).faults), leader.state.leading.change) == ([TWO], None)
 
 
 @pytest.mark.parametrize(("name", "machine"), [(C, "c"), (A, "a")])
@@ -146,7 +147,7 @@ def test_what_the_other_machine_says_is_not_heard():
 def test_nothing_is_stored_where_a_twin_cannot_make_a_second_majority(rules, name):
     leader = pool(rules)
     both_run(leader, name=name)
-    assert (says(leader).faults, leader.state.leading.change) == ((TWO,), None)
+    assert (texts_of(says(leader).faults), leader.state.leading.change) == ([TWO], None)
 
 
 def test_nothing_is_stored_while_a_member_runs_an_earlier_release():
@@ -171,7 +172,7 @@ def test_the_holder_of_a_pause_is_never_refused():
 def test_a_witness_reports_a_scheduler_that_it_finds():
     witness = Member(rules_of(C, members=(A, B), witnesses=(C,)))
     witness.feed(ForeignControllee("slurmctld runs as pid 7"))
-    assert says(witness).faults == (f"on {C}: slurmctld runs as pid 7",)
+    assert texts_of(says(witness).faults) == [f"on {C}: slurmctld runs as pid 7"]
 
 
 def test_a_member_that_goes_back_to_an_earlier_release_still_counts():

@@ -9,6 +9,7 @@ from google.protobuf.json_format import ParseDict
 from hadelect.cli.check_pool import report_of
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import settings_of
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import PoolConfig
 from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import judge_pool
@@ -158,7 +159,7 @@ def test_json_that_is_no_status_is_refused(document):
 
 @pytest.mark.parametrize(("lag_ms", "is_named"), [(2000, False), (41_000, True)])
 def test_a_leader_that_must_stay_names_the_loss_and_the_consent(lag_ms, is_named):
-    unable = {"faults": ("its disk is full",), "fault_names": ("leader_cannot_serve",)}
+    unable = {"faults": (ReportedFault("leader_cannot_serve", "its disk is full"),)}
     health = judge_pool(view_of(cm1=unable, cm2=copy(lag_ms=lag_ms)))
     texts = [fault.text for fault in health.degrading if fault.name == "move_would_lose"]
     assert ["the last 41 s" in text and "--force" in text for text in texts] == [True] * is_named

@@ -23,6 +23,7 @@ from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, Phase, Provenance
 from hadelect.core.replication.versions import BreakCause, Lineage, Replica, TermEnd, Version
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     Arbitration,
@@ -67,17 +68,16 @@ SERVICE = say.ServiceReport(
     term=Term(64),
     facts=(("slurm.conf", "c0ffee"),),
     ids=JOB_IDS,
-    faults=("a fault",),
-    warnings=("a hint",),
+    faults=(ReportedFault("foreign_scheduler", "a fault"),),
+    warnings=(ReportedFault("disk_filling", "a hint"),),
     is_served=True,
     remedies=2,
-    warning_names=("disk_filling",),
 )
 REPLICA = replace(
-    Replica(VERSION, VERSION, True, Millis(20), "a problem", Term(64)),
-    problem_name="copy_unusable",
-    warnings=("an alarm",),
-    warning_names=("saved_copy_alarm 1.1",),
+    Replica(
+        VERSION, VERSION, True, Millis(20), ReportedFault("copy_unusable", "a problem"), Term(64)
+    ),
+    warnings=(ReportedFault("saved_copy_alarm", "an alarm", "1.1"),),
     needs_consent=True,
     link_warning="a link leads out of the state",
 )
@@ -93,7 +93,7 @@ def peer_state() -> say.PeerState:
         never_saw_leader=False,
         vote_embargoed=True,
         fit=False,
-        unfit_because="its disk hangs",
+        unfit=ReportedFault("state_dir_fails", "its disk hangs"),
         drained=True,
         hears=(B, C),
         controllee=say.Controllee(
@@ -104,16 +104,13 @@ def peer_state() -> say.PeerState:
         longest_lease_ms=Millis(3000),
         config=CHANGING.id,
         drained_because="a new disk",
-        unready_because="munge does not work",
+        unready=ReportedFault("munge_fails", "munge does not work"),
         mark=MARK,
         mark_is_stored=True,
         twins=(C,),
-        faults=("a fault",),
+        faults=(ReportedFault("foreign_scheduler", "a fault"),),
         service=SERVICE,
         killed_stop=say.KilledStop(B, Term(1), "2026-12-20T00:00:00Z", "it took too long", True),
-        unfit_name="state_dir_fails",
-        unready_name="munge_fails",
-        fault_names=("foreign_scheduler",),
     )
 
 

@@ -48,7 +48,7 @@ async def test_a_standby_without_its_program_gives_no_redundancy(tmp_path, monke
             return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
 
         def reasons():
-            return [it.state.fitness.unready_name for it in drivers if it.state.fitness.unready]
+            return [it.state.fitness.unready.name for it in drivers if it.state.fitness.unready]
 
         await async_wait_until(lambda: survives(1))
         program.chmod(0o644)
@@ -106,7 +106,7 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
         def knows():
             """On a busy machine, a new election may make the voter write first."""
             fitness = voter.driver.state.fitness
-            return fitness.unready_name == FaultName.STATE_DIR_FAILS or fitness.store
+            return fitness.unready.name == FaultName.STATE_DIR_FAILS or fitness.store
 
         await async_wait_until(lambda: survives(1))
         subprocess.run(["chattr", "+i", record], check=True)

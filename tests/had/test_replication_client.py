@@ -214,7 +214,7 @@ async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> Non
         lost = await side.wait_for_replica(lambda copy: bool(copy.problem))
         assert lost.version == Version(Term(64), 5, DIGEST)
         assert not lost.ready
-        assert "`systemctl restart hadelect-replication`" in lost.problem
+        assert "`systemctl restart hadelect-replication`" in lost.problem.text
         daemon.heard.clear()
         await daemon.start()
         assert (await daemon.wait_for_message("prepare")).prepare.id == 7
@@ -266,9 +266,8 @@ async def test_a_connected_but_silent_daemon_is_reported(
         await side.wait_for_replica(lambda copy: copy.ready)
         monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
         await daemon.say(pb.ToHad(replica=HELD))
-        assert (
-            "does not answer" in (await side.wait_for_replica(lambda copy: not copy.ready)).problem
-        )
+        lost = await side.wait_for_replica(lambda copy: not copy.ready)
+        assert "does not answer" in lost.problem.text
 
 
 async def test_a_copy_is_not_ready_while_its_daemon_is_overdue(tmp_path: Path, monkeypatch) -> None:

@@ -986,8 +986,8 @@ NAMES_AND_MOVES = (
     Mutant(
         "a failed handshake is silence",
         "core/queries/fitness.py",
-        " or unverified_peer(rules, state)\n",
-        "\n",
+        "if unverified := unverified_peer(rules, state):",
+        'if unverified := "":',
         "a reinstalled head leads beside a healthy pool",
         story("operator13_another_authority_none"),
     ),

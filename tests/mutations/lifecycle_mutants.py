@@ -95,8 +95,8 @@ RELOADS = (
     Mutant(
         "leads before the cut-over",
         "core/queries/fitness.py",
-        "    return broken or fitness.inactive\n",
-        "    return broken\n",
+        "if fitness.inactive:",
+        "if False:",
         "a scheduler starts beside the one that its own service runs",
         story("story_activation"),
     ),
@@ -111,8 +111,8 @@ RELOADS = (
     Mutant(
         "leads beside a scheduler that it did not start",
         "core/queries/fitness.py",
-        " or fitness.foreign or fitness.program\n",
-        " or fitness.program\n",
+        "if fitness.foreign:",
+        "if False:",
         "two schedulers run on that machine",
         story("story_foreign_controllee"),
     ),

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from hadelect.core import messages as core
 from hadelect.core.frozen import names_of
 from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import (
     Arbitration,
     Identity,
@@ -17,6 +18,7 @@ from hadelect.core.vocabulary import (
     PoolSettings,
 )
 from hadelect.net.wire import Wire
+from tests.unnamed_faults import unnamed
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", NAMES[:2], NAMES[2:], Arbitration.MAJORITY, "NEGOTIATOR")
@@ -46,7 +48,7 @@ replicas = st.none() | st.builds(
     known=st.none() | versions,
     ready=st.booleans(),
     lag_ms=number,
-    problem=printable,
+    problem=printable.map(unnamed),
     unreachable=st.lists(st.tuples(named, printable)).map(tuple),
 )
 peer_states = st.builds(
@@ -55,7 +57,7 @@ peer_states = st.builds(
     leader=st.none() | named,
     leader_heard_ms=number,
     known_term=number,
-    unfit_because=printable,
+    unfit=printable.map(unnamed),
     hears=st.lists(named, unique=True).map(tuple),
     controllee=controllees,
     replica=replicas,
@@ -76,7 +78,7 @@ peer_states = st.builds(
             number,
             st.booleans(),
         ),
-        warnings=st.just(("the disk will soon be full",)),
+        warnings=st.just((ReportedFault("disk_filling", "the disk will soon be full"),)),
         is_served=st.booleans(),
         remedies=st.integers(0, 2),
         final_state=st.sampled_from(["", "7 c0ffee"]),
@@ -87,7 +89,7 @@ peer_states = st.builds(
     declines=st.booleans(),
     has_made_way=st.booleans(),
     twins=st.lists(named, unique=True).map(tuple),
-    faults=st.sampled_from([(), ("two HADs run under one name",)]),
+    faults=st.sampled_from([(), (unnamed("two HADs run under one name"),)]),
 )
 proofs = st.builds(core.DeathProof, term=number, leader=named, secret=secret)
 ids = st.tuples(st.integers(1, 2**53), st.integers(1, 2**53))

@@ -17,6 +17,7 @@ from hadelect.cli.replication import size
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.core.replication.versions import continued
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.vocabulary import Term
 from hadelect.replication.daemon.daemon import options_of
 from hadelect.replication.store.version_store import Store
@@ -214,7 +215,7 @@ async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Pa
     (settings.state_dir / "replication/aside/unknown").mkdir()
     async with running(settings, policy) as one:
         await async_wait_until(
-            lambda: "Restore nothing" in "".join(one.daemon.driver.replica.warnings)
+            lambda: "Restore nothing" in "".join(texts_of(one.daemon.driver.replica.warnings))
         )
         answer = await assert_command_succeeds(one, "restore", "64.1")
         assert "may have a newer state than 64.1. The pool goes on without that" in answer

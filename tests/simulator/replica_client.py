@@ -26,6 +26,7 @@ from hadelect.core.replication.effects import ActionDone
 from hadelect.core.replication.events import Event as ReplicationEvent
 from hadelect.core.replication.events import Flush, HadGone, LeaderUpdate, Unwanted
 from hadelect.core.replication.versions import Replica
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.vocabulary import ActionKind, Name, Outcome
@@ -168,7 +169,8 @@ class ReplicaClient:
             had.later(SILENT_MS, self._look_again, had, number)
         self._answers = False
         had.later(AGAIN_MS, self._dial, had)
-        self._changed(had, replace(self._replica, ready=False, problem=SILENT), silent=True)
+        problem = ReportedFault(self._replica.problem.name, SILENT)
+        self._changed(had, replace(self._replica, ready=False, problem=problem), silent=True)
 
     # -- HAD's side ------------------------------------------------------------------------------
 

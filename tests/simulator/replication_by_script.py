@@ -13,6 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica, Version, newer, newest
 from hadelect.core.vocabulary import MAX_TERM, ActionKind, Millis, Name, Outcome, Term
 from tests.simulator.replication_interface import Replication
+from tests.unnamed_faults import unnamed
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
@@ -65,7 +66,7 @@ class ReplicationByScript(Replication):
             known=version_of(known) if known else own.known,
             ready=given.get("ready", "yes") == "yes",
             lag_ms=Millis(round(float(given.get("lag", "0")) * 1000)),
-            problem=given.get("problem", "").replace("_", " "),
+            problem=unnamed(given.get("problem", "").replace("_", " ")),
             unreachable=tuple((Name(name), "no answer") for name in lost),
         )
         self._say()
@@ -147,5 +148,5 @@ class ReplicationByScript(Replication):
         if daemon is not None:
             replica = self._replica
             if self._is_silent:
-                replica = replace(replica, ready=False, problem=SILENT)
+                replica = replace(replica, ready=False, problem=unnamed(SILENT))
             daemon.later(WORD_MS, daemon.feed, ReplicaChanged(replica, self._is_silent))

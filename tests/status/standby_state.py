@@ -5,6 +5,7 @@ from hadelect.core.member import boot
 from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.state import State
 from hadelect.core.vocabulary import (
     Arbitration,
@@ -41,7 +42,7 @@ LEADS = PeerState(
     never_saw_leader=False,
     vote_embargoed=False,
     fit=True,
-    unfit_because="",
+    unfit=NO_FAULT,
     drained=False,
     hears=(B,),
     controllee=Controllee("NEGOTIATOR", ControlleeState.RUNNING, 4711, "2026-01-01T00:00:00Z", 2),

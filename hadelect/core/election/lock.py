@@ -58,6 +58,7 @@ from hadelect.core.messages import (
     Withdraw,
 )
 from hadelect.core.replication.versions import NO_MARK, StateMark
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     NO_TERM,
@@ -402,7 +403,7 @@ class Lock:
             never_saw_leader=current.term == NO_TERM,
             vote_embargoed=False,
             fit=False,
-            unfit_because="a lock never leads",
+            unfit=ReportedFault("", "a lock never leads"),
             drained=False,
             hears=(),
             led=current.term,

@@ -25,7 +25,7 @@ from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
-from hadelect.core.queries.fitness import barred_because, unready_because
+from hadelect.core.queries.fitness import why_barred, why_unready
 from hadelect.core.queries.leases import active_promise, leader_lives
 from hadelect.core.queries.peers import is_backed, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer
@@ -214,7 +214,7 @@ def why_declined(rules: Rules, state: State, name: Name) -> str:
         return ""
     if says.drained:
         return "it is being drained"
-    return (says.unfit_because or says.unready_because) if says.declines else ""
+    return (says.unfit or says.unready).text if says.declines else ""
 
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
@@ -223,7 +223,7 @@ def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
     # The successor then refuses its own drain (membership/drain.py).
     says = state.peer(leaving.successor).peer_state if leaving.successor else None
     is_drained = state.record.drained and not (leaving.is_drain and says and says.declines)
-    must_go = state.ending or is_drained or barred_because(rules, state)
+    must_go = state.ending or is_drained or why_barred(rules, state)
     return leaving.cause in (Cause.HANDOVER, Cause.PRIMARY) and not must_go
 
 
@@ -285,7 +285,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
         return f"{rules.me} leads already"
     if rules.hold:
         return f"{held(rules.hold)}; first run `{end_of(rules.hold)}`"
-    if rules.primary == rules.me and not (asked.force or unready_because(state)):
+    if rules.primary == rules.me and not (asked.force or why_unready(state)):
         return f"{rules.me} is the primary and would take over again at once; drain it instead"
     if asked.to in rules.identity.witnesses:
         return f"{asked.to} is a witness, which never leads"
@@ -346,7 +346,7 @@ def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_
     `override` is the command that the text advises for moving anyway.
     """
     says = state.peer(to).peer_state if to else None
-    return cannot_take_over(to, says.unready_because, override) if says and says.is_unable else ""
+    return cannot_take_over(to, says.unready.text, override) if says and says.is_unable else ""
 
 
 def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
@@ -357,7 +357,7 @@ def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
     """Return a warning for the operator if the successor is not ready, or else ""."""
     to = to or start_gate.successor(rules, state)
     says = state.peer(to).peer_state if to and to in rules.peers else None
-    return f"{to} is not ready yet: {says.unready_because}" if says and says.unready_because else ""
+    return f"{to} is not ready yet: {says.unready.text}" if says and says.unready else ""
 
 
 def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
@@ -369,7 +369,7 @@ def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
         return f"{name} is drained; undrain it first"
     if view.peer_state.fit and not is_backed(rules, name, view.peer_state):
         return f"{name} reaches too few members to be elected"
-    return f"{name} is not fit: {view.peer_state.unfit_because or 'it is starting'}"
+    return f"{name} is not fit: {view.peer_state.unfit.text or 'it is starting'}"
 
 
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:

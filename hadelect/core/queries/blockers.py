@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 from hadelect.core.queries.fitness import (
-    barred_because,
     is_drained,
     unfit_because,
-    waits_because,
+    why_barred,
+    why_waiting,
 )
 from hadelect.core.queries.leases import (
     active_promise,
@@ -54,7 +54,7 @@ def blockers(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     unfit = unfit_because(rules, state)
     if state.fitness.until is not None and best_successor(rules, state, now) is None:
         # A cooldown does not hold this member back if no other head node could lead.
-        unfit = barred_because(rules, state) or waits_because(rules, state)
+        unfit = why_barred(rules, state).text or why_waiting(rules, state).text
     if unfit:
         yield blocking_reason(Topic.UNFIT, because=unfit, **cooldown_left(state, now))
     if is_drained(state):

@@ -1,9 +1,11 @@
 """Says why this member is unfit or not ready, and whether it is drained."""
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.misfits import clone_refusal, incompatibility_in_words, unverified_peer
 from hadelect.core.queries.mode import mode_trouble
 from hadelect.core.queries.peers import reaches
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.state import LONG_AGO, State
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import (
@@ -19,51 +21,71 @@ from hadelect.core.vocabulary import (
 
 
 def unfit_because(rules: Rules, state: State) -> str:
-    return (
-        barred_because(rules, state) or cooling_because(rules, state) or waits_because(rules, state)
-    )
+    return why_unfit(rules, state).text
 
 
-def barred_because(rules: Rules, state: State) -> str:
+def why_unfit(rules: Rules, state: State) -> ReportedFault:
+    return why_barred(rules, state) or why_cooling(rules, state) or why_waiting(rules, state)
+
+
+def why_barred(rules: Rules, state: State) -> ReportedFault:
     """Return why the settings, or a fault on this machine, bar this member from leading."""
     if other_mode := mode_trouble(rules, state):
-        return other_mode
+        return ReportedFault(FaultName.MODE_UNCONFIRMED, other_mode)
+    # The next two reasons have no name, because nothing is wrong with this member.
     if rules.witness:
-        return "a witness never leads"
+        return ReportedFault("", "a witness never leads")
     if rules.hold and not rules.holds:
-        return held(rules.hold)
+        return ReportedFault("", held(rules.hold))
     if rules.never_leads:
-        return stranger(rules.me)
+        return ReportedFault(FaultName.NOT_A_MEMBER, stranger(rules.me))
     fitness = state.fitness
-    broken = fitness.leftover or fitness.store or fitness.foreign or fitness.program
-    return broken or fitness.inactive
+    if fitness.leftover:
+        return ReportedFault(FaultName.STOP_FAILED, fitness.leftover)
+    if fitness.store:
+        return ReportedFault(FaultName.STATE_DIR_FAILS, fitness.store)
+    if fitness.foreign:
+        return ReportedFault(FaultName.FOREIGN_SCHEDULER, fitness.foreign)
+    if fitness.program:
+        return ReportedFault(FaultName.RESTART_PENDING, fitness.program)
+    if fitness.inactive:
+        name = FaultName.DEACTIVATED if fitness.is_deactivated else FaultName.WAITS_FOR_CUT_OVER
+        return ReportedFault(name, fitness.inactive)
+    return NO_FAULT
 
 
-def cooling_because(rules: Rules, state: State) -> str:
+def why_cooling(rules: Rules, state: State) -> ReportedFault:
     """Return why this member is unfit during its cooldown."""
     fitness = state.fitness
     if fitness.controllee:
-        return f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
-    return fitness.state
+        text = f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
+        return ReportedFault(FaultName.SCHEDULER_EXITS, text)
+    return ReportedFault(FaultName.START_REFUSED, fitness.state) if fitness.state else NO_FAULT
 
 
-def waits_because(rules: Rules, state: State) -> str:
+def why_waiting(rules: Rules, state: State) -> ReportedFault:
     """Return why this member cannot lead yet, if that reason may end by itself."""
     if state.controllee.state is ControlleeState.STOP_FAILED:
-        return "stop_failed: its scheduler cannot be killed"
+        return ReportedFault(FaultName.STOP_FAILED, "stop_failed: its scheduler cannot be killed")
     if state.role is Role.PRE:
-        return "not ready yet"
+        return ReportedFault(FaultName.MEMBER_STARTING, "not ready yet")
     if state.role is not Role.LEADER and not state.secret_hash:
-        return "the supervisor is not ready"
-    if alone := clone_refusal(rules, state) or lacks_state(rules, state):
-        return alone
+        return ReportedFault(FaultName.MEMBER_STARTING, "the supervisor is not ready")
+    if clone := clone_refusal(rules, state):
+        return ReportedFault(FaultName.TWO_MACHINES_ONE_NAME, clone)
+    if missing := lacks_state(rules, state):
+        return ReportedFault(FaultName.STATE_MISSING, missing)
     if state.role is Role.LEADER:
-        return ""
+        return NO_FAULT
     if rules.uses_lock and not rules.elects_itself and (lost := lock_trouble(rules, state)):
-        return lost
+        return ReportedFault(FaultName.LOCK_OUT_OF_REACH, lost)
     if state.replica is not None and state.replica.problem:
         return state.replica.problem
-    return incompatibility_in_words(rules, state) or unverified_peer(rules, state)
+    if incompatible := incompatibility_in_words(rules, state):
+        return ReportedFault(FaultName.INCOMPATIBLE_MEMBER, incompatible)
+    if unverified := unverified_peer(rules, state):
+        return ReportedFault(FaultName.OTHER_POOL, unverified)
+    return NO_FAULT
 
 
 def declines(rules: Rules, state: State) -> bool:
@@ -75,7 +97,7 @@ def declines(rules: Rules, state: State) -> bool:
     refuses_state = copy is not None and bool(
         copy.hindrance or (copy.problem and state.hears_replication)
     )
-    return refuses_state or state.fitness.is_unable or bool(barred_because(rules, state))
+    return refuses_state or state.fitness.is_unable or bool(why_barred(rules, state))
 
 
 def is_drained(state: State) -> bool:
@@ -111,10 +133,13 @@ def lacks_state(rules: Rules, state: State) -> str:
     return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
 
 
-def unready_because(state: State) -> str:
+def why_unready(state: State) -> ReportedFault:
     """Return why this member is "not ready". Such a member leads only if no other head node can."""
     fitness = state.fitness
-    if fitness.unready or fitness.trouble:
-        return fitness.unready or fitness.trouble
-    is_hindered = state.replica is not None and bool(state.replica.hindrance)
-    return "there is a warning about its state" if is_hindered else ""
+    if fitness.unready:
+        return fitness.unready
+    if fitness.trouble:
+        return ReportedFault(FaultName.COOLDOWN, fitness.trouble)
+    if state.replica is not None and state.replica.hindrance:
+        return ReportedFault(FaultName.COPY_WARNING, "there is a warning about its state")
+    return NO_FAULT

@@ -1,5 +1,6 @@
 """Says whether this member's scheduler is stopped, and why."""
 
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.state import State
 from hadelect.core.vocabulary import (
     ControlleeState,
@@ -16,9 +17,10 @@ def is_idle(state: State) -> bool:
     return state.controllee.state is ControlleeState.STOPPED
 
 
-def why_stopped(state: State) -> str:
+def why_stopped(state: State) -> ReportedFault:
     """Return why this leader is "not ready", but only while its scheduler is stopped."""
-    return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
+    unready = state.fitness.unready
+    return unready if unready and is_tree_dead(state) else NO_FAULT
 
 
 def is_tree_dead(state: State) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from hadelect.core.queries.fitness import (
     unfit_because,
-    unready_because,
+    why_unready,
 )
 from hadelect.core.queries.leases import (
     is_vote_embargoed,
@@ -55,14 +55,14 @@ Turn = tuple[bool, bool, int]
 
 
 def own_turn(rules: Rules, state: State) -> Turn:
-    return (state.fitness.is_unable, bool(unready_because(state)), rules.position(rules.me))
+    return (state.fitness.is_unable, bool(why_unready(state)), rules.position(rules.me))
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
     says, position = peer.peer_state, rules.position(peer.name)
     if says is None:
         return (False, False, position)
-    return (says.is_unable, bool(says.unready_because), position)
+    return (says.is_unable, bool(says.unready), position)
 
 
 def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) -> int:

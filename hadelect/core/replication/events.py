@@ -6,10 +6,10 @@ Messages carry ages, never instants, so the clocks of two hosts are never compar
 
 from enum import Enum
 
-from hadelect.core.fault_names import with_subject
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, StateMark, TermEnd, Version
+from hadelect.core.reported_fault import ReportedFault, texts_of
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
@@ -195,14 +195,19 @@ class Warned:
     """The current warnings about one topic. They replace all earlier warnings about that topic."""
 
     topic: str  # From fault_names.py.
-    texts: tuple[str, ...]
+    faults: tuple[ReportedFault, ...]
     hinders: bool = False  # The first text is a `Replica.hindrance`: a planned move needs --force.
-    shown: bool = True  # If False, the texts are left out of `Replica.warnings`.
-    subjects: tuple[str, ...] = ()  # If given, what each text is about, such as a saved copy.
+    shown: bool = True  # If False, the faults are left out of `Replica.warnings`.
+
+    @staticmethod
+    def about(
+        topic: str, texts: tuple[str, ...], hinders: bool = False, shown: bool = True
+    ) -> "Warned":
+        return Warned(topic, tuple([ReportedFault(topic, text) for text in texts]), hinders, shown)
 
     @property
-    def labels(self) -> list[str]:
-        return [with_subject(self.topic, one) for one in self.subjects or [""] * len(self.texts)]
+    def texts(self) -> list[str]:
+        return texts_of(self.faults)
 
 
 @frozen_struct

@@ -88,12 +88,12 @@ def report(rules: ReplicationRules, state: Draft) -> None:
     found = verdict(rules, state)
     warned = state.warned
     if is_written_by_stranger(rules, state):
-        warned += (Warned(FaultName.STRANGER_WRITES, (STRANGER_WRITES,), hinders=True),)
+        warned += (Warned.about(FaultName.STRANGER_WRITES, (STRANGER_WRITES,), hinders=True),)
     if not found.problem and (why := why_unrepaired(state)):
         text = f"its files differ from its last version, and are not repaired yet: {why}"
-        warned += (Warned(FaultName.COPY_NOT_UPDATED, (text,), hinders=True),)
+        warned += (Warned.about(FaultName.COPY_NOT_UPDATED, (text,), hinders=True),)
     if state.unflushed:
-        warned += (Warned(FaultName.LAST_WRITES_MISSING, (unflushed.warning(rules, state),)),)
+        warned += (Warned.about(FaultName.LAST_WRITES_MISSING, (unflushed.warning(rules, state),)),)
     replica = Replica(
         state.version,
         state.known,
@@ -102,13 +102,11 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         found.problem,
         led=state.had.update.term,
         unreachable=lineages.unreachable(rules, state),
-        warnings=tuple([text for one in warned if one.shown for text in one.texts]),
+        warnings=tuple([fault for one in warned if one.shown for fault in one.faults]),
         fetched_percent=state.job.percent,
         forgotten_term=forgotten_term(rules, state),
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",
-        problem_name=found.problem and found.name.value,
-        warning_names=tuple([label for one in warned if one.shown for label in one.labels]),
         needs_consent=prepare.needs_consent(rules, state),
         link_warning="".join([one.texts[0] for one in warned if one.topic == FaultName.STATE_LINK]),
     )

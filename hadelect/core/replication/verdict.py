@@ -10,6 +10,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import lag, late_leader, lineages, provenance, terms, work
 from hadelect.core.replication.state import Activity, Peer, ReplicationRules, State
 from hadelect.core.replication.versions import UNREPLICATED, StateMark, newer
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.texts.pool_name import HADELECT
 
 
@@ -17,12 +18,11 @@ from hadelect.core.texts.pool_name import HADELECT
 class CopyVerdict:
     """Whether a scheduler could start on the files here now.
 
-    `ready` can be False although `problem` is empty, for example during the fetch of a version.
+    `ready` can be False although there is no problem, for example during the fetch of a version.
     """
 
     ready: bool
-    problem: str = ""  # For operators.
-    name: FaultName = FaultName.COPY_NOT_UPDATED  # The name of the problem.
+    problem: ReportedFault = NO_FAULT
 
 
 NOT_YET = CopyVerdict(ready=False)
@@ -44,15 +44,17 @@ def judge_start(rules: ReplicationRules, state: State) -> CopyVerdict:
         # The remedy is named only when nothing is left to try.
         hint = how_to_go_on(state) if hopeless or state.activity is Activity.WRITING else ""
         problem = f"the state is missing: {state.live.missing}{hint}"
-        return CopyVerdict(False, problem, FaultName.STATE_MISSING)
+        return CopyVerdict(False, ReportedFault(FaultName.STATE_MISSING, problem))
     if hopeless:
         trouble = f"{state.job.trouble}{how_to_go_on(state)}"
         problem = f"its copy of the state cannot be kept up to date: {trouble}"
-        return CopyVerdict(state.activity is Activity.WRITING, problem)
+        return CopyVerdict(state.activity is Activity.WRITING, not_updated(problem))
     if state.writes:
         ready = state.activity is Activity.WRITING or state.clean
         may_write = lineages.may_write(state, state.had.update.term)
-        return CopyVerdict(ready, "" if may_write else later_state_problem(state))
+        return CopyVerdict(
+            ready, NO_FAULT if may_write else not_updated(later_state_problem(state))
+        )
     return verdict_on_copy(rules, state)
 
 
@@ -68,13 +70,13 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
         # If no other head node has taken over and our copy is recent enough, a failing fetch is not
         # reported as a problem. A problem would keep this head node from leading, too.
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return CopyVerdict(False, "" if lost else fetch_problem(state))
+        return CopyVerdict(False, NO_FAULT if lost else not_updated(fetch_problem(state)))
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return CopyVerdict(may_start_without_copy(rules, state) and all_sure(rules, state))
     if lag.too_old(rules, state):
         lacks = newer(state.known, lineage.version if lineage else None)
         problem = too_old_problem(state, lacks=lacks) + too_old_remedy(state)
-        return CopyVerdict(False, problem, FaultName.COPY_TOO_OLD)
+        return CopyVerdict(False, ReportedFault(FaultName.COPY_TOO_OLD, problem))
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
     heard = heard and late_leader.awaited(rules, state) is None
     return CopyVerdict(heard and not state.live.dirty and not terms.others_led_since(state))
@@ -141,6 +143,10 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
 
 
 # --- Problems and their remedies, in words ---
+
+
+def not_updated(problem: str) -> ReportedFault:
+    return ReportedFault(FaultName.COPY_NOT_UPDATED, problem) if problem else NO_FAULT
 
 
 def later_state_problem(state: State) -> str:

@@ -20,6 +20,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # A lineage lists at most this many earlier terms. Older terms are treated as not contained in it.
@@ -161,7 +162,7 @@ class Replica:
     known: Version | None = None  # The newest version ever heard of, also in earlier runs.
     ready: bool = False  # A scheduler could start on the files now, as far as the head node knows.
     lag_ms: Millis = Millis(0)  # How many milliseconds of writes a failover to here could lose.
-    problem: str = ""  # Why no scheduler should start here, or "" if one may start.
+    problem: ReportedFault = NO_FAULT  # Why no scheduler should start here.
     # The last term that HAD had reported to the daemon when the daemon made this report.
     led: Term = NO_TERM
     # The peers that the daemon cannot talk to, each with the reason. Earlier releases do not report
@@ -169,7 +170,7 @@ class Replica:
     unreachable: tuple[tuple[Name, str], ...] = ()
     # What an operator must look at, each with its remedy. The pool is degraded while there is a
     # warning. Unlike a problem, a warning does not prevent the start of a scheduler.
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[ReportedFault, ...] = ()
     fetched_percent: int | None = None  # The progress of a slow fetch. It is only shown to people.
     # A term that the daemon knows of, that is higher than HAD's, and that makes the copy look too
     # old. This happens if the members have lost their records. The next versions must then get a
@@ -179,9 +180,6 @@ class Replica:
     # --force. The head node is the last choice in an election, but leads if no other can.
     hindrance: str = ""
     state_id: str = ""  # The id of the held version's state. Only our own HAD needs it.
-    # The names (fault_names.py) of `problem` and of each warning. Releases before 0.5.0 send none.
-    problem_name: str = ""
-    warning_names: tuple[str, ...] = ()
     # A start on this copy would be refused if the leader failed now. None if the sender's release
     # is older than 0.5.0.
     needs_consent: bool | None = None

@@ -60,7 +60,7 @@ def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
     view = state.peer(asked.to) if asked.to in rules.peers else None
     if view is None or view.peer_state is None or not is_candidate_peer(rules, view, state.now):
         return f"{asked.to} could not lead"
-    if view.peer_state.unready_because:
+    if view.peer_state.unready:
         return f"{asked.to} is not ready either"
     if view.peer_state.has_made_way and state.fitness.has_made_way:
         return f"{asked.to} had trouble as leader, too"

@@ -14,6 +14,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import actions, cooldown, start_gate
 from hadelect.core.state import (
     Draft,
@@ -107,9 +108,8 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
     Readiness decides which head node becomes a candidate first, and whether a planned move may
     begin.
     """
-    fitness = replace(
-        state.fitness, unready=asked.because, is_unable=asked.is_unable, unready_name=asked.name
-    )
+    unready = ReportedFault(asked.name, asked.because)
+    fitness = replace(state.fitness, unready=unready, is_unable=asked.is_unable)
     if fitness == state.fitness:
         return
     state.fitness, state.report_due = fitness, state.now

@@ -112,18 +112,24 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if not (changed.silent and old.lag_ms):
         state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
-    if (new.problem, new.warning_names) != (old.problem, old.warning_names):
+    has_other_problem = new.problem.text != old.problem.text
+    if has_other_problem or warned_of(new) != warned_of(old):
         state.report_due = state.now
-    if new.problem != old.problem:
+    if has_other_problem:
         if new.problem:
-            state.warn(Kind.COPY_UNWELL, problem=new.problem)
+            state.warn(Kind.COPY_UNWELL, problem=new.problem.text)
         else:
             state.log(Kind.COPY_WELL, version=str(new.version or "none yet"))
-    news = (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem)
+    news = has_other_problem or (new.version, new.ready) != (old.version, old.ready)
     if news and state.gate.retry_at is not None:
         # Repeat a failed preparation at once, because what it lacked may be there now.
         state.gate = replace(state.gate, retry_at=state.now)
     caught_up(rules, state, new)
+
+
+def warned_of(copy: Replica) -> list[tuple[str, str]]:
+    """Return what the warnings are about, without their texts, in which figures may change."""
+    return [(one.name, one.subject) for one in copy.warnings if one.name]
 
 
 def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:

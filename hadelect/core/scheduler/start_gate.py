@@ -33,6 +33,7 @@ from hadelect.core.replication import lag_limits
 from hadelect.core.replication.events import LeaderUpdate, Prepare
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import actions, marks
 from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, ResignState, State
 from hadelect.core.texts.log_events import Kind
@@ -52,8 +53,7 @@ from hadelect.core.vocabulary import (
 )
 
 UNKNOWN_YET = Replica(
-    problem="the replication daemon has not answered yet",
-    problem_name=FaultName.REPLICATION_DOWN.value,
+    problem=ReportedFault(FaultName.REPLICATION_DOWN, "the replication daemon has not answered yet")
 )
 
 
@@ -213,7 +213,7 @@ def waits_for(rules: Rules, state: State, mine: Replica) -> str:
         )
     wanted = missing_version(rules, state, mine)
     if wanted is None:
-        return mine.problem or "its replication daemon checks the state files first"
+        return mine.problem.text or "its replication daemon checks the state files first"
     version, holder = wanted
     here = (
         f"this head node has version {mine.version}"
@@ -447,7 +447,7 @@ def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
     mine = state.replica
     if mine is None:
         return ""
-    if trouble := mine.problem or mine.hindrance:
+    if trouble := mine.problem.text or mine.hindrance:
         return f"its last changes could not be handed over: {trouble}; --force moves anyway"
     if because := no_link(rules, state, to):
         return (

@@ -13,7 +13,7 @@ from typing import assert_never
 from hadelect.core.messages import PeerState
 from hadelect.core.queries.blockers import blockers, drained
 from hadelect.core.queries.copies import copy_now, lag_in_words
-from hadelect.core.queries.fitness import unready_because
+from hadelect.core.queries.fitness import why_unready
 from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.misfits import blocking_misfits, misfit_leaders
 from hadelect.core.queries.own_scheduler import is_idle
@@ -113,7 +113,7 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     else:
         found = tuple(blockers(rules, state, now))
         yield from (line for line in found if not is_promise_to_leader(state, line))
-        if unready := unready_because(state):
+        if unready := why_unready(state).text:
             yield blocking_reason(Topic.NOT_READY, because=unready)
         yield from waiting_lines(rules, state, now)
         yield from (line for line in found if is_promise_to_leader(state, line))
@@ -327,7 +327,7 @@ def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
         yield reason(Topic.PRIORITY, priority=priority, entry=entry, entries=entries)
     if state.role is Role.LEADER or state.leader is None:
         return
-    if rules.primary == rules.me and unready_because(state):
+    if rules.primary == rules.me and why_unready(state):
         yield reason(Topic.PRIMARY_NOT_READY, leader=state.leader)
     elif rules.primary == rules.me and state.ask_at is not None:
         left = seconds(state.ask_at - state.now)
@@ -378,14 +378,14 @@ def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> It
         return  # After `pause` or `disable`, every standby is unfit, so that is not worth a line.
     if why:
         yield reason(Topic.PEER_COULD_NOT_LEAD, peer=peer.name, because=why)
-    elif peer_state.unready_because:
-        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=peer_state.unready_because)
+    elif peer_state.unready:
+        yield reason(Topic.PEER_NOT_READY, peer=peer.name, because=peer_state.unready.text)
 
 
 def could_not_lead(peer_state: PeerState) -> str:
     """Return why a peer could not lead, according to its own report, or "" if it could."""
     if not peer_state.fit:
-        return peer_state.unfit_because or "it is not fit"
+        return peer_state.unfit.text or "it is not fit"
     if peer_state.drained:
         return because(drained(peer_state.drained_because))
     return because(reason(Topic.MUTE)) if peer_state.vote_embargoed else ""
@@ -463,6 +463,6 @@ def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Re
         why = state.gate.because or start_gate.waits_for(rules, state, mine)
         yield blocking_reason(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
     if mine.problem:
-        yield blocking_reason(Topic.STATE_PROBLEM, because=mine.problem)
+        yield blocking_reason(Topic.STATE_PROBLEM, because=mine.problem.text)
     if mine.hindrance:
         yield blocking_reason(Topic.STATE_HINDRANCE, because=mine.hindrance)

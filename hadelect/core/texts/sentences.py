@@ -299,7 +299,8 @@ def happening(event: Event) -> str:
         case ActionFinished(number, outcome, because):
             return f"command {number} is {outcome.value}: {because}"
         case ReplicaChanged(replica):
-            return f"its copy of the state is {replica.version}: {replica.problem or 'no problem'}"
+            problem = replica.problem.text or "no problem"
+            return f"its copy of the state is {replica.version}: {problem}"
         case ReplicationLogged(because):
             return f"its replication daemon says: {because}"
         case Persisted(serial):

@@ -357,10 +357,8 @@ class ServiceWatch(Observer):
             facts=checked.facts,
             unserved=verdict.unserved,
             term=state.term if verdict.unserved else ServiceReport().term,
-            faults=tuple([one.text for one in verdict.faults]),
-            fault_names=tuple([one.name.value for one in verdict.faults]),
-            warnings=tuple([one.text for one in verdict.warnings]),
-            warning_names=tuple([one.name.value for one in verdict.warnings]),
+            faults=tuple([one.fault for one in verdict.faults]),
+            warnings=tuple([one.fault for one in verdict.warnings]),
             is_served=confirmed.was_served and not confirmed.unserved,
         )
         self._publish()

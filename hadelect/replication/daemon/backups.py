@@ -17,6 +17,7 @@ from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import lag_limits
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
@@ -85,10 +86,10 @@ class Backups:
         # The lag is checked first, because the `problem` of an old copy has advice for a start of
         # the scheduler, which does not help with a backup.
         if replica.problem:
-            raise NoBackup(replica.problem)
+            raise NoBackup(replica.problem.text)
         # A hindrance that is also shown as a warning means that the scheduler may be writing to
         # files that are not replicated.
-        if leads and replica.hindrance in replica.warnings:
+        if leads and replica.hindrance in texts_of(replica.warnings):
             raise NoBackup(replica.hindrance)
         return lag_ms
 
@@ -126,7 +127,7 @@ class Backups:
             # The upload thread also serves the standbys, so it reads only one part at a time.
             while part := await self.deps.upload_worker.do(lambda: _next_part(pieces)):
                 await context.write(pb.BackupReply(content=part))
-        warnings = self.driver.replica.warnings
+        warnings = texts_of(self.driver.replica.warnings)
         return pb.BackupResult(ok=True, version=str(version), warnings=warnings)
 
     def _manifest_of(self, kept: KeptVersion) -> Manifest:

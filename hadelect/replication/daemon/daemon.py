@@ -661,7 +661,7 @@ class Daemon:
         self._reload_failed = True
         self.note(outcome.text, warning=True)
         text = printable(f"replication daemon: {outcome.text}")
-        self.driver.submit(Warned(FaultName.RELOAD_REFUSED, (text,)))
+        self.driver.submit(Warned.about(FaultName.RELOAD_REFUSED, (text,)))
         self._systemd.ready("replicating")
 
     def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult:
@@ -687,7 +687,7 @@ class Daemon:
             for one in outcome.differences
             if one.needs_restart_of(UsedBy.REPLICATION)
         )
-        self.driver.submit(Warned(FaultName.RESTART_PENDING, waiting))
+        self.driver.submit(Warned.about(FaultName.RESTART_PENDING, waiting))
         self.driver.submit(Warned(FaultName.RELOAD_REFUSED, ()))
         self.note(outcome.text, warning=bool(waiting))
         self._reload_failed = False

@@ -337,7 +337,7 @@ class FileWork:
         """
         if texts != self._not_copied:
             self._not_copied = texts
-            self._submit(Warned(FaultName.FILES_UNREADABLE, texts))
+            self._submit(Warned.about(FaultName.FILES_UNREADABLE, texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
         """Log those of the store's warnings that are new."""

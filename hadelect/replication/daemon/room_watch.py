@@ -55,7 +55,7 @@ class RoomWatch:
         deps = self._deps
         has_news = report.warnings != self._warnings
         if has_news:
-            deps.submit(Warned(FaultName.ROOM_SHORT, report.warnings))
+            deps.submit(Warned.about(FaultName.ROOM_SHORT, report.warnings))
             for text in report.warnings[len(self._warnings) :]:
                 deps.warn(text)
             self._warnings = report.warnings

@@ -176,7 +176,7 @@ class SetupWatch:
                 due = began + min(took * LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS)
             if text != warned:
                 warned = text
-                self._deps.submit(Warned(FaultName.STATE_LINK, (text,), shown=False))
+                self._deps.submit(Warned.about(FaultName.STATE_LINK, (text,), shown=False))
                 if text:
                     self._deps.warn(text)
             await asyncio.sleep(LINK_SECONDS)
@@ -217,7 +217,7 @@ class SetupWatch:
         if texts == before:
             return
         self._warned[topic] = texts
-        self._deps.submit(Warned(topic, texts, hinders))
+        self._deps.submit(Warned.about(topic, texts, hinders))
         for text in texts:
             if text not in before:
                 self._deps.warn(text)

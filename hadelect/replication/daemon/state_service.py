@@ -14,6 +14,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore, Warned
 from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Replica, Version
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
 from hadelect.net.wire import put_replica, put_version
@@ -133,11 +134,17 @@ class StateView:
         are reachable.
         """
         sources = self._sources
-        alarms = {copy.name: self._warning_of(copy) for copy in self.asides if copy.alarms}
+        alarms = [
+            ReportedFault(FaultName.SAVED_COPY_ALARM, self._warning_of(copy), copy.name)
+            for copy in self.asides
+            if copy.alarms
+        ]
         is_away = sources.store.provenance_file.is_away_from_home
         warned = (
-            Warned(FaultName.OTHER_DISK, (directory_warning(sources.roots),) if is_away else ()),
-            Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms.values()), subjects=tuple(alarms)),
+            Warned.about(
+                FaultName.OTHER_DISK, (directory_warning(sources.roots),) if is_away else ()
+            ),
+            Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms)),
         )
         for one in warned:
             if one != self._alarms.get(one.topic, Warned(one.topic, ())):

@@ -192,7 +192,7 @@ class ViewWatch:
             return
         text = _detached_text(self._deps.config().controllee.name, longest.file)
         self._report(
-            Warned(
+            Warned.about(
                 FaultName.DETACHED_FILE, (text,), hinders=True, shown=longest.lasted >= timing.warn
             )
         )
@@ -270,7 +270,7 @@ class ViewWatch:
             f" in the state, and is not saved yet: {error}. Make room there, and do not stop this"
             f" replication daemon: it tries again every {self.timing.retry:g} s"
         )
-        self._report(Warned(FaultName.WRITES_UNSAVED, (text,)))
+        self._report(Warned.about(FaultName.WRITES_UNSAVED, (text,)))
 
     # --- Bind mounts ---
 
@@ -289,7 +289,7 @@ class ViewWatch:
         leads, before = self._deps.local.update.leads, self._mounts
         self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
         lasting = tuple(text for point, text in self._mounts.items() if point in before)
-        self._report(Warned(FaultName.BIND_MOUNT, lasting, hinders=bool(lasting)))
+        self._report(Warned.about(FaultName.BIND_MOUNT, lasting, hinders=bool(lasting)))
 
     def _report(self, warned: Warned) -> None:
         before = self._warned.get(warned.topic, Warned(warned.topic, ()))

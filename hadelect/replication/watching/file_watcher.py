@@ -218,7 +218,7 @@ class SnapshotTrigger:
                     " so they are noticed without delay"
                 )
             )
-            self._submit(Warned(FaultName.TOO_FEW_WATCHES, (problem,) if problem else ()))
+            self._submit(Warned.about(FaultName.TOO_FEW_WATCHES, (problem,) if problem else ()))
 
     def _seen(self) -> None:
         """Tell the event loop that a file was written. A watcher's thread calls this."""

@@ -891,7 +891,7 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
     pool.connect(A, C)
     pool.wait(10_000)
     assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
-    assert bool(pool.daemons[A].replica.problem) == had_is_lost
+    assert bool(pool.daemons[A].replica.problem.text) == had_is_lost
 
 
 def test_a_new_term_does_not_confirm_writes_that_nobody_has_checked() -> None:

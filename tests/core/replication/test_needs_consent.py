@@ -10,6 +10,7 @@ from hadelect.core.replication.events import Failure
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.versions import StateMark
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Millis
 from tests.core.replication.policy_pool import A, B, C, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, crashed, leading
@@ -31,7 +32,7 @@ def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
     pool.silenced.add(A)
     pool.wait(silent_ms)
     said = pool.daemons[B].replica
-    assert (said.needs_consent, said.problem_name) == (refused, "copy_too_old" if refused else "")
+    assert (said.needs_consent, said.problem.name) == (refused, "copy_too_old" if refused else "")
     assert is_refused(pool) == refused
 
 
@@ -44,7 +45,7 @@ def test_a_standby_without_a_copy_needs_consent() -> None:
     pool.lead(A, FIRST)
     assert pool.daemons[B].replica.needs_consent
     pool.wait(5_000)
-    assert pool.daemons[B].replica.problem_name == "copy_not_updated"
+    assert pool.daemons[B].replica.problem.name == "copy_not_updated"
     assert is_refused(pool)
 
 
@@ -78,13 +79,10 @@ def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
 def test_problems_and_warnings_have_names() -> None:
     pool = leading()
     leader = pool.daemons[A]
-    leader.feed(events.Warned(FaultName.SAVED_COPY_ALARM, ("one", "two"), subjects=("a", "b")))
-    leader.feed(events.Warned(FaultName.ROOM_SHORT, ("three",)))
-    assert leader.replica.warning_names == (
-        "saved_copy_alarm a",
-        "saved_copy_alarm b",
-        "room_short",
-    )
+    alarms = tuple(ReportedFault("saved_copy_alarm", "look at it", copy) for copy in "ab")
+    leader.feed(events.Warned(FaultName.SAVED_COPY_ALARM, alarms))
+    leader.feed(events.Warned.about(FaultName.ROOM_SHORT, ("three",)))
+    assert leader.replica.warnings == (*alarms, ReportedFault("room_short", "three"))
     leader.lose_live()
     pool.wait(1_000)
-    assert leader.replica.problem_name == "state_missing"
+    assert leader.replica.problem.name == "state_missing"

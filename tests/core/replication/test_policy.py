@@ -172,12 +172,12 @@ def test_a_copy_that_cannot_be_had_is_told() -> None:
     pool.write(A, 2)
     assert not pool.daemons[C].replica.ready
     pool.wait(20_000)
-    problem = pool.daemons[C].replica.problem
+    problem = pool.daemons[C].replica.problem.text
     assert "the newest state cannot be fetched from" in problem
     assert problem.endswith(": it is gone")
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.wait(60_000)
-    assert pool.daemons[C].replica.problem.endswith(": it is peer")
+    assert pool.daemons[C].replica.problem.text.endswith(": it is peer")
 
 
 def test_a_reason_with_numbers_in_it_is_told_once() -> None:
@@ -210,7 +210,7 @@ def test_who_may_get_it_from_another_has_no_problem() -> None:
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 3)
     replica = pool.daemons[C].replica
-    assert (replica.ready, replica.problem) == (False, "")
+    assert (replica.ready, replica.problem.text) == (False, "")
 
 
 def test_a_disk_that_is_full_is_told_and_tried_again() -> None:
@@ -219,14 +219,14 @@ def test_a_disk_that_is_full_is_told_and_tried_again() -> None:
     pool.daemons[C].fails[Install] = Failure.DISK
     pool.write(A, 2)
     pool.wait(5_000)
-    problem = pool.daemons[C].replica.problem
+    problem = pool.daemons[C].replica.problem.text
     assert problem == "its copy of the state cannot be kept up to date: it is disk"
     assert len(said(pool.daemons[C], Matter.FAILED)) == 1
     assert said(pool.daemons[C], Matter.FAILED) == warned(pool.daemons[C])
     pool.daemons[C].fails.clear()
     pool.wait(20_000)
     assert pool.live(C) == [1, 2]
-    assert pool.daemons[C].replica.problem == ""
+    assert pool.daemons[C].replica.problem.text == ""
 
 
 def test_what_was_fetched_and_is_gone_is_fetched_again() -> None:
@@ -291,7 +291,7 @@ def test_a_damaged_copy_that_is_not_whole_here_comes_from_another() -> None:
     pool.wait(1_000)
     assert pool.live(C) == [1]
     assert pool.disks[C].asides == [{1, 9}]
-    assert pool.daemons[C].replica.problem == ""
+    assert pool.daemons[C].replica.problem.text == ""
 
 
 def test_a_missing_copy_comes_back() -> None:
@@ -321,7 +321,7 @@ def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> N
         pool.run()
     pool.write(A, 2)
     pool.wait(1_000)
-    assert pool.daemons[C].replica.problem == ""
+    assert pool.daemons[C].replica.problem.text == ""
     pool.end()
     pool.stop(A)
     pool.stop(B)
@@ -483,7 +483,7 @@ def test_a_line_of_a_later_leader_is_not_continued() -> None:
     pool.run()
     pool.write(C, 2)
     assert pool.version(C) == f"{FIRST}.2"
-    assert "is from a later term" in pool.daemons[C].replica.problem
+    assert "is from a later term" in pool.daemons[C].replica.problem.text
     answer = pool.flush(C, term(0, C), B)
     assert answer
     assert not answer.ok

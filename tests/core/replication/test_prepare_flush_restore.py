@@ -230,7 +230,7 @@ def test_much_is_lost_only_with_consent() -> None:
     behind(pool)
     replica = pool.daemons[B].replica
     assert not replica.ready
-    assert "cannot be fetched, and" in replica.problem
+    assert "cannot be fetched, and" in replica.problem.text
     assert replica.lag_ms >= LONG
     ok, because = answered(pool, B, 2)
     assert not ok
@@ -241,7 +241,7 @@ def test_much_is_lost_only_with_consent() -> None:
     assert because in warned(pool.daemons[B])
     pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
     assert pool.daemons[B].answers[-1].ok
-    assert pool.daemons[B].replica.problem == ""  # A human knows: HAD may well lead here.
+    assert pool.daemons[B].replica.problem.text == ""  # A human knows: HAD may well lead here.
     ok, because = answered(pool, B, 2)
     assert ok
     assert "accepted: cm1 burnt (ann)" in because
@@ -271,7 +271,7 @@ def test_too_old_without_knowing_of_anything_newer() -> None:
     pool.stop(C)
     pool.wait(LONG)
     replica = pool.daemons[B].replica
-    assert "its lag is unknown or above" in replica.problem
+    assert "its lag is unknown or above" in replica.problem.text
     ok, because = answered(pool, B, 2)
     assert not ok
     assert "here may be too old: its lag is unknown or above" in because
@@ -446,10 +446,11 @@ def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:
     pool.tell(None)
     pool.run()
     assert (
-        pool.daemons[B].replica.problem == "the newest state cannot be fetched from cm1: it is peer"
+        pool.daemons[B].replica.problem.text
+        == "the newest state cannot be fetched from cm1: it is peer"
     )
     pool.wait(6_000)
-    assert pool.daemons[B].replica.problem == ""
+    assert pool.daemons[B].replica.problem.text == ""
     assert not answered(pool, B, 3)[0]  # Another one may be able to lead on it.
     ok, because = answered(pool, B, 3)
     assert ok
@@ -534,7 +535,7 @@ def test_missing_state_comes_back() -> None:
     pool.daemons[B].fails[Install] = Failure.LOCKED
     pool.daemons[B].lose_live()
     pool.run()
-    assert pool.daemons[B].replica.problem == "the state is missing: gone"
+    assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
     assert not pool.daemons[B].replica.ready
     pool.daemons[B].fails.clear()
     pool.tell(B, SECOND, started=False)
@@ -618,11 +619,11 @@ def test_a_consent_on_the_leader_is_for_one_start() -> None:
 def test_a_member_without_state_may_lead_once_it_may_start_on_nothing() -> None:
     """Before, its problem keeps it from leading, and names the way out when all has been tried."""
     pool = bereft()
-    assert pool.daemons[B].replica.problem == "the state is missing: gone"
+    assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
     pool.wait(10_000)
-    assert "gone; bring it back, or `hadelect state accept" in pool.daemons[B].replica.problem
+    assert "gone; bring it back, or `hadelect state accept" in pool.daemons[B].replica.problem.text
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
-    assert (pool.daemons[B].replica.problem, pool.daemons[B].replica.ready) == ("", False)
+    assert (pool.daemons[B].replica.problem.text, pool.daemons[B].replica.ready) == ("", False)
 
 
 def test_consent_to_nothing_is_no_consent_to_leave_behind_what_others_have() -> None:

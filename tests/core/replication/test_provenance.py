@@ -16,6 +16,7 @@ from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Activity
 from hadelect.core.replication.versions import BreakCause
+from hadelect.core.reported_fault import labels_of
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policy_pool import EMPTY, A, B, C, Pool, said, term
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, crashed, leading
@@ -262,7 +263,7 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
         pool.end()
     standby.put_live(1)
     pool.run()
-    assert standby.replica.warning_names == ("copy_not_updated",)
+    assert labels_of(standby.replica.warnings) == ["copy_not_updated"]
     assert standby.replica.hindrance
     standby.fails.clear()
     pool.wait(6_000)

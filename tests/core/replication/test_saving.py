@@ -7,6 +7,7 @@ from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
+from hadelect.core.reported_fault import texts_of
 from hadelect.core.vocabulary import Name
 from tests.core.replication.policy_pool import A, B, C, Pool, said, term, warned
 from tests.core.replication.test_policy import ALL, FIRST, SECOND, leading
@@ -219,7 +220,7 @@ def test_without_room_to_save_a_copy_stays_until_an_operator_gives_it_up_once() 
         pool.daemons[B].put_live(number)
         pool.wait(5_000)
         assert pool.live(B) == [number]
-        assert "--accept-unsaved" in pool.daemons[B].replica.problem
+        assert "--accept-unsaved" in pool.daemons[B].replica.problem.text
         waive(pool, B)
         assert pool.live(B) == [1]
 
@@ -232,7 +233,7 @@ def test_without_room_to_save_a_leader_takes_no_break() -> None:
     pool.write(A, 2)
     pool.wait(5_000)
     assert pool.live(B) == [1]
-    assert "--accept-unsaved" in pool.daemons[A].replica.problem
+    assert "--accept-unsaved" in pool.daemons[A].replica.problem.text
     waive(pool, A)
     assert (pool.live(B), pool.saved(B)) == ([2], [([1], ALARM)])
 
@@ -277,8 +278,8 @@ def test_a_warning_replaces_the_earlier_ones_of_its_topic_and_stops_no_start() -
     pool = stopped()
     daemon = pool.daemons[B]
     for topic, texts in (("saved", ("one",)), ("set-up", ("two",)), ("saved", ("three",))):
-        daemon.feed(events.Warned(topic, texts))
-    assert daemon.replica.warnings == ("two", "three")
+        daemon.feed(events.Warned.about(topic, texts))
+    assert texts_of(daemon.replica.warnings) == ["two", "three"]
     assert daemon.replica.ready
 
 
@@ -336,4 +337,4 @@ def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
     leader.lose_live()
     leader.feed(events.Failed(leader.work.pop().id, events.Failure.EMPTY, "gone", whole))
     pool.wait(5_000)
-    assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem
+    assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem.text

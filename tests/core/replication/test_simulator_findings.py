@@ -75,7 +75,7 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     daemon.lose_live()
     pool.wait(10_000)
     way = "`hadelect state restore 64.2 --reason WHY` brings it back"
-    assert daemon.replica.problem == f"the state is missing: gone; {way}"
+    assert daemon.replica.problem.text == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
     assert daemon.answers[-1].text.endswith(f"the scheduler already runs here; {way}")
     pool.wait(10_000)

@@ -104,7 +104,7 @@ def test_a_copy_of_another_state_needs_consent_however_young_it_is() -> None:
     assert not refusal.ok
     assert "on a state that is unrelated to" in refusal.because
     assert lag(pool, C) == UNKNOWN_MS
-    assert "is unrelated to the state" in pool.daemons[C].replica.problem
+    assert "is unrelated to the state" in pool.daemons[C].replica.problem.text
 
 
 def stopped() -> Pool:

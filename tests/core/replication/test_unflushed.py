@@ -34,7 +34,7 @@ def take_over(pool, name=B, number=SECOND, unflushed=FIRST) -> None:
 
 
 def warns(pool, name=B) -> bool:
-    return any(WARNING in text for text in pool.daemons[name].replica.warnings)
+    return any(WARNING in one.text for one in pool.daemons[name].replica.warnings)
 
 
 def test_the_warning_outlives_the_daemon_and_ends_when_the_old_leader_has_an_alarm() -> None:

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from hadelect.core.messages import Alive, Message, PeerState, Report, Withdraw
+from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.vocabulary import Millis, Role, Term
 from hadelect.had.network.session import LIMIT, Outbox, Overflow
 
@@ -17,7 +18,7 @@ PEER_STATE = PeerState(
     never_saw_leader=False,
     vote_embargoed=False,
     fit=True,
-    unfit_because="",
+    unfit=NO_FAULT,
     drained=False,
     hears=(),
 )

@@ -3,6 +3,7 @@
 import pytest
 
 from hadelect.core.messages import Report, ServiceReport
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Name, Outcome, Term
 from hadelect.had.service.findings import CheckTiming, Comparison, Findings
 from hadelect.had.service.verdict import (
@@ -46,7 +47,7 @@ def test_a_standby_is_unable_only_if_it_alone_gets_no_answer(leaders, witnesses,
 
 @pytest.mark.parametrize("name", ["accounting_hangs", "disk_full", "disk_read_only"])
 def test_no_standby_is_ready_while_a_stop_of_the_leaders_scheduler_would_do_harm(name):
-    leaders = ServiceReport(faults=("so it stays",), fault_names=(name,))
+    leaders = ServiceReport(faults=(ReportedFault(name, "so it stays"),))
     assert severity(follower(B, leaders, WELL), ConfirmedFindings()) is Severity.NOT_READY
     assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
 

@@ -223,7 +223,7 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
             return "", "authentication error"
 
         await async_wait_until(lambda: ("release", "new") in standby().service.facts)
-        await async_wait_until(lambda: not standby().unready_because)
+        await async_wait_until(lambda: not standby().unready.text)
         full = Obstacle(Severity.UNABLE, "the disk is full", "disk_full")
         assert not await watch._make_way(full, second.name)
         assert driver.state.leading is not None
@@ -247,7 +247,7 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
         leader = await wait_for_stable_leader(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
         await async_wait_until(
-            lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER
+            lambda: standby.state.fitness.unready.name == FaultName.SCHEDULER_OLDER
         )
 
 

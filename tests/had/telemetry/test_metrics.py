@@ -20,6 +20,7 @@ from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.had.members import http_get, pool_of, wait_for_stable_leader
 from tests.interface.declared import families
 from tests.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
+from tests.unnamed_faults import unnamed
 
 # Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """
@@ -242,8 +243,10 @@ def test_a_pause_shows_who_asked_why_and_until_when() -> None:
 
 def test_warnings_about_copies_are_counted() -> None:
     """The warnings of peers are included, so that one member alone can raise the alert."""
-    state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
-    warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
+    state = replace(follower(), replica=Replica(warnings=(unnamed("one"),)), replica_at=NOW)
+    warned = replace(
+        LEADS, role=Role.PASSIVE, replica=Replica(warnings=(unnamed("one"), unnamed("two")))
+    )
     state = with_peer(
         state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)
     )
