@@ -29,6 +29,7 @@ from tests.real.machines import Machine
 from tests.real.orders import PAUSE_SECONDS, Orders
 from tests.real.slurm import SlurmCluster
 from tests.real.watch import LOOK_SECONDS, Exits, repeated
+from tests.waiting import wait_until
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 ANSWER_SECONDS = 10  # A user who is served waits no longer, even for a match.
@@ -170,10 +171,12 @@ class Judge:
 
     def wait_for_jobs(self, jobs: int = 10) -> None:
         """Wait until the scheduler has acknowledged this number of further jobs."""
-        wanted, deadline = len(self.jobs) + jobs, time.time() + 300
-        while len(self.jobs) < wanted:
-            assert time.time() < deadline, f"users are not served:\n{self._status().stdout}"
-            time.sleep(0.2)
+        wanted = len(self.jobs) + jobs
+        wait_until(
+            lambda: len(self.jobs) >= wanted,
+            300,
+            lambda: f"users are not served:\n{self._status().stdout}",
+        )
 
     # --- Around one fault ---
 
