@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import os
 import time
 from collections.abc import Callable
@@ -42,12 +43,16 @@ def _pause(waited: float, check_took: float) -> float:
 async def async_wait_until(condition: Callable[[], object], within: float = 30.0) -> None:
     """Wait without blocking the event loop, on which the members under test run.
 
+    The condition may be an async function.
     A FileNotFoundError counts as false, because a member may be replacing that file.
     """
     deadline = time.monotonic() + within
     while True:
         with contextlib.suppress(FileNotFoundError):
-            if condition():
+            found = condition()
+            if inspect.iscoroutine(found):
+                found = await found
+            if found:
                 return
         assert time.monotonic() < deadline, f"after {within:.1f} s: the condition is still false"
         await asyncio.sleep(0.005)

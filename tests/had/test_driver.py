@@ -119,15 +119,13 @@ async def test_effects_are_carried_out_before_hear_returns() -> None:
     assert world.done == [(B, Withdraw(Term(7))), effects.EndLeadership(Term(1), True, "why")]
 
 
-async def test_an_event_is_logged_after_the_messages_are_sent_in_the_next_turn_of_the_loop() -> (
-    None
-):
+async def test_an_event_is_logged_right_after_the_messages_are_sent() -> None:
     told = effects.Emit(Role.LEADER, Term(1), logged(Kind.RESIGNED, because="leads"))
     driver, world = booted(ScriptedCore(lambda _: (told, effects.Send(B, Withdraw(Term(7))))))
     driver.hear(MESSAGE)
-    asyncio.get_running_loop().call_soon(world.done.append, "a stream speaks, too late")
+    asyncio.get_running_loop().call_soon(world.done.append, "a later callback")
     await asyncio.sleep(0)
-    assert world.done == [(B, Withdraw(Term(7))), ("leads", ""), "a stream speaks, too late"]
+    assert world.done == [(B, Withdraw(Term(7))), ("leads", ""), "a later callback"]
 
 
 async def test_an_event_is_logged_before_a_crash_in_another_effect_ends_the_process() -> None:

@@ -120,6 +120,14 @@ async def test_http_says_who_leads(tmp_path: Path) -> None:
             assert 'hadelect_messages_total{direction="in",kind="Hello",result="ok"}' in metrics
 
 
+async def wait_for_mismatch_metric(member: RunningMember, peer: RunningMember, value: float):
+    async def is_shown() -> bool:
+        _, metrics = await http_get(member, "/metrics")
+        return f'hadelect_config_mismatch{{peer="{peer.name}"}} {value}' in metrics
+
+    await async_wait_until(is_shown)
+
+
 @pytest.mark.full
 async def test_the_metrics_show_which_connected_peer_has_another_configuration(
     tmp_path: Path,
@@ -127,16 +135,10 @@ async def test_the_metrics_show_which_connected_peer_has_another_configuration(
     digests = iter(("c0ffee", "c0ffee", "f00d"))
     async with pool_of(tmp_path, 3, lambda c: replace(c, digest=next(digests))) as pool:
         first, second, other = pool
-
-        async def shown(peer: RunningMember, value: float) -> None:
-            line = f'hadelect_config_mismatch{{peer="{peer.name}"}} {value}'
-            while line not in (await http_get(first, "/metrics"))[1]:
-                await asyncio.sleep(0.05)
-
-        await shown(second, 0.0)
-        await shown(other, 1.0)
+        await wait_for_mismatch_metric(first, second, 0.0)
+        await wait_for_mismatch_metric(first, other, 1.0)
         await other.vanish()
-        await shown(other, 0.0)  # An absent peer is no mismatch.
+        await wait_for_mismatch_metric(first, other, 0.0)  # An absent peer is no mismatch.
 
 
 @pytest.mark.ci
@@ -158,9 +160,7 @@ async def test_a_member_that_is_refused_is_a_mismatch(tmp_path: Path) -> None:
     """The peer's pool has another name, so the digest of its configuration never arrives."""
     names = iter(("one", "another"))
     async with pool_of(tmp_path, 2, lambda c: replace(c, pool=next(names))) as (first, second):
-        expected = f'hadelect_config_mismatch{{peer="{second.name}"}} 1.0'
-        while expected not in (await http_get(first, "/metrics"))[1]:
-            await asyncio.sleep(0.05)
+        await wait_for_mismatch_metric(first, second, 1.0)
 
 
 async def test_a_subreaper_as_the_fence_is_a_warning(tmp_path: Path) -> None:
@@ -449,12 +449,11 @@ async def test_a_member_serves_its_history_from_a_cursor_and_survives_many_calle
         async with tcp_channel(leader) as channel:
             stub = ControlStub(channel)
 
-            async def became_leader() -> HistoryReply | None:
-                reply: HistoryReply = await stub.History(HistoryRequest())
-                return reply if '"role":"LEADER"' in "".join(reply.lines) else None
+            async def became_leader() -> bool:
+                return '"role":"LEADER"' in "".join((await stub.History(HistoryRequest())).lines)
 
-            while (reply := await became_leader()) is None:
-                await asyncio.sleep(0.02)
+            await async_wait_until(became_leader)
+            reply = await stub.History(HistoryRequest())
             assert reply.member == leader.name
             again = await stub.History(HistoryRequest(cursor=reply.cursor))
             assert not set(again.lines) & set(reply.lines)

@@ -363,10 +363,11 @@ def test_a_silent_leader_is_still_reported_unless_we_reach_a_majority_without_it
     assert put_leader_update(leader_update(RULES, heard)) == pb.Told(
         leader=B, term=65, mark=pb.StateMark()
     )
+    # A member that reaches no peer may be cut off itself.
     silent = replace(followed, patience_until=Millis(state.now))
     assert put_leader_update(leader_update(RULES, silent)) == pb.Told(
         leader=B, term=65, mark=pb.StateMark()
-    )  # We may be cut off.
+    )
     among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
     assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(
         term=65, mark=pb.StateMark()

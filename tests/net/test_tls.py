@@ -247,9 +247,8 @@ def test_the_trial_handshake_ignores_http_proxy(
 def test_a_trial_handshake_that_times_out_is_only_a_warning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(
-        "hadelect.net.tls.PATIENCE_SECONDS", -1
-    )  # Even the quickest answer is too late.
+    # Even the quickest answer is too late.
+    monkeypatch.setattr("hadelect.net.tls.PATIENCE_SECONDS", -1)
     tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
     assert tls is not None
     (said,) = tls.warnings
@@ -333,9 +332,8 @@ def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authori
     assert days_left([tls.cert], [tls.ca]) == 40
     assert days_left([tls.cert], [tls.ca, old]) == 40
     assert days_left([tls.cert, old], [tls.ca, new]) == 9
-    long = certify(
-        tmp_path, "IP:127.0.0.1", 9_000
-    )  # After 2049 a certificate writes years in full.
+    # After 2049 a certificate writes years in full.
+    long = certify(tmp_path, "IP:127.0.0.1", 9_000)
     assert days_left([long.cert], [old, tls.ca]) == 99
     assert days_left([long.cert], [tls.ca, new]) == 9_000
 

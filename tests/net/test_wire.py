@@ -171,9 +171,7 @@ def test_an_invalid_field_is_refused_by_name(message: dict[str, typing.Any], rea
         OURS.decode(envelope(**message))
 
 
-def test_an_unknown_enum_value_gets_the_safest_meaning_and_an_unknown_message_its_own_error() -> (
-    None
-):
+def test_unknown_enum_values_get_safe_meanings_and_unknown_messages_their_own_error() -> None:
     """A later release may send them during a rolling upgrade."""
     controllee = pb.Controllee(state=99)  # type: ignore[arg-type]
     newer = pb.Standing(role=99, controllee=controllee)  # type: ignore[arg-type]

@@ -141,13 +141,16 @@ class SupervisorProcess:
                     return report
             return None
 
-        found = wait_until(find, patience_s)
-        assert found
+        found = wait_until(find, patience_s, lambda: f"no {event} {fields} in {self.reports[-5:]}")
         if event == "born":
             self.daemon = found["pid"]
         if "init" in found:
             self.init = found["init"]
         return found
+
+    def assert_no_report(self, event: str, within: float) -> None:
+        with pytest.raises(AssertionError):
+            self.wait_for(event, within)
 
     def wait_for_reports_up_to(self, event: str, **fields: object) -> list[Report]:
         """Like `wait_for`, but return the earlier reports, too."""

@@ -199,8 +199,7 @@ def test_extend_moves_the_deadline(with_kill: ExternalSetup) -> None:
     managed.configure_and_start()
     managed.had.order("extend", term=1, for_ms=4_000)
     managed.had.extend_and_wait(1, for_ms=FAR_MS)
-    with pytest.raises(AssertionError):
-        managed.had.wait_for("ControlleeChanged", patience_s=4.5)
+    managed.had.assert_no_report("ControlleeChanged", within=4.5)
     assert managed.manager.scheduler_pids()
 
 

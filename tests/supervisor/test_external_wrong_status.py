@@ -13,13 +13,8 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
-WRONG_ANSWERS = [
-    "0",
-    "3",
-    "1",
-    "hang",
-    "flap",
-]  # Runs, stopped, unknown, no answer, every second time.
+# Running, stopped, unknown, no answer, and stopped every second time.
+WRONG_ANSWERS = ["0", "3", "1", "hang", "flap"]
 each_wrong_answer = pytest.mark.parametrize("lie", WRONG_ANSWERS)
 
 
@@ -29,8 +24,7 @@ def test_a_unit_runs_and_stops_whatever_status_says(with_unit: ExternalSetup, li
     managed.configure_and_wait()
     managed.manager.misbehave(status=lie)
     managed.start_scheduler()
-    with pytest.raises(AssertionError):
-        managed.had.wait_for("ControlleeChanged", patience_s=1.0)
+    managed.had.assert_no_report("ControlleeChanged", within=1.0)
     managed.had.order("stop", term=1, kill=False)
     assert managed.had.wait_for("ControlleeChanged", state="stopped")["secret"]
     assert not managed.manager.scheduler_pids()
@@ -85,8 +79,7 @@ def test_status_running_for_an_empty_unit_matters_only_at_the_start_of_had(
     managed.manager.misbehave()
     managed.had.wait_for("SupervisorReady")
     managed.manager.misbehave(status="0")
-    with pytest.raises(AssertionError):
-        managed.had.wait_for("OrphanStillRunning", patience_s=1.0)
+    managed.had.assert_no_report("OrphanStillRunning", within=1.0)
 
 
 def test_a_wrong_unit_fails_the_start_and_its_empty_cgroup_proves_no_death(
@@ -151,8 +144,7 @@ def test_an_unknown_or_flapping_status_does_not_end_the_scheduler(
     managed.configure_and_start()
     (pid,) = managed.manager.scheduler_pids()
     managed.manager.misbehave(status=lie)
-    with pytest.raises(AssertionError):
-        managed.had.wait_for("ControlleeChanged", patience_s=1.5)
+    managed.had.assert_no_report("ControlleeChanged", within=1.5)
     assert managed.manager.scheduler_pids() == [pid]
 
 

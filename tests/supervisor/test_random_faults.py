@@ -22,7 +22,6 @@ class RandomFaults:
         self.had = had
         self.dice = random.Random(seed)
         self.term = 0
-        self.over: set[int] = set()  # Terms whose secret is known or whose notice was heard.
 
     def round(self) -> None:
         had = self.had

@@ -82,7 +82,7 @@ def test_the_supervisor_exits_without_a_notice_and_leaves_its_record(
 
 
 class TimeIsUp(Exception):
-    pass
+    """Ends the loop under test when the simulated clock reaches LONG_MS."""
 
 
 @pytest.mark.full

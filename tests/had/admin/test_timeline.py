@@ -22,6 +22,7 @@ from tests.had.members import http_get, pool_of, unix_channel, wait_for_stable_l
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 from tests.simulator.world import World
+from tests.waiting import async_wait_until
 
 TRACES = Path(__file__).parents[2] / "traces"
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()
@@ -212,9 +213,12 @@ async def test_a_standby_shows_the_reason_of_a_move_from_the_history_of_the_old_
             standby.member._pool_history._read_at = float("-inf")
             return json.loads((await http_get(standby, "/timeline.json"))[1])
 
+        async def shows_the_handover() -> bool:
+            leaders = (await last())["leaders"]
+            return len(leaders) >= 2 and bool(leaders[-1]["operator"])
+
+        await async_wait_until(shows_the_handover)
         found = await last()
-        while len(found["leaders"]) < 2 or not found["leaders"][-1]["operator"]:
-            found = await last()  # Histories are written a little later.
         before, now = found["leaders"][-2:]
         assert (before["member"], now["member"], now["until"]) == (leader.name, to.name, None)
         assert (now["cause"], now["because"], now["operator"]) == (

@@ -62,9 +62,7 @@ def test_a_first_message_other_than_hello_is_a_protocol_error() -> None:
         greeter().judge(opened(message=Withdraw(Term(1))), "10.0.0.2")
 
 
-async def test_a_stranger_at_the_address_of_a_peer_is_taken_for_it_only_if_it_also_calls_us() -> (
-    None
-):
+async def test_a_stranger_at_a_peers_address_is_taken_for_it_only_if_it_calls_us() -> None:
     """The HAD of another pool with the same name may have got the peer's old address."""
     heard: list[Event] = []
     ours = Handshake(first_member(IDENTITY, heard))

@@ -251,9 +251,7 @@ async def test_a_refused_twin_backs_off_and_causes_few_log_lines() -> None:
     loop = asyncio.get_running_loop()
     began = loop.time()
     await asyncio.sleep(2.0)
-    await async_wait_until(
-        lambda: any(len(twin.refusals()) >= 3 for twin in twins)
-    )  # It goes on trying.
+    await async_wait_until(lambda: any(len(twin.refusals()) >= 3 for twin in twins))
     await async_wait_until(lambda: senior.noted)
     seconds = loop.time() - began
     streams = sum(twin.hellos() + len(twin.refusals()) for twin in twins)
