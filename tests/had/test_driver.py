@@ -144,10 +144,17 @@ async def test_an_event_during_a_step_comes_after_it() -> None:
     core = ScriptedCore()
     driver, world = booted(core)
     second = Received(B, Withdraw(Term(2)))
-    core.answers = lambda _: (effects.Start(Term(1), FAR), effects.Send(B, Withdraw(Term(9))))
+    sent_before_step = []
+
+    def answers(_: Event) -> tuple[effects.Effect, ...]:
+        sent_before_step.append(len(world.done))
+        return effects.Start(Term(1), FAR), effects.Send(B, Withdraw(Term(9)))
+
+    core.answers = answers
     world.start = lambda _: driver.hear(second) if len(core.events) == 1 else None  # type: ignore[method-assign, assignment]
     driver.hear(MESSAGE)
     assert core.events == [MESSAGE, second]
+    assert sent_before_step == [0, 1]
     assert len(world.done) == 2
 
 

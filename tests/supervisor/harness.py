@@ -83,6 +83,7 @@ class SupervisorProcess:
         environment: dict[str, str] | None = None,
         python: str = sys.executable,
         user: int | None = None,
+        pass_fds: tuple[int, ...] = (),
     ) -> None:
         self.member = f"had-{uuid.uuid4().hex}:1"
         self.state_dir = state_dir
@@ -96,6 +97,7 @@ class SupervisorProcess:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             bufsize=0,
+            pass_fds=pass_fds,
             env=our_environment(**(environment or {})),
             user=user,
             group=user,

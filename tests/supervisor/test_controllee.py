@@ -39,9 +39,8 @@ def test_the_scheduler_gets_its_variables_but_nothing_of_systemd_or_of_the_super
     tmp_path: Path,
 ) -> None:
     leaked = os.open(os.devnull, os.O_RDONLY)
-    os.set_inheritable(leaked, True)
     systemd = {"NOTIFY_SOCKET": "/x", "WATCHDOG_USEC": "1", "WATCHDOG_PID": "1", "LISTEN_FDS": "1"}
-    with SupervisorProcess(tmp_path, environment=systemd) as had:
+    with SupervisorProcess(tmp_path, environment=systemd, pass_fds=(leaked,)) as had:
         assert had.wait_for("born")["notify"] == "/x"
         had.configure(
             "tells", controllee={"environment": [["COLOUR", "a b=c"], ["WATCHDOG_PID", "3"]]}

@@ -114,13 +114,12 @@ def test_without_a_unit_a_false_stopped_is_taken_as_an_end_but_gives_no_second_s
 ) -> None:
     managed = with_kill
     managed.configure_and_start()
-    (pid,) = managed.manager.scheduler_pids()
+    assert len(managed.manager.scheduler_pids()) == 1
     managed.manager.misbehave(status="3")
     managed.had.wait_for("ControlleeChanged", state="stopped", asked=False)
     managed.manager.misbehave()
     managed.start_scheduler()
     assert len(managed.manager.scheduler_pids()) == 1
-    assert pid
 
 
 def test_without_a_unit_a_stop_fails_as_long_as_status_says_running(

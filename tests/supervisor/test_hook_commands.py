@@ -72,14 +72,15 @@ def test_a_missing_program_ends_as_unknown_with_the_reason(had: SupervisorProces
 
 
 @pytest.mark.ci
-def test_a_hook_gets_the_variables_of_the_move_but_no_socket_of_had(had: SupervisorProcess) -> None:
-    had.wait_for("born")
-    start_hook(
-        had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l"
-    )  # 2 KB are kept.
-    lines = set()
-    while (said := had.wait_for("output", stream=HOOK))["line"] != "4":  # 0, 1, 2 and ls's own.
-        lines.add(said["line"])
+def test_a_hook_gets_the_variables_of_the_move_but_no_socket_of_had(tmp_path: Path) -> None:
+    systemd = {"NOTIFY_SOCKET": str(tmp_path / "notify")}
+    with SupervisorProcess(tmp_path / "state", environment=systemd) as had:
+        had.wait_for("born")
+        # The hook prints only some variables, because the supervisor shortens long output.
+        start_hook(had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l")
+        lines = set()
+        while (line := had.wait_for("output", stream=HOOK)["line"]) != "4":  # 0, 1, 2 and ls's own.
+            lines.add(line)
     expected = {
         "HADELECT_TERM=65",
         f"HADELECT_MEMBER={had.member}",
