@@ -31,6 +31,7 @@ from hadelect.state_dir.record_file import RecordFile
 HERE = Path(__file__).parent
 BOOT = "b0070000-0000-4000-8000-000000000001"
 VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
+# NEWEST, AGREED, TIMED and MARKED are the contents of election.record-1, -2, -3 and -5.
 NEWEST = Record(
     serial=7,
     term=Term(129),

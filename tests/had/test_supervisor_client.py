@@ -50,7 +50,7 @@ async def test_after_a_suspend_the_supervisor_gets_time_to_answer(
 ) -> None:
     """The daemon may wake first, and must not take the supervisor's silence for a failure."""
     side = DaemonSide(monkeypatch)
-    side.now += 2000  # Nobody ran; the acknowledgement was due after 1000.
+    side.now += 2000  # The machine sleeps until after the acknowledgement was due.
     side.client._on_due()
     assert side.read() == ["start"]
     if answers:

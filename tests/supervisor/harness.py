@@ -190,7 +190,7 @@ class SupervisorProcess:
         if "fence" not in given:
             given.setdefault("allow_unfenced", not needs.NAMESPACE_FENCE.is_met)
         if kind == "sets-uid":
-            needs.PTRACE.require()  # `living` must see the process of the other user.
+            needs.PTRACE.require()  # `scheduler_pids` must see the process of the other user.
         controllee = {"argv": [*BARE_PYTHON, str(HERE / "controllee.py"), kind]}
         extra = given.pop("controllee", {})
         assert isinstance(extra, dict)

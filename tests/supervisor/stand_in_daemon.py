@@ -51,7 +51,7 @@ def config_of(given: dict[str, Any]) -> Config:
         config_in(Path(given["state_dir"]), me, () if given.get("witness") else (me,)),
         witnesses=(me,) if given.get("witness") else (),
         arbitration=given.get("arbitration", "majority"),
-        lease=given.get("lease", 120),  # A quarter of it is our patience with a busy machine.
+        lease=given.get("lease", 120),  # The client waits a quarter of it for acknowledgements.
         margin=given.get("margin", 0.3),
         controllee=ControlleeSpec(name="NEGOTIATOR", **spec),
         actions=tuple(
@@ -142,7 +142,7 @@ class StandIn:
             case "start-and-die":  # The start is queued when the supervisor sees our end.
                 self.client.start(Start(term, deadline))
                 os.kill(os.getpid(), signal.SIGKILL)
-            case "half-die":  # As a dying process looks while the kernel still takes it down.
+            case "half-die":  # Look like a process whose memory the kernel is still freeing.
                 threading.Thread(target=signal.pause).start()
                 ctypes.CDLL(None).syscall(SYS_EXIT[os.uname().machine], 0)  # This thread alone.
             case "ping":

@@ -246,12 +246,12 @@ os.setresuid(65534, 65534, 65534)
 try:
     open("/proc/1/stat")
 except PermissionError:
-    # Who is in the middle of its exec is hidden too, for an instant: it says when it is through.
+    # A process is also hidden during its exec, so the child prints a line afterwards.
     child = subprocess.Popen(["/bin/sh", "-c", "echo; read _"], stdin=-1, stdout=-1)
     child.stdout.readline()
     init = pidfd_open(child.pid)
     print(kill_below(), child.wait())
-    # Not executed anything since the change of user: hidden for as long as it lives.
+    # A child that makes no exec after the change of user stays hidden.
     if not (hidden := os.fork()):
         signal.pause()
     try:
