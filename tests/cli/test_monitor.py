@@ -20,6 +20,7 @@ from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInMember, StandInPool, healthy
 from tests.processes import ROOT, command_line, completed, typed
+from tests.waiting import wait_until
 
 DAY = 86_400
 BY_MAIL = "HAD_MONITOR_SENDMAIL"
@@ -297,8 +298,8 @@ def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
     """The run is killed after it has sent the mail, and before it has recorded that."""
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("cat >>mail; kill -9 $PPID")
-    while typed("monitor", "--config", monitored.pool.config).returncode != -9:
-        pass  # The member was slow to answer: the next run reads its history.
+    # If the member answers too slowly, only the next run reads its history.
+    wait_until(lambda: typed("monitor", "--config", monitored.pool.config).returncode == -9)
     assert "exit code 2" in monitored.new_mail()
     monitored.install_sendmail("cat >>mail")
     assert monitored.run() == 1
@@ -526,12 +527,14 @@ def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
     assert f"\nExecStart={command.removesuffix(' >/dev/null')}\n" in unit
     command = command.replace("/usr/bin/hadelect", " ".join(command_line()))
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
-    said = ""
-    while not said:  # A member that is slow to answer is read by the next run.
+
+    def mail_of_one_run() -> str:
         done = completed(["sh", "-c", command], HADELECT_CONFIG=str(monitored.pool.config))
         assert (done.returncode, done.stdout, done.stderr) == (1, "", "")
-        said = monitored.new_mail()
-    assert "HAD_POST_START failed" in said
+        return monitored.new_mail()
+
+    # If the member answers too slowly, only the next run reads its history.
+    assert "HAD_POST_START failed" in wait_until(mail_of_one_run)
 
 
 def test_the_manual_lists_every_failure_and_whether_it_is_critical() -> None:

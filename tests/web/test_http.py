@@ -20,6 +20,7 @@ from hadelect.web import server as pages
 from hadelect.web.server import MAX_CLIENTS, HttpServer, HttpView, WebView
 from tests import needs
 from tests.had.members import config_of
+from tests.waiting import wait_until
 
 
 def view_of(says: dict[str, bool]) -> HttpView:
@@ -182,13 +183,14 @@ def test_the_server_answers_after_random_bytes_and_too_many_clients(
     silent[0].sendall(os.urandom(4096))
     for client in silent:
         client.close()
-    done = threading.Event()
-    while not done.is_set():
+
+    def status_code() -> int | None:
         try:
-            assert ask(server, "/health")[0] == 200
-            done.set()
+            return ask(server, "/health")[0]
         except (ConnectionError, http.client.HTTPException):
-            continue
+            return None
+
+    assert wait_until(status_code) == 200
 
 
 def test_only_a_client_that_prefers_html_gets_the_web_page(
