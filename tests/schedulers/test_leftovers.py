@@ -32,7 +32,7 @@ class StandInCondor:
     def find_stuck(self, age=1):
         """Check once, `age` seconds after the start. Return the slots or jobs of each fault."""
         tools = Tools([f"{self.home}/condor_schedd"], {"HOME": str(self.home), "PATH": "/bin"})
-        self.leftovers.find_stuck(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
+        self.leftovers.look(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
         texts = [one.text for one in self.leftovers.obstacles]
         assert all(f"<= {START}" in text for text in texts), "a command would hit newer jobs"
         return [re.search(r"(?<=-pool ).*?(?= -constraint)|(?<=: ).*?(?=\))", t)[0] for t in texts]
