@@ -45,11 +45,11 @@ from tests.e2e import releases
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """How much of everything."""
+    """How many trials each part makes, and how long it measures."""
 
     trials: int = 30
     long: int = 30  # Trials that take a lease or more.
-    minutes: float = math.inf  # For the contest; then it ends with the trials that it has.
+    minutes: float = math.inf  # The time limit of the part failover.
     against: Commit | None = None
     idle: float = 45.0  # Seconds, in each mode.
     busy: float = 60.0  # Seconds.
@@ -217,14 +217,14 @@ def _measure(given: Sequence[str], asked: argparse.Namespace, effort: Effort) ->
     for part in PARTS:
         if part.__name__ in asked.only if asked.only else part not in ONLY_IF_ASKED:
             timed(part, effort, found)
-            if asked.json is not None:  # After every part: a run is long.
+            if asked.json is not None:  # Write after every part, because a run is long.
                 results.write(_results(given, start_line, found), asked.json)
     print(told(_results(given, start_line, found)))
     return 1 if found.failed or any(r.met is False for r in found.rows) else 0
 
 
 def _results(given: Sequence[str], since: tuple[Load, float], found: Found) -> Results:
-    """All that was found since a load average and an instant."""
+    """`since` holds the load average and the time at the start of the run."""
     return Results(
         machine=results.this_machine(),
         arguments=told_apart(given),
@@ -254,7 +254,6 @@ def _parsed(given: Sequence[str]) -> argparse.Namespace:
 
 
 def told_apart(given: Sequence[str]) -> tuple[str, ...]:
-    """The arguments that say what was measured, without where to."""
     asked = [word for word in given if not word.startswith("--json=")]
     where = asked.index("--json") if "--json" in asked else len(asked)
     return (*asked[:where], *asked[where + 2 :])
@@ -281,7 +280,6 @@ def timed(part: Part, effort: Effort, found: Found) -> None:
 
 
 def told(result: Results) -> str:
-    """For a terminal."""
     names = dict.fromkeys(t.system for t in result.trials if _compares(t))
     peers = sorted(names, key=lambda name: name != FLOOR)
     head = (*HEAD, *(f"x {peer}" for peer in peers), "")

@@ -1,8 +1,4 @@
-"""Alive messages as they leave a member, read off its network card.
-
-1. Instants are the kernel's, put on the frame when it leaves; the member is not asked.
-2. `lateness` is pure: how much later than one heartbeat after the last each Alive left.
-"""
+"""The Alive messages that a member sends, read from its network card with the kernel's times."""
 
 import ctypes
 import socket
@@ -33,7 +29,7 @@ class Alive:
 
 
 def lateness(alives: Iterable[Alive], heartbeat_ms: float) -> list[float]:
-    """In ms, of every Alive that followed another one of its leadership to the same peer."""
+    """Return by how many ms each Alive was late, for each peer and term separately."""
     lines: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
     for alive in sorted(alives, key=lambda alive: alive.at):
         lines[alive.target, alive.term].append(alive.at)
@@ -45,7 +41,7 @@ def lateness(alives: Iterable[Alive], heartbeat_ms: float) -> list[float]:
 
 
 def in_segment(payload: bytes) -> Iterator[Envelope]:
-    """The envelopes that begin in a TCP segment at a frame's begin; anything else is skipped."""
+    """Yield the envelopes in a TCP segment that begins with an HTTP/2 frame."""
     while len(payload) >= 9:
         length, kind = int.from_bytes(payload[:3], "big"), payload[3]
         body, payload = payload[9 : 9 + length], payload[9 + length :]
@@ -57,7 +53,7 @@ def in_segment(payload: bytes) -> Iterator[Envelope]:
 
 
 class Listener:
-    """Hears the Alives of one host while open, and nothing from or to an address or a TCP port."""
+    """Records the Alives of one host. It ignores the traffic of `deaf_to` and `deaf_to_port`."""
 
     def __init__(
         self, namespace: str, address: str, deaf_to: str = "0.0.0.0", deaf_to_port: int = 0
@@ -102,9 +98,7 @@ class Listener:
 
 
 def _attach(sniffer: socket.socket, deaf_to: bytes, port: int) -> None:
-    """A filter in the kernel: IPv4, neither from nor to one address or port: what it has to drop
-    must not crowd out what it is for.
-    """
+    """Filter out this address and port in the kernel, so that their packets displace no Alive."""
     address = int.from_bytes(deaf_to, "big")
     program = [
         (0x28, 0, 0, 12),  # The Ethernet type …

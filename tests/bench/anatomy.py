@@ -36,7 +36,7 @@ BLOWS = {
     "SIGTERM": (Part.SUPERVISOR, signal.SIGTERM),
 }
 OLD, HEIR = "old", "heir"
-# stage, whose stamp
+# Each stage, and the member that records it.
 STAGES = (
     ("end of the daemon seen", OLD),
     ("kill", OLD),
@@ -158,7 +158,7 @@ def main() -> int:
 
 
 def stamping(environment: object) -> None:
-    """Every member that is started from here on stamps."""
+    """Make all members that start from now on write stamps."""
     plain = hosts.environment
 
     def with_stamps(**more: str) -> dict[str, str]:

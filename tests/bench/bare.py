@@ -1,4 +1,4 @@
-"""What no idle leader can beat: a grpc.aio process that only exchanges its heartbeats."""
+"""The baseline for an idle leader: a grpc.aio process that only exchanges heartbeats."""
 
 import subprocess
 import sys
@@ -44,7 +44,7 @@ asyncio.run(main())
 
 @contextmanager
 def running() -> Iterator[int]:
-    """The pid of the leader. Two standbys answer it twice a second."""
+    """Yield the pid of the leader. Two standbys answer it twice a second."""
     with ExitStack() as stack:
 
         def start(program: str, *words: str) -> tuple[int, int]:

@@ -1,4 +1,4 @@
-"""False failovers: a machine with too much to do and a network that loses packets move nobody."""
+"""False failovers on a busy machine, and on a network that loses packets."""
 
 import time
 
@@ -9,7 +9,7 @@ from tests.e2e.weather import BAD, all_cores_busy
 
 
 def measure(seconds: float) -> list[Row]:
-    """How often the scheduler moved in `seconds` with all cores saturated."""
+    """Return how often the scheduler moved in `seconds` with all cores saturated."""
     with running(PoolSpec("majority", preset="", more=AS_SHIPPED, weather=BAD)) as lab:
         before = lab.newest_run()
         with all_cores_busy():
@@ -21,7 +21,7 @@ def measure(seconds: float) -> list[Row]:
 
 
 def measure_fastest(seconds: float) -> list[Row]:
-    """The same for the preset fastest, on a network that loses nothing."""
+    """Count the moves with the preset fastest, on a network that loses nothing."""
     with running(PoolSpec("majority", preset="fastest", more=AS_SHIPPED)) as lab:
         before = lab.newest_run()
         with all_cores_busy():

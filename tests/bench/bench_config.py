@@ -1,4 +1,4 @@
-"""How long a configuration as large as a whole HTCondor pool's takes: every command reads it."""
+"""The time to read a configuration as large as an HTCondor pool's. Every command reads it."""
 
 import time
 from pathlib import Path
@@ -11,7 +11,7 @@ POOL = 2500  # Definitions of an ordinary pool.
 
 
 def measure(rounds: int) -> list[Row]:
-    """Processor time, so that other work on this machine counts for little."""
+    """Measure processor time, on which other work on the machine has little effect."""
     with TemporaryDirectory() as directory:
         small, large = (_written(Path(directory), count) for count in (POOL, 10 * POOL))
         pairs = [(_read(small), _read(large)) for _ in range(rounds)]
@@ -29,7 +29,7 @@ def _written(directory: Path, count: int) -> Path:
 
 
 def _read(path: Path) -> float:
-    """Milliseconds."""
+    """Return the milliseconds that it takes to read the file."""
     begin = time.process_time()
     load_pool(path, (), {})
     return (time.process_time() - begin) * 1000

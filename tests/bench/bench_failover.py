@@ -1,7 +1,7 @@
-"""The contest as rows: what was promised of hadelect, and what its peers did under the same blows.
+"""The rows and goals for the failover trials of hadelect and of the other systems.
 
-A planned move is judged by the time without a scheduler, every other blow by the time until the
-next one starts.
+A planned move is judged by the time without a scheduler. A fault is judged by the time until the
+next scheduler starts.
 """
 
 import statistics
@@ -17,7 +17,7 @@ FLOOR_GOALS = {Blow.DAEMON: Goal(median=5), Blow.HANDOVER: Goal(median=4)}
 
 
 def goal(system: str, blow: Blow) -> Goal:
-    """In milliseconds. Those that are ratios: main_goals()."""
+    """Return the goal in milliseconds. main_goals() has the goals that are ratios."""
     if not system.startswith("hadelect") or blow in {Blow.DAEMON, *PLANNED}:
         return NOTHING
     if blow in {Blow.SUPERVISOR, Blow.INIT}:
@@ -26,18 +26,16 @@ def goal(system: str, blow: Blow) -> Goal:
 
 
 def overlap_goal(system: str, blow: Blow) -> Goal:
-    """Never two; in mode none within one partition only."""
+    """Allow hadelect no overlap, except after a cut link in mode none."""
     split = blow is Blow.CUT and "none" in system
     return ZERO if system.startswith("hadelect") and not split else NOTHING
 
 
 def judged(trial: Trial) -> float:
-    """What a trial is compared by."""
     return trial.gap if trial.blow in PLANNED else trial.failover
 
 
 def rows(trials: Sequence[Trial]) -> Iterator[Row]:
-    """Of every system, in the order in which they appear."""
     for system in dict.fromkeys(trial.system for trial in trials):
         if system == FLOOR:
             values = [trial.failover for trial in trials if trial.system == FLOOR]
@@ -49,7 +47,7 @@ def rows(trials: Sequence[Trial]) -> Iterator[Row]:
 
 
 def main_goals(trials: Sequence[Trial]) -> Iterator[Row]:
-    """Those for which both sides were measured."""
+    """Yield the ratios for which both sides were measured."""
 
     def times(system: str, blow: Blow) -> list[float]:
         return [judged(it) for it in trials if (it.system, it.blow) == (system, blow)]
@@ -84,7 +82,7 @@ def _rows(system: str, blow: Blow, ours: Sequence[Trial]) -> Iterator[Row]:
 
 
 def bases(trials: Sequence[Trial], blow: str) -> Mapping[str, float]:
-    """Medians of the floor and of every peer that took this blow."""
+    """Return medians of the floor and of every peer that took this blow."""
     found: dict[str, list[float]] = {}
     for trial in trials:
         if trial.system == FLOOR or (
@@ -95,7 +93,7 @@ def bases(trials: Sequence[Trial], blow: str) -> Mapping[str, float]:
 
 
 def ratios(r: Row, trials: Sequence[Trial]) -> Mapping[str, float | None]:
-    """How many times the floor, each peer and another commit in its mode a row's median is."""
+    """Return the ratios of the row's median to the floor, the other systems and another commit."""
     if not r.values or not (r.blow or r.floored):
         return {}
     middle = statistics.median(r.values)

@@ -17,7 +17,7 @@ CPU_GOAL, MEMORY_GOAL = Goal(median=1.2), Goal(median=1.5)
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """Of all processes of one member but its scheduler."""
+    """The resources of all processes of one member, without its scheduler."""
 
     cpu_seconds: float
     pss_mb: float
@@ -39,7 +39,7 @@ def usage(host: Host) -> Usage:
 
 
 def _cpu(pid: int) -> float:
-    """Seconds, by the CPU clock of that process."""
+    """Return the seconds of processor time that the process has used."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
@@ -53,7 +53,7 @@ def _memory(pid: int, *fields: str) -> float:
 
 
 def _alone(pids: list[int]) -> float:
-    """All of the largest process (the daemon), and what the others share with nobody."""
+    """Return the RSS of the largest process, plus the private memory of the other processes."""
     *rest, largest = sorted(pids, key=lambda pid: _memory(pid, "Rss"))
     own = sum(_memory(pid, "Private_Clean", "Private_Dirty") for pid in rest)
     return _memory(largest, "Rss") + own
@@ -78,7 +78,7 @@ class Peace:
 
 
 def peace(hosts: Sequence[Host], seconds: float) -> list[Peace]:
-    """Of every host, over the same seconds."""
+    """Measure all hosts during the same seconds."""
     before = [usage(host) for host in hosts]
     time.sleep(seconds)
     return [
@@ -119,7 +119,7 @@ def idle(mode: str, seconds: float) -> list[Row]:
 
 
 def start(trials: int) -> list[Row]:
-    """From the start of a standby to /ready saying 200."""
+    """Measure the time from the start of a standby until its /ready answers 200."""
     took: list[float] = []
     with running(shipped("majority")) as lab:
         leader = lab.wait_for_leader()

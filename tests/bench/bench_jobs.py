@@ -103,7 +103,7 @@ def _restore(lab: Lab, leader: Host, backup: Path) -> tuple[float, float]:
     before = lab.newest_run().pid
     whole = _typed(leader, "state", "restore", str(backup), "--yes", "--reason", "bench")
     _await(lambda: lab.newest_run().pid != before, leader)
-    runs = {run.pid: run for run in lab.journal.runs()}  # ran() reads only the journal's end.
+    runs = {run.pid: run for run in lab.journal.runs()}  # newest_run() reads only the end.
     return whole, (runs[lab.newest_run().pid].first - runs[before].last) / 1e9
 
 

@@ -44,7 +44,7 @@ class Amount:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """Of one line. `cpu` and `read` have the leader's figure first, and then the standby's."""
+    """The cost of one line. `cpu` and `read` have the leader's figure, and then the standby's."""
 
     cpu: Sequence[float]  # ms
     read: Sequence[float]  # kB
@@ -141,7 +141,7 @@ def _fill(state: Path, size: int, files: int) -> None:
 
 
 def _read_kb(host: Host) -> float:
-    """All that its replication daemon has read, also from its catalog and from /proc."""
+    """Return all that its replication daemon has read, also from its catalog and from /proc."""
     assert host.replication is not None
     found = re.search(r"rchar: (\d+)", Path(f"/proc/{host.replication.pid}/io").read_text())
     assert found is not None

@@ -19,14 +19,14 @@ from tests.e2e.replicas import replication_settings
 from tests.waiting import wait_until
 
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
-FEW = 1000  # Jobs.
-AT_ONCE = 2500  # Jobs; then the standby catches up.
+FEW = 1000  # The jobs in the short queue.
+AT_ONCE = 2500  # The standby may catch up after this many jobs.
 IN_MEMORY = {100_000: "/dev/shm"}  # To make a million files would take a slow disk half an hour.
-JUDGED = 10_000  # Jobs, for the stream and the moves.
+JUDGED = 10_000  # The stream and the moves are measured with this many jobs.
 JOBS_A_SECOND = 9
 JOB_STATE_BYTES = 1000  # For each job. Slurm writes this file anew when it stops.
 STOP_SECONDS = 1  # The least that slurmctld takes for that.
-FIRST_UID = 64_000  # Of no account.
+FIRST_UID = 64_000  # No account has these uids.
 IDLE_SHARE = 0.03  # Of a core.
 
 
@@ -90,7 +90,7 @@ def _rows(lab: Lab, jobs: int, amount: Amount) -> Iterator[Row]:
 
 
 def _costs(lab: Lab, numbers: Iterator[int], jobs: int, changes: int) -> list[float]:
-    """Fill the queue up to so many jobs; then the standby's CPU for each of some more."""
+    """Fill the queue to `jobs`, and return the standby's CPU time for each further job."""
     leader, standby = _heads(lab)
     for number in itertools.takewhile(jobs.__gt__, numbers):
         if number % AT_ONCE:
@@ -108,7 +108,7 @@ def _heads(lab: Lab) -> tuple[Host, Host]:
 
 
 def cpu_ms(host: Host) -> float:
-    """Of its replication daemon."""
+    """Return the processor time of the host's replication daemon."""
     assert host.replication is not None
     return cpu_ms_of(host.replication.pid)
 
@@ -118,7 +118,7 @@ def cpu_ms_of(pid: int) -> float:
 
 
 def _at_rest(lab: Lab) -> None:
-    """Wait until both daemons have nothing to do, also the comparison 10 s after a start."""
+    """Wait until both daemons are idle, and have made their comparison 10 s after a start."""
 
     def is_idle() -> bool:
         before = sum(map(cpu_ms, lab.hosts[:2]))
@@ -142,7 +142,7 @@ def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:
 
 
 def _stream(leader: Host, standby: Host, numbers: Iterator[int], seconds: int) -> list[float]:
-    """For each job, the milliseconds until the standby has it."""
+    """Return for each job the milliseconds until the standby has it."""
     began, lags = time.monotonic(), list[float]()
     waiting: dict[Path, float] = {}
     while len(lags) < seconds * JOBS_A_SECOND:
@@ -157,7 +157,7 @@ def _stream(leader: Host, standby: Host, numbers: Iterator[int], seconds: int) -
 
 
 def _move(lab: Lab, jobs: int) -> float:
-    """Milliseconds from the scheduler's end to the next one's start, on all that it wrote."""
+    """Hand over, and return the milliseconds without a scheduler."""
     leader, standby = _heads(lab)
     _at_rest(lab)
     written = os.urandom(jobs * JOB_STATE_BYTES // 8) * 8

@@ -1,9 +1,7 @@
-"""State that is copied to a standby by `hadelect replication`, beside rsync and cp, in one run.
+"""The time that `hadelect replication` takes to copy a state, beside rsync and cp.
 
-1. Real daemons in a lab's network; what is waited for is the live file of the standby, as its
-   scheduler would find it: by then all of it is verified and on the disk. So rsync
-   and cp are followed by a sync.
-2. Nothing is asked of the daemons meanwhile; their memory and traffic is read afterwards.
+A copy ends when the standby has the live file, verified and on its disk. So rsync and cp are
+followed by a sync. The daemons' memory and traffic are read only afterwards.
 """
 
 import itertools
@@ -28,7 +26,7 @@ from tests.waiting import wait_until
 
 RSYNC_PORT = 41873
 MIB = 1 << 20
-SETTLE_MS = 50.0  # REPLICATION_SETTLE as shipped: what is promised counts from its end.
+SETTLE_MS = 50.0  # The default of REPLICATION_SETTLE, which is subtracted from the measured time.
 HEARTBEAT_MS = 500.0
 PATIENCE = 300.0
 MEMORY = Goal(median=120, p99=120)
@@ -51,13 +49,13 @@ class Amount:
 class Found:
     size: int  # MiB of the large file.
     first: float = 0.0  # s
-    travelled: float = 0.0  # s, of these: since the first byte came
+    travelled: float = 0.0  # s, the part of `first` after the first byte arrived
     appended: list[float] = field(default_factory=list)  # ms
     sent: list[float] = field(default_factory=list)  # MiB
     many: float = 0.0  # s
     late: list[float] = field(default_factory=list)  # ms
     memory: list[float] = field(default_factory=list)  # MB, with the large file
-    small_memory: list[float] = field(default_factory=list)  # MB, with a SMALLER of it
+    small_memory: list[float] = field(default_factory=list)  # MB, with 1/SMALLER of that size
     busy: list[float] = field(default_factory=list)  # ms
     by_rsync: list[float] = field(default_factory=list)  # s: first copy, append, small files
     by_cp: list[float] = field(default_factory=list)  # s: first copy, small files
@@ -139,7 +137,7 @@ def state_of(host: Host) -> Path:
 
 
 def _version(host: Host) -> str:
-    """Of its copy, as its HAD says."""
+    """Return the version of the host's copy, as its HAD reports it."""
     view = host.status()
     rows = view["members"] if view else []
     said = [found["replica"] for found in rows if found["member"] == host.name]
@@ -174,7 +172,7 @@ class Warmth:
 
 
 def _first_copy(standby: Host, name: Path, found: Found) -> None:
-    """From the moment in which the file is there on the leader to that in which it is live here."""
+    """Measure the time from now until the standby has the live file."""
     began = time.monotonic()
     shadow, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
     wait_until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
@@ -192,7 +190,7 @@ def _await(live: Path, size: int) -> None:
 
 
 def _append(leader: Host, standby: Host, found: Found) -> None:
-    time.sleep(2.0)  # What the last one cost is paid for, and the standby's copies are alike.
+    time.sleep(2.0)  # Let the daemons finish their work on the previous append.
     path = state_of(leader) / "large"
     before = standby.metric("hadelect_replica_bytes_total", direction="in")
     with path.open("ab") as file:
@@ -206,7 +204,7 @@ def _append(leader: Host, standby: Host, found: Found) -> None:
 
 
 def _many(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
-    """All of them appear at once."""
+    """Measure the copy of many small files that appear at once."""
     made = leader.home / "spool" / "many"
     for number in range(amount.files):
         if number % 1000 == 0:
@@ -221,7 +219,7 @@ def _many(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
 
 
 def _copy_on(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
-    """One large file after the other, and what leaves the leader's HAD meanwhile."""
+    """Measure how late the leader's Alives are while large files are copied without a pause."""
     size = max(1, amount.size // 4)
     with Listener(leader.namespace, leader.address, deaf_to_port=PORT) as listener:
         began, until_ = time.time_ns(), time.monotonic() + amount.full_speed
@@ -238,7 +236,7 @@ def _copy_on(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
 
 
 def _busy(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
-    """Jobs are submitted to a spool that has many, beside a log; how long until one is there."""
+    """Measure the lag of new jobs in a large spool, while a log grows beside them."""
     for number in range(amount.jobs):
         submit(state_of(leader), number)
     _await(job_script(state_of(standby), amount.jobs - 1), len(JOB))
@@ -272,7 +270,7 @@ def submit(state: Path, number: int) -> None:
 
 
 def peak_mb(host: Host) -> float:
-    """Of its replication daemon, in MB."""
+    """Return the peak memory of the host's replication daemon."""
     assert host.replication is not None
     said = Path(f"/proc/{host.replication.pid}/status").read_text()
     peak = re.search(r"VmHWM:\s+(\d+)", said)

@@ -1,4 +1,4 @@
-"""How fast the simulator lives: `python -m tests.simulator`, asked as `make sim` asks it."""
+"""The speed of the simulator, when it runs as in `make sim`."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ SUMMARY = re.compile(r"(\d+) x real time, \d+ steps, (\d+) violations")
 
 
 def measure(runs: int, seeds: int) -> list[Row]:
-    """Virtual time per real time of each run, all cores; every run lives days of its own."""
+    """Measure the simulated time per real time. Each run has its own seeds."""
     speeds, violations = zip(*(_run(run * seeds, seeds) for run in range(runs)), strict=True)
     return [
         row(f"simulator, {seeds} days a run", "x real time", speeds),

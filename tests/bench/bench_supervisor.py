@@ -35,7 +35,7 @@ def measure(trials: int) -> list[Row]:
 
 
 def crash() -> tuple[float, float]:
-    """One life with a tree of five processes: until it is ready, and from its end to the notice."""
+    """Return the ms until a supervisor is ready, and from its daemon's death to the notice."""
     with tempfile.TemporaryDirectory() as directory, SupervisorProcess(Path(directory)) as had:
         had.wait_for("born")
         asked = time.perf_counter()
@@ -54,7 +54,7 @@ def crash() -> tuple[float, float]:
 
 
 def commands(had: SupervisorProcess, trials: int) -> dict[str, list[float]]:
-    """As the daemon sees them."""
+    """Measure starts and stops, as the daemon sees them."""
     starts, stops = [], []
     for trial in range(1000, 1000 + trials):
         had.order("start", term=trial, for_ms=30_000)
@@ -65,7 +65,7 @@ def commands(had: SupervisorProcess, trials: int) -> dict[str, list[float]]:
 
 
 def idle(had: SupervisorProcess, seconds: float) -> list[Row]:
-    """A running scheduler, extended ten times a second (the default is twice)."""
+    """Measure the cost while the lease is extended ten times a second. The default is twice."""
     had.order("start", term=10_000, for_ms=30_000)
     had.wait_for("ControlleeChanged", state="running")
     had.order("keep", term=10_000, for_ms=30_000)

@@ -1,7 +1,7 @@
-"""A thousand status watchers of one member hear of a leader change, and no Alive waits for them.
+"""How soon a thousand status watchers learn of a new leader, and whether they delay Alives.
 
-The watchers sit on a host of their own; the member they watch leads every other time, so that
-it has both to tell them and to say that it is alive.
+The watchers run on a host of their own. The watched member leads every other time, so it must
+answer them while it sends Alives.
 """
 
 import json
@@ -81,7 +81,7 @@ def crowd(lab: Lab, watchers: int) -> Iterator[subprocess.Popen[str]]:
 
 
 def _round(lab: Lab, sitting: subprocess.Popen[str], found: Told) -> None:
-    """Away from the watched member, and back to it by a crash."""
+    """Move the scheduler away from the watched member by a handover, and back by a crash."""
     watched, other, deaf_to = lab[0], lab[1], lab[MEMBERS].address
     lab.wait_for_leader(within=SETTLING)
     with (
@@ -124,7 +124,7 @@ def _expect(sitting: subprocess.Popen[str], leader: Host) -> None:
     name = leader.name.encode()
     sitting.stdin.write((b"\x12" + bytes([len(name)]) + name).hex() + "\n")
     sitting.stdin.flush()
-    time.sleep(0.1)  # It reads this before anything changes.
+    time.sleep(0.1)  # The watchers must read this before the leader changes.
 
 
 def _told(sitting: subprocess.Popen[str]) -> list[int]:
@@ -134,6 +134,6 @@ def _told(sitting: subprocess.Popen[str]) -> list[int]:
 
 
 def _lags(host: Host) -> float:
-    """How often its loop was woken more than 25 ms late."""
+    """Return how often its loop was woken more than 25 ms late."""
     late = host.metric("hadelect_loop_lag_seconds_count")
     return late - host.metric("hadelect_loop_lag_seconds_bucket", le="0.025")

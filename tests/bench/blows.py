@@ -1,4 +1,4 @@
-"""What is done to a system that keeps one scheduler, and what one such trial gave."""
+"""The faults and planned moves of the failover bench, and the result of one trial."""
 
 import math
 from dataclasses import asdict, dataclass
@@ -7,7 +7,7 @@ from typing import Any
 
 
 class Blow(Enum):
-    """What befalls the node on which the scheduler runs. The value is how people call it."""
+    """A fault or a planned move on the leader. The value is its name in the tables."""
 
     DAEMON = "daemon killed"
     SUPERVISOR = "supervisor killed"
@@ -29,7 +29,7 @@ PLANNED = frozenset({Blow.TERM, Blow.HANDOVER})
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One blow; times in ms, infinite where nobody took over while we watched."""
+    """The result of one blow. The times are in ms, and infinite if no node took over."""
 
     system: str
     blow: Blow

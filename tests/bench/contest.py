@@ -1,7 +1,7 @@
-"""The trials of all systems in one run: each in a process of its own, blows by turns.
+"""The failover trials of all systems in one run, with one process for each system.
 
-1. A trial begins in a settled system, at a random phase; every system has the same judge.
-2. A trial that fails is said and counted, and costs this trial only.
+A trial begins in a settled system, at a random moment. A failed trial is reported, and the other
+trials go on.
 """
 
 import contextlib
@@ -34,9 +34,9 @@ FLOOR = "floor"
 COMMIT = "commit "  # The systems of another commit are called "commit 438c4c2 majority".
 MODES = ("none", "majority")
 PRESETS = ("fast", "fastest")
-HOLD = 1.0  # For so long what went wrong may go on before we end it, in s.
+HOLD = 1.0  # The seconds for which an overlap may last before the bench ends it.
 SAY_EVERY = 60.0
-CALM = 0.3  # The same where nothing was frozen or cut: a second scheduler would show by then.
+CALM = 0.3  # The seconds after a takeover within which a second scheduler would show.
 
 Plan = Mapping[Blow, int]
 Build = Callable[[str, Path], System]
@@ -60,7 +60,7 @@ class Commit:
 
 
 def systems(against: Commit | None = None) -> dict[str, Build]:
-    """Every system by name; hadelect first."""
+    """Return every system by name; hadelect first."""
     found: dict[str, Build] = {}
     for mode in MODES:
         found[f"hadelect {mode}"] = partial(Hadelect, pool=shipped(mode))
@@ -79,12 +79,12 @@ def systems(against: Commit | None = None) -> dict[str, Build]:
 
 
 def counterpart(system: str) -> str:
-    """The system of this checkout that runs in the same mode as one of another commit."""
+    """Return the system of this checkout that runs in the same mode as one of another commit."""
     return f"hadelect {system.rsplit(maxsplit=1)[-1]}"
 
 
 def plan(system: str, trials: int, long: int) -> Plan:
-    """How often which blow: `long` times where a trial takes a lease or more."""
+    """Return the number of trials for each blow. It is `long` if a trial takes a lease or more."""
     if system.startswith(COMMIT):
         return {Blow.DAEMON: trials, Blow.TERM: trials, Blow.HANDOVER: trials, Blow.CUT: long}
     if system.startswith("hadelect"):
@@ -127,7 +127,6 @@ def failure(what: str, error: BaseException) -> str:
 
 
 def play_floor(trials: int, room: Path) -> Score:
-    """The floor under every failover."""
     pace, found = Pace(room), []
     with pace.taking_part(FLOOR), ProcEvents() as events, floor.running() as peers:
         for done in range(trials):
@@ -139,7 +138,7 @@ def play_floor(trials: int, room: Path) -> Score:
 
 
 def play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> Score:
-    """All trials of one system, its blows in a random order."""
+    """Run all trials of one system, in a random order."""
     with Pace(room).taking_part(name):
         return _play(name, build, asked, room, deadline)
 
@@ -162,7 +161,7 @@ def _play(name: str, build: Build, asked: Plan, room: Path, deadline: float) -> 
                     found.append(trial(system, blow, quiet))
                 except Exception as error:  # noqa: BLE001 - It is reported.
                     failed.append(failure(f"{name}, {blow.value}", error))
-                    break  # Whatever state it is in: begin anew.
+                    break  # The system's state is unknown, so build a new one.
                 finally:
                     pace.reached(name, 1 - len(order) / sum(asked.values()))
         said = f"{name}: {len(found)} of {sum(asked.values())} trials, {len(failed)} failed"

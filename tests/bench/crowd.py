@@ -26,7 +26,7 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def literal(name: str, value: str) -> bytes:
-    """A header field that nobody needs to remember (HPACK, without indexing, no Huffman)."""
+    """Encode a header field in HPACK, without indexing and without Huffman coding."""
     return b"\0" + b"".join(bytes([len(word)]) + word.encode() for word in (name, value))
 
 
@@ -60,7 +60,7 @@ class Watcher:
         self._unread = b""
 
     def read(self, wanted: bytes) -> bool:
-        """Take what has come; whether `wanted` was in it for the first time."""
+        """Read what has arrived, and return whether it holds `wanted` for the first time."""
         was = self.told
         more = self.socket.recv(1 << 16)
         if not more:

@@ -1,6 +1,6 @@
-"""The floor under every failover: a TCP peer is killed, the other end reads EOF and spawns a child.
+"""The shortest possible failover: a TCP peer is killed, and the other end spawns a child at EOF.
 
-Nothing of hadelect is in it: what it takes here and now, no failover can beat.
+No part of hadelect is involved.
 """
 
 import signal
@@ -38,7 +38,7 @@ while True:
 
 @dataclass(frozen=True, slots=True)
 class Peers:
-    """The heir, up and waiting, and where its victims are born."""
+    """The network, and the process that takes over."""
 
     net: lan.Lan
     heir: subprocess.Popen[bytes]
@@ -50,7 +50,6 @@ class Peers:
 
 @contextmanager
 def running() -> Iterator[Peers]:
-    """Two namespaces, gone afterwards."""
     net = lan.Lan(2)
     try:
         heir = _run(net, 1, HEIR, stdout=subprocess.PIPE)
@@ -64,7 +63,7 @@ def running() -> Iterator[Peers]:
 
 
 def trial(peers: Peers, events: ProcEvents) -> float:
-    """Milliseconds from SIGKILL on one host to the exec on the other."""
+    """Return milliseconds from SIGKILL on one host to the exec on the other."""
     victim = _run(peers.net, 2, VICTIM, stdout=None)
     assert peers.said() == b"linked\n"
     time.sleep(0.05)

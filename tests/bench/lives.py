@@ -1,7 +1,6 @@
-"""The lives of schedulers, from exec to exit by the kernel's clock, and what must be read off them.
+"""When each scheduler ran, from exec to exit, and the overlaps and gaps between schedulers.
 
-1. Arithmetic is pure: lives in, nanoseconds out. All instants are CLOCK_MONOTONIC.
-2. `Schedulers` counts all stand-in schedulers in its namespaces, whoever started them.
+All times are nanoseconds of CLOCK_MONOTONIC.
 """
 
 import threading
@@ -31,7 +30,7 @@ class Life:
 
 
 def overlap(lives: Collection[Life], now: int) -> int:
-    """For how long at least two lived, each instant counted once; who lives is counted to `now`."""
+    """Return the total time in which at least two schedulers ran, up to `now`."""
     return covered(
         (max(one.began, other.began), min(one.until(now), other.until(now)))
         for one, other in combinations(lives, 2)
@@ -39,7 +38,7 @@ def overlap(lives: Collection[Life], now: int) -> int:
 
 
 def gap(lives: Collection[Life], heir: Life) -> int:
-    """For how long nobody lived before `heir` began; 0 when a predecessor still did."""
+    """Return for how long no scheduler ran before `heir` began."""
     before = [life for life in lives if life.began < heir.began]
     return max(0, heir.began - max((life.until(heir.began) for life in before), default=heir.began))
 
@@ -66,13 +65,13 @@ class Schedulers:
             return list(self._lives.values())
 
     def since(self, instant: int) -> list[Life]:
-        """Who lived at `instant` or later."""
+        """Return the schedulers that ran at `instant` or later."""
         with self._news:
             everybody = [*self._past, *self._lives.values()]
         return [life for life in everybody if life.until(instant) >= instant]
 
     def heir(self, after: int, within: float) -> Life | None:
-        """Wait for the first that begins after `after`; None when none did within `within` s."""
+        """Wait for the first scheduler that begins after `after`. Return None at the timeout."""
         deadline = time.monotonic() + within
         with self._news:
             while True:
@@ -83,12 +82,12 @@ class Schedulers:
                 self._news.wait(left)
 
     def alone(self, within: float) -> bool:
-        """Wait until exactly one lives."""
+        """Return whether exactly one scheduler runs before the timeout."""
         with self._news:
             return self._news.wait_for(lambda: len(self._lives) == 1, within)
 
     def forget(self) -> None:
-        """Drop the dead."""
+        """Forget the schedulers that have ended."""
         with self._news:
             self._past.clear()
 
@@ -106,7 +105,7 @@ class Schedulers:
             self._news.notify_all()
 
     def _where(self, pid: int) -> str:
-        """The namespace of a scheduler; empty for any other process."""
+        """Return the namespace of a scheduler; empty for any other process."""
         try:
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
             script = next((word for word in words[1:] if not word.startswith(b"-")), b"")

@@ -1,7 +1,4 @@
-"""Systems whose trials take longer set the pace, so that all trials are spread over the whole run.
-
-A share of what is planned is written down after every trial; nobody runs ahead of the slowest.
-"""
+"""Keep all systems at the pace of the slowest one, so that their trials span the whole run."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -13,7 +10,7 @@ LOOK = 0.2  # Seconds between two looks at the others.
 
 
 class Pace:
-    """How far all have come, in a directory that processes share."""
+    """The progress of each system, in a directory that processes share."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -36,12 +33,12 @@ class Pace:
         fresh.replace(self._directory / f"{name}.share")
 
     def wait(self, name: str) -> None:
-        """Until the slowest is near."""
+        """Wait until this system's lead over the slowest one is at most AHEAD."""
         while self._share(name) > self.slowest() + AHEAD:
             time.sleep(LOOK)
 
     def slowest(self) -> float:
-        """The share of what is planned that everybody has reached."""
+        """Return the share of its trials that the slowest system has made."""
         return min(float(share.read_text()) for share in self._directory.glob("*.share"))
 
     def _share(self, name: str) -> float:

@@ -1,8 +1,7 @@
-"""What an administrator would use instead, on the same network, with the same stand-in scheduler.
+"""The common part of the systems that hadelect is compared with, which are called peers.
 
-1. Every process of a peer lives in a namespace of the lab, and is cleared away with it.
-2. What differs between peers is a command line, a configuration and how one sees that a node is
-   ready; blows, repairs and the judge are the same for all.
+They use the lab's network and scheduler. A subclass gives a command line and a configuration, and
+says when a node is ready.
 """
 
 import subprocess
@@ -42,7 +41,7 @@ class Node:
         return self.home / "log"
 
     def daemons(self, schedulers: list[Life]) -> list[int]:
-        """All processes of the node but its schedulers."""
+        """Return all processes of the node but its schedulers."""
         kept = {life.pid for life in schedulers}
         return [pid for pid in lan.pids_in(self.namespace) if pid not in kept]
 
@@ -52,7 +51,7 @@ class Peers(ABC):
 
     def __init__(self, name: str, home: Path, period: float) -> None:
         self.name = name
-        self.period = period  # Of what is sent or polled, in s.
+        self.period = period  # The seconds between two heartbeats or polls.
         self.patience = max(3.0, 8 * period)
         home.mkdir(parents=True)
         self.home = home
@@ -77,7 +76,7 @@ class Peers(ABC):
 
     @abstractmethod
     def ready(self, node: Node) -> bool:
-        """Whether it leads or would take over."""
+        """Return whether it leads or would take over."""
 
     def settle(self) -> None:
         def settled() -> bool:
@@ -157,6 +156,6 @@ class Peers(ABC):
         node.daemon.wait(5)
 
     def _ends_by_itself(self, node: Node) -> bool:
-        """Whether a daemon that was asked to end still does so."""
+        """Return whether the node's daemon is still running."""
         assert node.daemon is not None
         return node.daemon.poll() is None and is_alive(node.daemon.pid)

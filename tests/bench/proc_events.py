@@ -49,11 +49,11 @@ class ProcEvents:
         self._socket.close()
 
     def began(self, pid: int) -> int:
-        """When it was exec'd (its last exec), in ns."""
+        """Wait for the process's exec, and return its time in ns."""
         return self._wait(self.execs, pid)
 
     def ended(self, pid: int) -> int:
-        """When it exited, in ns."""
+        """Wait for the process's exit, and return its time in ns."""
         return self._wait(self.exits, pid)
 
     def _wait(self, events: dict[int, int], pid: int) -> int:

@@ -1,8 +1,6 @@
-"""Trials of several systems side by side without one's start-up in another one's milliseconds.
+"""A lock that keeps one system's restart from disturbing another system's short measurement.
 
-1. Restarting and settling is done together with others, a swift blow alone: nobody restarts
-   anything between it and the new exec.
-2. First come, first served (a turnstile before the lock), so that nobody waits for ever.
+A second lock, the turnstile, serves the processes in turn, so that none waits for ever.
 """
 
 import fcntl
@@ -21,13 +19,13 @@ class Quiet:
 
     @contextmanager
     def busy(self) -> Iterator[None]:
-        """Together with others who are busy."""
+        """Hold the lock in shared mode, for work that may disturb a measurement."""
         with self._held(fcntl.LOCK_SH):
             yield
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """While nobody is busy."""
+        """Hold the lock exclusively, for a measurement."""
         with self._held(fcntl.LOCK_EX):
             yield
 

@@ -21,7 +21,7 @@ Load = tuple[float, float, float]  # Averages of 1, 5 and 15 minutes.
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """Where it was measured; no names."""
+    """The machine of the run, without anything that identifies it."""
 
     cores: int
     memory_gb: float
@@ -103,7 +103,7 @@ def _size(values: dict[str, Any]) -> Size:
 
 
 def _finite(value: Any) -> Any:
-    """JSON has no infinity: null."""
+    """Replace each infinity with None, because JSON has no infinity."""
     if isinstance(value, float) and math.isinf(value):
         return None
     if isinstance(value, dict):

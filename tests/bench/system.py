@@ -15,22 +15,22 @@ from tests.e2e.judge import Journal
 
 Strike = Callable[[], None]
 DICE = random.Random(1)
-SETTLING = 60.0  # Between trials nobody hurries.
+SETTLING = 60.0  # The seconds that a system may take to settle between trials.
 
 
 class System(Protocol):
-    """`settle`, `aim`, the strike, `relieve`, `repair`, in this order, again and again."""
+    """Each trial calls `settle`, `aim`, the strike, `relieve` and `repair`, in this order."""
 
     name: str
     journal: Journal
     schedulers: Schedulers
-    patience: float  # A take-over that takes longer, in s, is none.
+    patience: float  # After this many seconds, a takeover counts as missing.
 
     def settle(self) -> None:
         """Wait until one scheduler runs and every node is ready to take over."""
 
     def phase(self) -> float:
-        """How long to wait, in s, so that the blow falls at any phase of what is periodic."""
+        """Return a random wait in seconds, so that the blow comes anywhere between heartbeats."""
 
     def aim(self, blow: Blow) -> Strike:
         """Find what to hit before the clock starts."""
@@ -42,7 +42,7 @@ class System(Protocol):
         """Clear away what the blow left, start what is down."""
 
     def swift(self, blow: Blow) -> bool:
-        """Whether the take-over is a matter of milliseconds, so that others must be quiet."""
+        """Return whether the takeover takes only milliseconds, so that others must be quiet."""
 
     def close(self) -> None: ...
 
@@ -69,14 +69,14 @@ class Frozen:
 
 
 def killed(pids: list[int]) -> Strike:
-    """SIGKILL of several as one blow: none of them reacts to the end of another.
+    """Return a strike that kills these processes, so that none reacts to the end of another.
 
-    The last of `pids` first, each gone before the next: what it held, a lock say, must not be free
-    while those live that relied on it.
+    They die one by one, from the last to the first. So a lock is not released while a process that
+    relies on it still runs.
     """
     held: list[int] = []
     for pid in reversed(pids):
-        with contextlib.suppress(ProcessLookupError):  # A passer-by.
+        with contextlib.suppress(ProcessLookupError):  # It has ended already.
             held.append(pidfd_open(pid))
 
     def strike() -> None:

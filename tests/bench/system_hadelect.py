@@ -17,8 +17,8 @@ from tests.e2e.lab import Lab, PoolSpec
 from tests.processes import ROOT
 
 AS_SHIPPED = (
-    ("HAD_RESTART_LIMIT", 1000),  # We kill the scheduler's tree more often than the world does:
-    ("HAD_RESTART_WINDOW", 1),  # every one is the first, which is started again at once.
+    ("HAD_RESTART_LIMIT", 1000),  # The bench kills the scheduler very often.
+    ("HAD_RESTART_WINDOW", 1),  # Each restart counts as the first, which has no delay.
 )
 SWIFT = frozenset(
     {Blow.DAEMON, Blow.SUPERVISOR, Blow.INIT, Blow.TERM, Blow.HANDOVER, Blow.INIT_FROZEN}
@@ -26,13 +26,13 @@ SWIFT = frozenset(
 
 
 def shipped(mode: str, preset: str = "", hosts: int = 3) -> PoolSpec:
-    """A pool with default timing, or a preset."""
+    """Return a pool with default timing, or a preset."""
     return PoolSpec(mode, hosts=hosts, preset=preset, more=AS_SHIPPED)
 
 
 @contextmanager
 def built(pool: PoolSpec, below: str | None = None) -> Iterator[Lab]:
-    """A lab that is gone afterwards; nothing is started in it yet."""
+    """Yield a lab in which nothing is started yet."""
     with (
         TemporaryDirectory(prefix="hadelect-bench-", dir=below) as home,
         closing(Lab(Path(home) / "lab", pool)) as lab,
@@ -42,7 +42,7 @@ def built(pool: PoolSpec, below: str | None = None) -> Iterator[Lab]:
 
 @contextmanager
 def running(pool: PoolSpec, started: int | None = None) -> Iterator[Lab]:
-    """A settled pool: its first `started` hosts; default: all."""
+    """Start the first `started` hosts, or all hosts, and yield the lab once it has a leader."""
     with built(pool) as lab:
         lab.start(*lab.hosts[:started])
         lab.wait_for_leader(within=SETTLING)

@@ -50,7 +50,7 @@ vrrp_instance scheduler {{
 
 
 def missing() -> str:
-    """Why there is no keepalived to compare with; empty when there is."""
+    """Return why keepalived cannot be measured, or "" if it can."""
     return "" if shutil.which("keepalived") else "keepalived is not installed (Debian: keepalived)"
 
 

@@ -49,7 +49,7 @@ class Goal:
         return ", ".join(said) or "-"
 
     def met(self, values: Sequence[float]) -> bool | None:
-        """None: nothing was promised."""
+        """Return whether the values meet the goal, or None if there is no goal."""
         if self == Goal():
             return None
         middle = statistics.median(values) if values else INFINITY
@@ -69,8 +69,8 @@ class Row:
     unit: str
     values: tuple[float, ...]  # One per trial.
     goal: Goal = NOTHING
-    blow: str = ""  # Name of a Blow: peers that took the same one are what it is compared to.
-    floored: bool = False  # Whether the floor is, too.
+    blow: str = ""  # The name of a Blow. The row is compared with the peers' trials of that blow.
+    floored: bool = False  # Whether the row is also compared with the floor.
     is_main: bool = False  # Its verdict says that this is one of the main goals.
 
     @property
@@ -79,7 +79,7 @@ class Row:
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """The smallest value that at least this share of all do not exceed."""
+    """Return the smallest value that at least this share of all do not exceed."""
     ordered = sorted(values)
     return ordered[max(0, min(len(ordered) - 1, -int(-share * len(ordered) // 1) - 1))]
 
@@ -95,14 +95,14 @@ def main_goal(what: str, unit: str, values: Sequence[float], goal: Goal) -> Row:
 
 
 def ratio(value: float, base: float) -> float | None:
-    """How many times `base`; None where there is nothing to compare."""
+    """Return value / base, or None if that has no meaning."""
     if not base or math.isinf(value) or math.isinf(base):
         return None
     return value / base
 
 
 def number(value: float) -> str:
-    """Three digits that matter; `never` where it did not end."""
+    """Format with about three significant digits, or as `never` for infinity."""
     if math.isinf(value):
         return "never"
     if value == 0:
@@ -113,7 +113,7 @@ def number(value: float) -> str:
 
 
 def times(value: float | None) -> str:
-    """A ratio: two digits that matter."""
+    """Format a ratio with two significant digits."""
     if value is None:
         return ""
     if value >= 10:
@@ -125,7 +125,7 @@ HEAD = ("what", "goal", "unit", "median", "p99", "min", "n")
 
 
 def cells(r: Row) -> tuple[str, ...]:
-    """The columns of HEAD."""
+    """Return the columns of HEAD."""
     if not r.values:
         return (r.what, r.goal.words, r.unit, "-", "-", "-", "0")
     numbers = (statistics.median(r.values), percentile(r.values, 0.99), min(r.values))

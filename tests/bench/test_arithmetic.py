@@ -22,12 +22,10 @@ def life(began: int, ended: int | None, pid: int = 1) -> Life:
     "share, expected", [(0.5, 50), (0.99, 99), (0.991, 100), (1.0, 100), (0.0, 1)]
 )
 def test_percentile_is_a_measured_value(share: float, expected: int) -> None:
-    """The smallest value that at least this share of all do not exceed, in any order."""
     assert percentile(list(range(100, 0, -1)), share) == expected
 
 
 def test_p99_of_few_is_the_worst() -> None:
-    """Of thirty trials, the p99 is the slowest."""
     assert percentile([1.0] * 29 + [7.0], 0.99) == 7.0
 
 
@@ -49,13 +47,13 @@ def test_p99_of_few_is_the_worst() -> None:
         (NOTHING, [], None),
     ],
 )
-def test_a_goal_is_met_or_missed(goal: Goal, values: list[float], met: bool | None) -> None:
-    """On the bound is met; one overlap among many is a miss; what was not measured is not met."""
+def test_a_goal_is_met_up_to_its_bound_and_missed_without_values(
+    goal: Goal, values: list[float], met: bool | None
+) -> None:
     assert goal.met(values) is met
 
 
-def test_a_goal_in_words() -> None:
-    """A row says what was promised, and MISSED when it was not kept."""
+def test_a_row_states_its_goal_and_says_when_it_is_missed() -> None:
     missed = row("x", "ms", [20.0], Goal(median=15, p99=100))
     assert missed.goal.words == "median ≤ 15, p99 ≤ 100"
     assert verdict(missed) == "MISSED"
@@ -66,8 +64,9 @@ def test_a_goal_in_words() -> None:
     "value, base, expected",
     [(12.0, 4.0, 3.0), (12.0, 0.0, None), (INFINITY, 4.0, None), (1.0, INFINITY, None)],
 )
-def test_a_ratio_needs_two_numbers(value: float, base: float, expected: float | None) -> None:
-    """Nothing is compared with nought or never."""
+def test_there_is_no_ratio_to_zero_or_with_infinity(
+    value: float, base: float, expected: float | None
+) -> None:
     assert ratio(value, base) == expected
 
 
@@ -83,12 +82,10 @@ def test_a_ratio_needs_two_numbers(value: float, base: float, expected: float | 
     ],
 )
 def test_numbers_have_three_digits(value: float, said: str) -> None:
-    """As many digits as are known."""
     assert number(value) == said
 
 
 def test_columns_line_up() -> None:
-    """Every column is as wide as its widest cell."""
     assert aligned([("a", "bbb", "c"), ("aaaa", "b", "c")]) == "a     bbb  c\naaaa  b    c"
 
 
@@ -105,7 +102,6 @@ def test_columns_line_up() -> None:
     ],
 )
 def test_overlap_counts_each_instant_once(lives: list[Life], expected: int) -> None:
-    """The time in which at least two schedulers lived."""
     assert overlap(lives, 100) == expected
     assert overlap(lives[::-1], 100) == expected
 
@@ -119,14 +115,14 @@ def test_overlap_counts_each_instant_once(lives: list[Life], expected: int) -> N
         ([life(0, None)], 0),
     ],
 )
-def test_the_gap_ends_with_the_heir(others: list[Life], expected: int) -> None:
-    """Nobody lived from the last end to the heir's begin; who lives on leaves no gap."""
+def test_the_gap_lasts_from_the_last_end_to_the_next_start(
+    others: list[Life], expected: int
+) -> None:
     heir = life(30, None, pid=2)
     assert gap([*others, heir, life(60, None, pid=3)], heir) == expected
 
 
-def test_an_alive_is_late_by_its_own_line() -> None:
-    """Each peer and each term has its own rhythm; early is not late."""
+def test_lateness_is_computed_per_peer_and_term_and_is_never_negative() -> None:
     ms = 1_000_000
     heard = [
         Alive(0, "a", 1),
@@ -141,7 +137,7 @@ def test_an_alive_is_late_by_its_own_line() -> None:
 
 
 def test_envelopes_are_found_in_a_segment() -> None:
-    """Messages among other frames of HTTP/2; what is cut off or foreign is skipped."""
+    """Other frames of HTTP/2 and damaged messages are skipped."""
 
     def sent(term: int) -> bytes:
         message = Envelope(sender="cm1", alive=Word(term=term)).SerializeToString()

@@ -55,16 +55,17 @@ def named(what: str) -> Row:
     return next(r for r in rows(TRIALS) if r.what == what)
 
 
-def test_results_survive_the_file(found: Results, tmp_path: Path) -> None:
-    """What is read is what was written, with what never happened."""
+def test_results_with_infinite_times_are_read_back_from_json_unchanged(
+    found: Results, tmp_path: Path
+) -> None:
     path = tmp_path / "bench.json"
     results.write(found, path)
     assert "Infinity" not in path.read_text()
     assert results.read(path) == found
 
 
-def test_a_row_is_compared_with_who_took_the_same_blow() -> None:
-    """A crash with crashes by failover, a planned move with planned moves by its gap."""
+def test_a_row_is_compared_with_other_systems_under_the_same_fault() -> None:
+    """Crashes are compared by the failover time, and planned moves by the gap."""
     crash = named(f"{OURS}: daemon killed")
     assert ratios(crash, TRIALS) == {PEER: 12 / 3000, FLOOR: 3.0}
     move = named(f"{OURS}: SIGTERM, time without a scheduler")
@@ -72,8 +73,7 @@ def test_a_row_is_compared_with_who_took_the_same_blow() -> None:
     assert bases(TRIALS, Blow.DAEMON_FROZEN.name)[PEER] == math.inf
 
 
-def test_what_nobody_promised_is_not_judged() -> None:
-    """Peers have no goals here; two at once of hadelect is a miss, however short."""
+def test_peers_have_no_goals_and_an_overlap_after_a_cut_is_allowed_only_in_mode_none() -> None:
     assert all(r.met is None for r in rows(TRIALS) if r.what.startswith(PEER))
     (twice,) = [r for r in rows([trial(OURS, Blow.CUT, 1.0, overlap=0.01)]) if "two" in r.what]
     assert twice.met is False
@@ -139,8 +139,7 @@ def test_two_at_once_is_a_missed_goal(found: Results) -> None:
     assert f"| {OURS} | 10.0 **two** |" in report.page(replace(found, trials=trials))
 
 
-def test_a_failed_trial_is_said(found: Results) -> None:
-    """A trial that could not be judged is not silently missing."""
+def test_a_failed_trial_is_reported_on_the_page_and_in_the_terminal(found: Results) -> None:
     failed = replace(found, failed=("hadelect none, link cut: did not settle",))
     assert f"    {failed.failed[0]}" in section(report.page(failed), "Method")
     assert "FAILED: hadelect none" in told(failed)
@@ -160,19 +159,17 @@ def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
     assert report.page(both) == report.page(found)
 
 
-def test_growth_is_a_table(found: Results) -> None:
-    """One line per size, the mean of the standbys."""
+def test_the_growth_table_has_the_mean_of_the_standbys(found: Results) -> None:
     assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "With more members")
 
 
-def test_growth_gives_no_second_figure_for_a_failover(found: Results) -> None:
+def test_the_growth_table_gives_failovers_as_a_ratio_to_the_fastest_pool(found: Results) -> None:
     sizes = (replace(SIZE, failover=(12.0,)), replace(SIZE, members=5, failover=(18.0,)))
     assert "| 5 | 0.50 | 0.35 | 1.50 x |" in report.page(replace(found, sizes=sizes))
 
 
 @pytest.mark.full
-def test_the_page_and_its_pictures(found: Results, tmp_path: Path) -> None:
-    """Every picture that the page shows is written beside it."""
+def test_every_picture_of_the_page_is_written_beside_it(found: Results, tmp_path: Path) -> None:
     size = replace(SIZE, failover=(11.0, 12.0))
     report.write(replace(found, sizes=(size, replace(size, members=5))), tmp_path)
     shown = re.findall(r"!\[.*\]\((.*)\)", (tmp_path / "performance.md").read_text())
@@ -181,15 +178,13 @@ def test_the_page_and_its_pictures(found: Results, tmp_path: Path) -> None:
 
 
 def test_the_terminal_names_ratios_and_misses(found: Results) -> None:
-    """One line per row, the peers' ratios beside it."""
     text = told(replace(found, rows=(*found.rows, row("slow", "ms", [3], Goal(median=2)))))
     assert next(it for it in text.splitlines() if it.startswith("slow")).endswith("MISSED")
     line = next(line for line in text.splitlines() if line.startswith(f"{OURS}: SIGTERM"))
     assert line.split()[-2:] == ["5.0", "0.033"]
 
 
-def test_a_part_that_fails_costs_only_itself() -> None:
-    """It is said, and what others found is kept."""
+def test_a_failed_part_is_reported_and_earlier_results_are_kept() -> None:
     so_far = Found(rows=[row("x", "ms", [1.0])])
 
     def broken(effort: Effort, found: Found) -> None:
@@ -200,14 +195,13 @@ def test_a_part_that_fails_costs_only_itself() -> None:
     assert len(so_far.rows) == 1
 
 
-def test_the_command_is_told_without_its_file() -> None:
-    """Where the results went is nobody's business, and may name a machine's directories."""
+def test_the_recorded_command_omits_the_json_file() -> None:
+    """The file's path would reveal the machine's directories."""
     assert told_apart(["--quick", "--json", "/a/b", "--long", "2"]) == ("--quick", "--long", "2")
     assert told_apart(["--json=/a/b", "--only", "idle"]) == ("--only", "idle")
 
 
-def test_nobody_plays_what_it_does_not_have() -> None:
-    """A lock file on a local disk has no link to be cut; long trials are fewer."""
+def test_the_plan_has_fewer_long_trials_and_no_cut_link_for_a_lock_file() -> None:
     assert Blow.CUT not in plan("lock file 1 s", 30, 20)
     assert plan("keepalived 1 s", 30, 20)[Blow.CUT] == 20
     assert plan("hadelect none", 30, 20) == {

@@ -1,4 +1,4 @@
-"""Trials side by side do not disturb each other, and keep together."""
+"""Parallel trials do not disturb each other, and advance at the same pace."""
 
 import fcntl
 import threading
@@ -11,7 +11,7 @@ from tests.bench.quiet import Quiet
 
 
 def free(directory: Path, kind: int) -> bool:
-    """Whether somebody else could have the room this way now."""
+    """Return whether another process could take the lock in this mode now."""
     with (directory / "room").open("a") as room:
         try:
             fcntl.flock(room, kind | fcntl.LOCK_NB)
@@ -24,8 +24,7 @@ def descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-def test_busy_together_quiet_alone(tmp_path: Path) -> None:
-    """Many may be busy at once; whoever needs quiet has it to himself."""
+def test_busy_shares_the_lock_and_alone_holds_it_exclusively(tmp_path: Path) -> None:
     quiet = Quiet(tmp_path)
     with quiet.busy(), quiet.busy():
         assert free(tmp_path, fcntl.LOCK_SH)
@@ -35,8 +34,7 @@ def test_busy_together_quiet_alone(tmp_path: Path) -> None:
     assert free(tmp_path, fcntl.LOCK_EX)
 
 
-def test_the_room_is_free_after_an_error(tmp_path: Path) -> None:
-    """A trial that failed holds up nobody, and leaves no descriptor behind."""
+def test_an_error_releases_the_lock_and_its_descriptors(tmp_path: Path) -> None:
     before = descriptors()
     with pytest.raises(RuntimeError), Quiet(tmp_path).alone():
         raise RuntimeError
@@ -44,8 +42,7 @@ def test_the_room_is_free_after_an_error(tmp_path: Path) -> None:
     assert descriptors() <= before  # The collector may close others meanwhile.
 
 
-def test_nobody_runs_ahead(tmp_path: Path) -> None:
-    """The slowest never waits; the others wait for it."""
+def test_a_fast_system_waits_for_the_slowest_one(tmp_path: Path) -> None:
     pace = Pace(tmp_path)
     pace.line_up(["hare", "tortoise"])
     pace.reached("hare", 0.5)

@@ -23,13 +23,13 @@ print(json.dumps([rows, sorted(found.unmarked), proving, page(found.proofs)]))
 """
 # These stories need no row, although other stories of their files have one.
 NO_FAULT = {
-    "test_disks.py::test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it",
-    "test_start_errors.py::test_all_errors_at_once",
-    "test_junk.py::test_http_answers_nonsense_with_a_refusal",
+    "test_disks.py::test_hads_event_loop_makes_no_file_access_or_name_lookup_that_could_block",
+    "test_start_errors.py::test_one_start_reports_each_mistake_on_a_line_of_its_own",
+    "test_junk.py::test_a_bad_http_request_gets_an_error_or_a_closed_connection",
     "test_incompatible_members.py::test_reset_membership_takes_the_new_list",
-    "test_operator_commands.py::test_status_and_leader_tell_the_pool",
-    "test_operator_commands.py::test_status_with_two_of_three_down",
-    "test_reload.py::test_a_restart_takes_what_was_reloaded",
+    "test_operator_commands.py::test_commands_and_http_name_the_same_leader_on_every_member",
+    "test_operator_commands.py::test_status_exits_2_without_a_leader_and_3_if_no_member_answers",
+    "test_reload.py::test_restart_applies_a_reloaded_environment_on_the_same_leader_in_the_same_term",
 }
 
 

@@ -14,7 +14,7 @@ RESTORE_AND_FORGET = ("hadelect state restore", "hadelect state forget")
 
 
 def run_hadelect(host: Host, *words: str, code: int = 0) -> str:
-    """`hadelect WORDS` on this host must end with this code. Returns what it printed."""
+    """Run `hadelect WORDS` on this host, assert its exit code, and return its output."""
     began = time.monotonic()
     done = host.cli(*words, within=90)
     printed = done.stdout + done.stderr
@@ -29,14 +29,14 @@ def one_line(text: str) -> str:
 
 
 def command_in(text: str, beginning: str) -> list[str]:
-    """The first command in this text that begins so, as it is typed after `hadelect`."""
+    """Return the arguments of the first command in `text` that begins with `hadelect BEGINNING`."""
     found = re.search(f"`hadelect ({re.escape(beginning)}[^`]*)`", one_line(text))
     assert found, f"no `hadelect {beginning}` in: {text}"
     return shlex.split(found[1])
 
 
 def warnings(host: Host) -> list[str]:
-    """What `status` says of each member's copy, read from the web page: that starts no process."""
+    """Return the warnings about all members' copies. HTTP is cheaper than a run of `status`."""
     view = host.status()
     if view is None:
         return ["it does not answer"]
@@ -57,7 +57,7 @@ def wait_for_warning(host: Host, *parts: str) -> str:
 
 
 def wait_for_degraded(host: Host, *parts: str) -> str:
-    """Wait until `status` and `check pool` on this host both say this. Returns the warning."""
+    """Wait for this warning, and return it. `status` and `check pool` must show it, and exit 1."""
     text = wait_for_warning(host, *parts)
     for question in (("status",), ("check", "pool")):
         printed = one_line(run_hadelect(host, *question, code=1))
@@ -66,7 +66,7 @@ def wait_for_degraded(host: Host, *parts: str) -> str:
 
 
 def wait_for_status_ok(hosts: Sequence[Host]) -> None:
-    """Wait until no host warns of a copy; and `status` on the first is OK."""
+    """Wait until no host warns of a copy, and `status` is OK on the first host."""
 
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)
@@ -76,7 +76,7 @@ def wait_for_status_ok(hosts: Sequence[Host]) -> None:
 
 
 def wait_for_all_checks_ok(hosts: Sequence[Host]) -> None:
-    """The same, and `check pool` agrees."""
+    """Wait until `status` is OK, and assert that `check pool` is OK, too."""
     wait_for_status_ok(hosts)
     run_hadelect(hosts[0], "check", "pool")
 
@@ -87,7 +87,7 @@ def wait_for_alarm(host: Host) -> str:
 
 
 def forget_alarms(hosts: Sequence[Host]) -> None:
-    """Delete the saved copies whose alarms a restore has left, by the commands that these name."""
+    """Run the `state forget` command that each remaining alarm names."""
     for host in hosts:
         for text in warnings(host):
             if text.startswith(host.name) and RESTORE_AND_FORGET[1] in text:
@@ -96,7 +96,6 @@ def forget_alarms(hosts: Sequence[Host]) -> None:
 
 
 def wait_for_status_text(host: Host, *parts: str) -> str:
-    """Wait until `hadelect status` says all of this there."""
     printed = [""]
 
     def found() -> str | None:
@@ -107,7 +106,7 @@ def wait_for_status_text(host: Host, *parts: str) -> str:
 
 
 def follow_advice(host: Host, text: str, beginning: str) -> None:
-    """Type the command that this text names, again while it is too early for it."""
+    """Repeat the command that `text` advises until that command succeeds."""
     words = [word.replace("…", "a trial") for word in command_in(text, beginning)]
     wait_until(
         lambda: not host.cli(*words).returncode, START_TIMEOUT, lambda: host.cli(*words).stderr

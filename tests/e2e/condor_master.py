@@ -19,7 +19,7 @@ HAD_PORT = 51450
 
 
 def daemon_list(home: Path) -> set[str]:
-    """The last definition in config.d, in the order of the files."""
+    """Return the last definition in config.d, in the order of the files."""
     text = "\n".join(path.read_text() for path in sorted((home / "config.d").iterdir()))
     return set(re.findall(r"^DAEMON_LIST\s*=\s*(.*)$", text, re.MULTILINE)[-1].split(", "))
 

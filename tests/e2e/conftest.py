@@ -59,9 +59,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def network() -> Iterator[None]:
-    """The means to build networks; what crashed runs left is removed before and after."""
+    """Require network namespaces, and remove what crashed runs have left."""
     needs.NETWORKS.require()
-    disks.sweep()  # First: nobody leaves a namespace who waits for a frozen disk.
+    # This comes first, because a process that waits for a frozen disk cannot be killed.
+    disks.sweep()
     lan.sweep()
     yield
     disks.sweep()
@@ -70,13 +71,13 @@ def network() -> Iterator[None]:
 
 @pytest.fixture(params=["none", "majority"])
 def mode(request: pytest.FixtureRequest) -> str:
-    """HAD_ARBITRATION: HTCondor's semantics, or votes and leases."""
+    """The value of HAD_ARBITRATION."""
     return str(request.param)
 
 
 @pytest.fixture
 def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[PoolSpec], Lab]]:
-    """Builds this test's lab; nothing is started in it yet."""
+    """A function that builds a lab, and starts nothing in it."""
     built = request.node.stash.setdefault(LABS, [])
 
     def make(pool: PoolSpec) -> Lab:
@@ -92,7 +93,7 @@ def build(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[
 
 @pytest.fixture
 def replicated(build: Callable[[PoolSpec], Lab]) -> Callable[..., Replicas]:
-    """Builds a lab whose scheduler keeps jobs: its mode, and configuration besides."""
+    """A function that builds a lab with replication, from a mode and further variables."""
 
     def make(mode: str, manner: str = "keeps_jobs", **more: object) -> Replicas:
         return Replicas(build(PoolSpec(mode, manner=manner)), **more)
@@ -102,7 +103,7 @@ def replicated(build: Callable[[PoolSpec], Lab]) -> Callable[..., Replicas]:
 
 @pytest.fixture
 def keyed(replicated: Callable[..., Replicas]) -> Callable[..., Replicas]:
-    """The same with a REPLICATION_KEY_FILE: without one, `check pool` is never OK."""
+    """Like `replicated`, with a REPLICATION_KEY_FILE. Without a key, `check pool` is never OK."""
 
     def make(mode: str, **more: object) -> Replicas:
         pool = replicated(mode, **more)
@@ -116,9 +117,7 @@ def keyed(replicated: Callable[..., Replicas]) -> Callable[..., Replicas]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """A failed story is told from the journal and the logs of all hosts. Two schedulers at once,
-    whatever it was that failed, end the run: nothing else matters then.
-    """
+    """Add the journal and the logs to a failure. If two schedulers ran at once, end the run."""
     report = yield
     if call.excinfo is not None and report.failed:
         if story := item.stash.get(FAILURE_REPORT, None):

@@ -17,7 +17,7 @@ OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
 
 
 def failure(target, credentials):
-    """Why the server has not answered; empty if it has."""
+    """Return why the server has not answered, or "" if it has answered."""
     with grpc.secure_channel(target, credentials, OPTIONS) as channel:
         try:
             channel.unary_unary("/hadelect/Try")(b"", timeout=20)

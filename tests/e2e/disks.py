@@ -1,10 +1,9 @@
-"""A disk of a host's own that fails on demand: full, read-only, hung.
+"""A small disk on a loop device that fails on demand.
 
-A small ext4 on a loop device. Hung is real: it is frozen (FIFREEZE), and whoever writes to it waits
-in the kernel, in state D, where not even SIGKILL reaches it, until `repair`.
+A hung disk is really frozen, with FIFREEZE. A process that writes to it waits in state D until
+`repair`, and not even SIGKILL ends it.
 
-Whatever happens to the run, a frozen disk is thawed and unmounted: `close`, atexit, and the
-next run's `sweep` (as in lan.py: names carry the owner's pid and start time).
+The disk is thawed and unmounted by `close`, at exit, or by the next run's `sweep`.
 """
 
 import atexit
@@ -22,7 +21,7 @@ from pathlib import Path
 from tests.e2e.lan import PREFIX, owner, run, started
 
 RUN = Path("/run")
-KINDS = {  # Megabytes, and how it is made and mounted.
+KINDS = {  # The size in megabytes, the options of mkfs, and the options of mount.
     "ext4": (8, ("-q", "-m", "0"), "loop,errors=remount-ro"),
     "xfs": (320, ("-q", "-m", "reflink=1"), "loop"),
     "btrfs": (320, ("-q",), "loop"),
@@ -40,7 +39,7 @@ class Failure(Enum):
 
 class Disk:
     def __init__(self, kind: str = "ext4", megabytes: int = 0) -> None:
-        """Mounted at `path`, empty."""
+        """Make an empty disk, and mount it at `path`."""
         self._kind, self._megabytes = kind, megabytes or KINDS[kind][0]
         self.path = RUN / f"{PREFIX}-{owner()}-disk{next(_count)}"
         self._image = image_of(self.path)
@@ -50,7 +49,7 @@ class Disk:
 
     @property
     def state(self) -> Path:
-        """A directory on it, made by whoever needs it."""
+        """The path of a directory on the disk, which the user of the disk creates."""
         return self.path / "state"
 
     def fail(self, failure: Failure) -> None:
@@ -63,7 +62,7 @@ class Disk:
         failures[failure]()
 
     def repair(self) -> None:
-        """Thaw it, or give it room: what was opened goes on. A read-only one stays so."""
+        """Thaw a hung disk, or make room on a full one. A read-only disk stays read-only."""
         with contextlib.suppress(OSError):
             _ioctl(self.path, FITHAW)
         with contextlib.suppress(OSError):
@@ -84,13 +83,13 @@ class Disk:
         run("mount", "-o", KINDS[self._kind][2], str(self._image), str(self.path))
 
     def replace(self) -> None:
-        """A new, empty one in its place; nobody may have a file of the old one open."""
+        """Put an empty disk in its place. No process may have a file of the old disk open."""
         self.unmount()
         self._image.unlink()
         self._make()
 
     def close(self) -> None:
-        """May be called twice. Whoever used it has ended, or is beyond help."""
+        """Remove the disk. A second call does nothing."""
         atexit.unregister(self.close)
         _discard(self.path)
 

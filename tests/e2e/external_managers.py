@@ -15,7 +15,7 @@ from tests.waiting import wait_until
 
 MANAGER = Path(__file__).parents[1] / "supervisor" / "other_manager.py"
 PYTHON = [sys.executable, "-I", "-S", "-E"]
-# KILL starts a Python: a busy machine does not do that within the margin of the fast preset.
+# KILL starts Python, which on a busy machine takes longer than the margin of the fast preset.
 TIMES = {"HAD_LEASE_DURATION": "3", "HAD_LEASE_MARGIN": "1.4"}
 
 
@@ -65,7 +65,7 @@ class ExternalManagers:
             remove_cgroup(host.home / "state")
 
     def do(self, host: Host, word: str) -> None:
-        """As an administrator of that host would, by hand."""
+        """Give the host's manager a command, as an administrator would by hand."""
         subprocess.run(
             [*host.inside(), *PYTHON, str(MANAGER), word, str(host.home / "manager")],
             env=environment(),
@@ -73,7 +73,7 @@ class ExternalManagers:
         )
 
     def pid(self, host: Host) -> int:
-        """Of the manager."""
+        """Return the pid of the host's manager."""
         words = [*PYTHON, str(MANAGER), "serve", str(host.home / "manager")]
         (found,) = (
             pid for pid in lan.pids_in(host.namespace) if command_of(pid)[: len(words)] == words

@@ -10,8 +10,8 @@ from tests.e2e.lab import Lab
 from tests.e2e.replicas import replication_settings
 
 SCHEDULER = Path(__file__).with_name("log_scheduler.py")
-FRESH = 2.0  # Seconds that a backup may be behind in a pool where nothing is wrong.
-# What a word cannot know of its own way, from the leader's daemon to the backup's HAD.
+FRESH = 2.0  # The seconds by which a standby's copy may lag in a healthy pool.
+# The shown lag does not include the time that a report takes from the leader to a standby's HAD.
 REPORT_DELAY_NS = 200_000_000
 
 
@@ -24,10 +24,10 @@ class Receipt:
 
 
 class Log:
-    """The log of each host, and the receipts for all lines of all lives of the scheduler."""
+    """The log of each host, and the receipts for all lines that any scheduler wrote."""
 
     def __init__(self, lab: Lab, heads: Sequence[Host] = ()) -> None:
-        """`heads`: the hosts that are no witnesses, if the pool has witnesses."""
+        """If the pool has witnesses, `heads` must name its head nodes."""
         self._receipts = lab.journal.path.with_name("receipts")
         for host in lab.hosts:
             (host.home / "spool").mkdir()
@@ -44,7 +44,7 @@ class Log:
         return host.home / "spool" / "job_queue.log"
 
     def numbers(self, host: Host) -> list[int]:
-        """Of the whole lines of its copy."""
+        """Return the numbers of the complete lines in the host's copy."""
         whole, _, _ = self.of(host).read_text().rpartition("\n")
         return [int(line.split()[-1]) for line in whole.splitlines()]
 
@@ -53,12 +53,12 @@ class Log:
         return [Receipt(*map(int, line.split())) for line in whole.splitlines()]
 
     def saves(self) -> int:
-        """How often a scheduler was asked to stop, and had the time to write its last line."""
+        """Return how often a scheduler was asked to stop, and had time to write its last line."""
         path = self._receipts.with_suffix(".saves")
         return len(path.read_text().splitlines()) if path.exists() else 0
 
     def lost(self) -> list[Receipt]:
-        """Receipts for lines that a later life of the scheduler did not find."""
+        """Return the receipts for the lines that a later scheduler did not find."""
         receipts = self.receipts()
         for number, (before, after) in enumerate(pairwise(receipts), 1):
             if after.number <= before.number:
@@ -71,6 +71,6 @@ def lag(host: Host) -> float:
 
 
 def assert_log_is_complete(log: Log, host: Host) -> None:
-    """Every number from 1 on stands in its copy, once."""
+    """Assert that the host's copy has each number from 1 on, once and in order."""
     numbers = log.numbers(host)
     assert numbers == list(range(1, len(numbers) + 1))

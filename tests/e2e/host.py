@@ -1,6 +1,6 @@
-"""One host of the lab: a namespace, a directory and at most one HAD, known by its processes.
+"""One host of the lab: a network namespace, a directory and at most one HAD.
 
-What a story kills, stops or asks is found in /proc at that moment; nothing is remembered.
+The pids of the daemon, the init and the scheduler are looked up in /proc at each use.
 """
 
 import http.client
@@ -24,16 +24,16 @@ from tests.processes import ROOT, command_of, configure, frozen, signal_each, st
 
 PORT = 51450  # HTCondor's customary HAD port.
 HTTP_PORT = 9460
-# What a busy machine may add to what a fault costs, in seconds.
+# The seconds that each wait allows for a busy machine.
 PATIENCE = float(os.environ.get("HADELECT_PATIENCE", "30"))
 ANSWER_TIMEOUT = 10.0  # Seconds within which a busy member answers.
-STOP_TIMEOUT = 30.0  # Seconds within which it ends.
+STOP_TIMEOUT = 30.0  # Seconds within which a busy member stops.
 CONSOLE_SCRIPT = "from hadelect.cli.main import main; main()"
 IN_ANOTHER_BOOT = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
 
 
 class Part(Enum):
-    """What of a member can fail by itself."""
+    """A process of a member that can fail by itself."""
 
     DAEMON = "daemon"
     SUPERVISOR = "supervisor"
@@ -51,8 +51,8 @@ class Host:
         self.log = home / "had.log"
         self.had: subprocess.Popen[bytes] | None = None
         self.replication: subprocess.Popen[bytes] | None = None
-        self.stderr: int | None = None  # None: the log, as systemd's journal.
-        self.environment: dict[str, str] = {}  # Besides what every service starts with.
+        self.stderr: int | None = None  # With None, stderr goes to the log.
+        self.environment: dict[str, str] = {}  # Further variables for each service.
         self._services: list[subprocess.Popen[bytes]] = []
         self._boot_id = home / "boot_id"
         home.mkdir(parents=True)
@@ -63,21 +63,20 @@ class Host:
     # --- life ----------------------------------------------------------------------------------
 
     def configure(self, settings: Mapping[str, object]) -> None:
-        """Write the configuration file: one `NAME = value` a line."""
         configure(self.config, settings)
 
     def start(self, *arguments: str) -> None:
-        """`hadelect had`, as an administrator's systemd would."""
+        """Start `hadelect had`, as systemd would."""
         assert self.had is None or self.had.poll() is not None, f"{self} runs already"
         self.had = self.service(*self._hadelect("had", "-p", str(self.port), *arguments))
 
     def start_replication(self, *wrapper: str) -> None:
-        """`hadelect replication`, beside it; its words go to the same log."""
+        """Start `hadelect replication`, which writes to the same log as HAD."""
         assert self.replication is None or self.replication.poll() is not None
         self.replication = self.service(*wrapper, *self._hadelect("replication"))
 
     def service(self, *command: str) -> subprocess.Popen[bytes]:
-        """Start what systemd would; it writes to the host's log and lives until power_off."""
+        """Start a background process that writes to the host's log, and ends at power_off."""
         with self.log.open("ab") as log:
             service = subprocess.Popen(
                 [*self.inside(), *command],
@@ -91,34 +90,35 @@ class Host:
         return service
 
     def end(self, within: float = STOP_TIMEOUT) -> int:
-        """SIGTERM, and the exit code."""
+        """Stop HAD with SIGTERM, and return its exit code."""
         assert self.had is not None
         self.had.terminate()
         return self.had.wait(within)
 
     def power_off(self) -> None:
-        """Every process of the host ends at the same moment, by SIGKILL."""
+        """Kill all processes of the host at the same moment."""
         signal_each(lan.pids_in(self.namespace), signal.SIGSTOP)
         lan.kill_all_in(self.namespace)
-        # Just started, these may not have stepped into the namespace yet. Not before the others:
-        # a stopped process group that loses its leader is continued by the kernel.
+        # A service that has just started may not be in the namespace yet. The services are killed
+        # last, because the kernel continues a stopped process group that loses its leader.
         for service in self._services:
             service.kill()
         self.reap()
 
     def new_boot(self) -> None:
-        """After power_off: what is started from now on sees another boot id."""
+        """Give another boot id to all processes that start from now on."""
         self._boot_id.write_text(f"{uuid.uuid4()}\n")
 
     def reap(self) -> None:
-        """Take note that what was started here has ended."""
+        """Wait until all services of this host have ended."""
         for service in self._services:
             service.wait(STOP_TIMEOUT)
         self._services.clear()
 
     def suspended(self) -> AbstractContextManager[None]:
-        """No process of the host runs, as in a machine that sleeps; but its clock goes on. Who is
-        older wakes first: nobody runs while who watches over him still sleeps.
+        """Freeze all processes of the host, while its clock goes on.
+
+        The oldest process wakes first, so that no process runs while its supervisor is frozen.
         """
         return frozen(*sorted(lan.pids_in(self.namespace), key=started))
 
@@ -129,7 +129,7 @@ class Host:
     # --- processes -----------------------------------------------------------------------------
 
     def pid(self, part: Part) -> int:
-        """Host pid of one part of this member. Fails when there is none, or more than one."""
+        """Return the pid of this part. Fail unless there is exactly one such process."""
         found = self._find(part)
         assert len(found) == 1, f"{self}: {part.value}: {found or 'none'}\n{self.processes()}"
         return found[0]
@@ -147,11 +147,11 @@ class Host:
         assert_never(part)
 
     def daemons(self) -> list[int]:
-        """Its daemon; there may be none at this moment."""
+        """Return the daemon's pid in a list, which is empty while no daemon runs."""
         return self._find(Part.DAEMON)
 
     def controllees(self) -> list[int]:
-        """Host pids of all stand-in schedulers that live here, whoever their parent is."""
+        """Return the pids of all stand-in schedulers on this host, whatever their parent is."""
         return [
             pid
             for pid in lan.pids_in(self.namespace)
@@ -159,7 +159,7 @@ class Host:
         ]
 
     def kill(self, *parts: Part) -> None:
-        """SIGKILL parts of this member, found first; of several none sees another one die."""
+        """Kill these parts. Several parts are frozen first, so that none sees another one die."""
         if len(parts) > 1:
             self.signal(signal.SIGSTOP, *parts)
         self.signal(signal.SIGKILL, *parts)
@@ -173,7 +173,6 @@ class Host:
         return [pid for pid in lan.pids_in(self.namespace) if _parent(pid) == supervisor]
 
     def processes(self) -> str:
-        """The host's processes, for the one who reads a failure."""
         lines = (
             f"  {pid} (parent {_parent(pid)}) {' '.join(command_of(pid))}"
             for pid in lan.pids_in(self.namespace)
@@ -183,7 +182,7 @@ class Host:
     # --- asking --------------------------------------------------------------------------------
 
     def command(self, *arguments: str) -> list[str]:
-        """`hadelect ARGUMENTS` inside the namespace, with this host's configuration."""
+        """Return the command line that runs `hadelect ARGUMENTS` on this host."""
         return [*self.inside(), *self._hadelect(*arguments)]
 
     def _hadelect(self, *arguments: str) -> list[str]:
@@ -210,7 +209,7 @@ class Host:
         )
 
     def get(self, path: str) -> tuple[int, str]:
-        """GET from this host's HTTP port: status and body. Raises OSError."""
+        """Return the status and the body of a GET on this host's HTTP port. May raise OSError."""
         with socket_to(self, "127.0.0.1", HTTP_PORT) as link:
             connection = http.client.HTTPConnection("127.0.0.1", HTTP_PORT)
             connection.sock = link
@@ -219,7 +218,7 @@ class Host:
             return answer.status, answer.read().decode()
 
     def status(self) -> dict[str, Any] | None:
-        """What this member says of the pool; None while it does not answer."""
+        """Return this member's /status.json, or None if the member does not answer."""
         try:
             code, body = self.get("/status.json")
         except (OSError, http.client.HTTPException):
@@ -228,7 +227,7 @@ class Host:
         return answer
 
     def metric(self, name: str, **labels: str) -> float:
-        """The sum of a metric's samples that carry these labels; 0 when there are none."""
+        """Return the sum of the metric's samples with these labels, or 0 if there are none."""
         _, body = self.get("/metrics")
         wanted = [f'{key}="{value}"' for key, value in labels.items()]
         return sum(
@@ -245,12 +244,12 @@ class Host:
 
 
 def environment(**more: str) -> dict[str, str]:
-    """What a service starts with, and where this checkout lies."""
+    """Return the environment of a service, with this checkout on Python's path."""
     return {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "PYTHONPATH": str(ROOT), **more}
 
 
 def socket_to(host: Host, address: str, port: int) -> socket.socket:
-    """A TCP connection made from within the host. Raises OSError."""
+    """Open a TCP connection from this host. May raise OSError."""
     link = lan.socket_in(host.namespace, socket.SOCK_STREAM)
     link.settimeout(ANSWER_TIMEOUT)
     try:
@@ -266,7 +265,7 @@ def _parent(pid: int) -> int:
 
 
 def _inner_pid(pid: int) -> int:
-    """Its pid in the innermost PID namespace; 0 when it lives in the outermost only."""
+    """Return the pid in the process's own PID namespace, or 0 if it has no such namespace."""
     try:
         status = Path(f"/proc/{pid}/status").read_text()
     except OSError:

@@ -1,8 +1,7 @@
-"""What the journal of the schedulers must say, as sentences that fail with the story they judge.
+"""Assertions on the journal that all schedulers write. They ask no member.
 
-1. The journal is the only witness; no member is asked.
-2. A run's `pid` is not a pid but the instant at which this life of a scheduler began (see
-   scheduler.py): two runs are the same life exactly if it is equal.
+A Run is one scheduler process, from its start to its end. Its `pid` is not a real pid, but the time
+at which the run began (see scheduler.py). So a later run has a greater `pid`.
 """
 
 import os
@@ -11,11 +10,11 @@ from pathlib import Path
 
 from hadelect.demo.journal import Run, Verdict, judge, recent
 
-FRESH_NS = 150_000_000  # A scheduler that wrote within this long is there (it writes every 5 ms).
+FRESH_NS = 150_000_000  # A scheduler counts as running if it wrote within this time.
 
 
 class TwoSchedulers(AssertionError):
-    """The first promise is broken. That is never an accident of a busy machine."""
+    """Two schedulers ran at once. A busy machine never excuses this."""
 
 
 class Journal:
@@ -33,25 +32,25 @@ class Journal:
         return self.verdict().runs
 
     def recent(self) -> tuple[Run, ...]:
-        """Who wrote the last few hundred lines: cheap enough to be asked in a loop."""
+        """Return the runs in the last few hundred lines. This is cheap enough for polling."""
         return recent(self.path).runs
 
     def newest(self) -> Run:
-        """The scheduler that began last."""
+        """Return the scheduler that began last."""
         return max(self.recent(), key=lambda run: run.pid)
 
     def running(self) -> tuple[Run, ...]:
-        """Who writes now."""
+        """Return the schedulers that write now."""
         now = time.monotonic_ns()
         return tuple(run for run in self.recent() if now - run.last < FRESH_NS)
 
     def clear(self) -> None:
-        """Begin anew; whoever writes goes on at the new beginning."""
+        """Empty the journal. Running schedulers go on writing to it."""
         os.truncate(self.path, 0)
 
 
 def assert_no_overlap(journal: Journal) -> None:
-    """At no instant of the journal did two schedulers run. Raises TwoSchedulers."""
+    """Raise TwoSchedulers if two schedulers ever ran at once."""
     verdict = journal.verdict()
     total = verdict.overlap_ns / 1e6
     if verdict.overlaps:
@@ -59,17 +58,17 @@ def assert_no_overlap(journal: Journal) -> None:
 
 
 def assert_gaps_below(journal: Journal, seconds: float) -> None:
-    """No gap between two schedulers was as long as this."""
+    """Assert that each gap between two schedulers was shorter than `seconds`."""
     verdict = journal.verdict()
     longest = max((gap.end - gap.start for gap in verdict.gaps), default=0) / 1e9
-    assert longest < seconds, f"nobody ran for {longest:.2f} s\n{timeline(verdict)}"
+    assert longest < seconds, f"no scheduler ran for {longest:.2f} s\n{timeline(verdict)}"
 
 
 def assert_terms_rise(journal: Journal, mode: str = "majority") -> None:
-    """Whoever starts after a move has a higher term than all before; one leadership, one member.
+    """Assert that no run has a lower term than an earlier run, and that each term has one leader.
 
-    In mode none this holds for each member's own terms: one that missed a leadership may lead alone
-    below it (tests/traces/fault_token_falls_none.trace).
+    In mode none, only the terms of the same member are compared. A member that missed a term may
+    lead alone in a lower one (tests/traces/fault_token_falls_none.trace).
     """
     verdict = journal.verdict()
     leader_of: dict[int, str] = {}
@@ -79,12 +78,12 @@ def assert_terms_rise(journal: Journal, mode: str = "majority") -> None:
         among = run.member if mode == "none" else "all"
         before = highest.get(among, 0)
         assert run.term >= before, f"a lower term after {before}: {story}"
-        assert leader_of.setdefault(run.term, run.member) == run.member, f"one term, two: {story}"
+        assert leader_of.setdefault(run.term, run.member) == run.member, f"two leaders: {story}"
         highest[among] = run.term
 
 
 def timeline(verdict: Verdict) -> str:
-    """The runs, overlaps and gaps in milliseconds since the first line."""
+    """Return the runs, overlaps and gaps in milliseconds since the first line."""
     if not verdict.runs:
         return "  (no scheduler ever ran)"
     zero = verdict.runs[0].first

@@ -1,6 +1,6 @@
-"""Bytes that nobody should send: noise, damaged messages, HTTP/2 that is abused.
+"""Invalid input for a member's ports: noise, damaged messages and malformed HTTP/2.
 
-All of it is drawn from the dice that it is given: the same seed, the same junk.
+The same seed gives the same bytes.
 """
 
 import json
@@ -14,7 +14,7 @@ BEGIN = PREFACE + bytes(3) + bytes([SETTINGS]) + bytes(5)
 CONNECT = "/hadelect.v1.Election/Connect"
 OPERATE = "/hadelect.v1.Election/Operate"
 CONTROL = "/hadelect.v1.Control/"
-# By the Unix socket whoever may write it is an operator: no junk there that may be a command.
+# The Unix socket accepts commands from any client, so it gets no junk that might be a command.
 READING = (
     *(CONTROL + name for name in ("Status", "Explain", "History")),
     "/grpc.health.v1.Health/Check",
@@ -31,11 +31,11 @@ COPYING = tuple(
         *("Local/Follow", "State/List", "State/Restore", "State/Accept", "State/Forget"),
     )
 )
-WATCHES = (CONTROL + "Watch", "/grpc.health.v1.Health/Watch")  # Without an end.
+WATCHES = (CONTROL + "Watch", "/grpc.health.v1.Health/Watch")  # These streams never end.
 
 
 def mutated(dice: Random, data: bytes) -> bytes:
-    """After one to three blows."""
+    """Return the data with one to three random edits."""
     for _ in range(dice.randint(1, 3)):
         start = dice.randrange(len(data) + 1)
         end = min(len(data), start + dice.randrange(9))
@@ -47,7 +47,7 @@ def mutated(dice: Random, data: bytes) -> bytes:
 
 
 def notice(dice: Random, pool: str, names: list[str]) -> bytes:
-    """Looks like a member's, and proves nothing: another secret, another pool, damage."""
+    """Return a datagram like a member's notice, but with a wrong secret, and often damaged."""
     body = {
         "v": 1,
         "kind": dice.choice(["released", "probe", "probe_reply", "surprise"]),
@@ -88,7 +88,7 @@ def _literal(text: bytes) -> bytes:
 
 
 def fields(path: str, *more: tuple[bytes, bytes]) -> bytes:
-    """A header block of a gRPC call: literals, nothing indexed."""
+    """Return a header block of a gRPC call: literals, nothing indexed."""
     needed = (
         (b":method", b"POST"),
         (b":scheme", b"http"),
@@ -101,12 +101,12 @@ def fields(path: str, *more: tuple[bytes, bytes]) -> bytes:
 
 
 def message(payload: bytes) -> bytes:
-    """One gRPC message within DATA."""
+    """Return one gRPC message within DATA."""
     return b"\0" + len(payload).to_bytes(4, "big") + payload
 
 
 def call(stream: int, path: str, payload: bytes, *more: tuple[bytes, bytes]) -> bytes:
-    """A whole call: headers, one message, the end."""
+    """Return a whole call: headers, one message, the end."""
     return frame(HEADERS, END_HEADERS, stream, fields(path, *more)) + frame(
         DATA, END_STREAM, stream, message(payload)
     )
@@ -124,7 +124,7 @@ def rpc(dice: Random, stream: int, methods: tuple[str, ...], samples: tuple[byte
 
 
 def ended_streams(received: bytes) -> int:
-    """How many calls were answered: frames of headers that end their stream, and resets."""
+    """Return how many calls were answered: frames of headers that end their stream, and resets."""
     place = ended = 0
     while place + 9 <= len(received):
         kind, flags = received[place + 3], received[place + 4]
@@ -213,7 +213,7 @@ KINDS: tuple[Callable[[Random], bytes], ...] = (
 
 
 def openings(dice: Random, count: int) -> Iterator[bytes]:
-    """What is said on so many connections. What is long is rarer."""
+    """Yield the bytes to send on each of `count` connections. Long kinds are rarer."""
     weights = [1 if kind(Random(1)).__len__() > 2000 else 8 for kind in KINDS]
     for kind in dice.choices(KINDS, weights, k=count):
         yield kind(dice)

@@ -1,7 +1,7 @@
-"""The lab: hosts on a network, one pool configuration, one journal, and conditions to wait for.
+"""The lab: the hosts of one pool on their own network, and the journal of their schedulers.
 
-1. A story waits for conditions with a deadline; it sleeps only where a time is the story.
-2. Deadlines are generous (machines are noisy), "never two" is absolute.
+A story waits for conditions, and sleeps only if a length of time is part of its scenario. The
+timeouts are generous, because the machine may be busy. The check for overlaps is exact.
 """
 
 import signal
@@ -30,12 +30,12 @@ from tests.waiting import wait_until
 
 SCHEDULER = Path(__file__).with_name("scheduler.py")
 LEASE_REMAINING = "hadelect_lease_remaining_seconds"
-FAILURE_REPORT = pytest.StashKey[Callable[[], str]]()  # What is told of a test that failed.
-LABS = pytest.StashKey[list["Lab"]]()  # Where it happened.
-# What a busy machine may add to the start of ten processes at once, before a wait is given up.
+FAILURE_REPORT = pytest.StashKey[Callable[[], str]]()  # Printed if the test fails.
+LABS = pytest.StashKey[list["Lab"]]()  # The labs that the test has built.
+# The seconds that a busy machine may need to start ten processes at once.
 START_TIMEOUT = 3 * PATIENCE
-# A lease that ends by no pause of a process on a busy machine: a leader may sleep for most of it,
-# its supervisor or init for a quarter.
+# A lease that outlasts the stalls of a busy machine. The leader's daemon may stall for most of a
+# lease, and its supervisor or init for a quarter.
 LONG_LEASE = 10.0
 
 
@@ -45,11 +45,11 @@ class PoolSpec:
 
     mode: str = "majority"
     hosts: int = 3
-    witnesses: int = 0  # The last so many hosts.
-    servers: int = 0  # Further hosts, which are no members.
+    witnesses: int = 0  # How many of the last hosts are witnesses.
+    servers: int = 0  # Further hosts, which are not members.
     preset: str = "fast"  # Empty: default timing.
     manner: str = "plain"
-    weather: Weather | None = None  # None: fine.
+    weather: Weather | None = None  # Packet loss and jitter.
     more: tuple[tuple[str, object], ...] = ()  # Further configuration.
 
     @property
@@ -58,12 +58,12 @@ class PoolSpec:
 
     @property
     def settle_timeout(self) -> float:
-        """Who waits for one scheduler gives up after this: silence, two rounds, and patience."""
+        """The seconds to wait for a leader: a lease, two election rounds, and slow starts."""
         return self.lease * 1.01 + 2 * 0.5 + START_TIMEOUT
 
     @property
     def takeover_timeout(self) -> float:
-        """From a fault to the next scheduler, where a lease decides; less patience than `bound`."""
+        """The seconds to wait for the next scheduler after a fault."""
         return self.lease * 1.01 + 2 * 0.5 + PATIENCE / 2
 
 
@@ -86,7 +86,7 @@ class Lab:
         return self.hosts[index]
 
     def disk(self, megabytes: int = 0) -> Disk:
-        """A disk that fails on demand; a host gets it as part of its configuration."""
+        """Return a new disk that fails on demand, and is removed with the lab."""
         self._disks.append(Disk(megabytes=megabytes))
         return self._disks[-1]
 
@@ -100,7 +100,7 @@ class Lab:
             disk.close()
 
     def settings(self, host: Host) -> dict[str, object]:
-        """The configuration of one host, as an administrator would write it."""
+        """Return the configuration of one host, as an administrator would write it."""
         leaders = len(self.hosts) - self.spec.witnesses
         preset = {"HAD_PRESET": self.spec.preset} if self.spec.preset else {}
         return {
@@ -133,8 +133,10 @@ class Lab:
         return [pid for host in self.hosts for pid in host.controllees()]
 
     def wait_for_leader(self, *among: Host, within: float | None = None) -> Host:
-        """Wait until these hosts (default: all that are up) hear each other and follow one of them
-        whose scheduler runs: the answer. None is mute any more: each is as good as another now.
+        """Wait until the hosts follow one of them whose scheduler runs, and return that leader.
+
+        The default is all hosts that are up. They must also reach each other, and none may be mute
+        or unfit. So each head node could take over afterwards.
         """
         chosen = among or tuple(host for host in self.hosts if host.up)
         views: list[dict[str, Any] | None] = []
@@ -150,8 +152,10 @@ class Lab:
         )
 
     def switch_to_long_lease(self, *among: Host, lease: float = LONG_LEASE) -> Host:
-        """Settled; and all have taken a long lease, live. For stories in which nobody may move: by
-        itself a busy machine moves nobody any more.
+        """Reload the pool with a long lease, wait until that is in force, and return the leader.
+
+        Use this if the scheduler must not move. With a short lease, a stall of a busy machine can
+        cause a failover.
         """
         self.wait_for_leader(*among)
         self._long = {"HAD_LEASE_DURATION": lease}
@@ -163,7 +167,7 @@ class Lab:
 
         def patient() -> Host | None:
             leader = self.wait_for_leader(*among)
-            # Mode none: the loser of a double start began last, until its lines are 2 s old.
+            # After a double start in mode none, the loser is the newest run for two more seconds.
             is_newest = among or self.newest_run().member == leader.name
             return leader if is_newest and leader.metric(LEASE_REMAINING) > lease / 2 else None
 
@@ -171,11 +175,11 @@ class Lab:
 
     @property
     def lease(self) -> float:
-        """In force now."""
+        """The lease that is in force now."""
         return float(self._long.get("HAD_LEASE_DURATION", self.spec.lease))
 
     def make_leader(self, host: Host) -> None:
-        """Settled, and this host leads. On a busy machine any of them may have been the first."""
+        """Hand over to this host unless it leads. Any host may win the first election."""
         leader = self.wait_for_leader()
         if leader is not host:
             answer = leader.cli("handover", "--to", host.name, "--reason", "the story begins there")
@@ -210,11 +214,11 @@ class Lab:
     # --- the journal ---------------------------------------------------------------------------
 
     def newest_run(self) -> Run:
-        """The scheduler that began last; it runs, or was the last to run."""
+        """Return the scheduler that began last; it runs, or was the last to run."""
         return self.journal.newest()
 
     def wait_for_run_after(self, before: Run, within: float | None = None) -> Run:
-        """Wait for a scheduler that began after `before`, since a fault just now; the newest."""
+        """Wait until a scheduler has started after `before`, on any host, and return its run."""
 
         def begun() -> Run | None:
             newest = self.journal.newest()
@@ -225,26 +229,28 @@ class Lab:
         return wait_until(begun, limit, lambda: f"no scheduler began within {limit:.1f} s")
 
     def wait_for_one_scheduler(self, *among: Host, still: float | None = None) -> Host:
-        """Exactly one scheduler in the end: settled, then one lease without a change. One of the
-        fast preset may end by itself on a busy machine: then it is a whole long one.
+        """Wait for a leader, assert that only its scheduler runs for a while, and return it.
+
+        The check lasts for `still` seconds, or for the preset's lease. The fast preset's lease can
+        run out on a busy machine, so the check is then repeated once with a long lease.
         """
         leader = self.wait_for_leader(*among)
         if not self._stays_alone(self.spec.lease if still is None else still):
-            assert self.spec.preset == "fast", "moved again"
-            assert not self._long, "moved again"
+            assert self.spec.preset == "fast", "the scheduler has moved or restarted"
+            assert not self._long, "the scheduler has moved or restarted"
             leader = self.switch_to_long_lease(*among)
-            assert self._stays_alone(self.lease), "moved again"
+            assert self._stays_alone(self.lease), "the scheduler has moved or restarted"
         return leader
 
     def _stays_alone(self, seconds: float) -> bool:
-        """Whether the scheduler that runs now is the only one for so long."""
+        """Return whether the present scheduler is the only one for `seconds`."""
         before, since = self.wait_for_single_run(), time.monotonic_ns()
         time.sleep(seconds)
         self.wait_for_single_run()
         return {run.pid for run in self.journal.recent() if run.last > since} == {before.pid}
 
     def wait_for_single_run(self) -> Run:
-        """Wait until one scheduler writes on and no other; one that died counts for a moment."""
+        """Wait until exactly one scheduler writes to the journal. This asks no member."""
         asked = time.monotonic_ns()
 
         def only() -> Run | None:
@@ -256,7 +262,6 @@ class Lab:
         )
 
     def assert_gaps_below(self, seconds: float) -> None:
-        """Between any two schedulers of the journal passed less than this."""
         assert_gaps_below(self.journal, seconds)
 
     def assert_no_overlap(self) -> None:
@@ -264,7 +269,6 @@ class Lab:
         assert_terms_rise(self.journal, self.spec.mode)
 
     def has_forbidden_overlap(self) -> bool:
-        """Two at once, where no partition excuses it."""
         is_excused = self.spec.mode == "none" or self.expects_two
         return not is_excused and bool(self.journal.verdict().overlaps)
 

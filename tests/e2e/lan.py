@@ -1,9 +1,10 @@
-"""A small network that exists for one test: hosts in network namespaces of their own, one bridge.
+"""A network for one test: each host has a network namespace, and one bridge joins them.
 
-1. Nothing leaves the namespaces; veth pairs are born inside them, addresses are 10.77.0.N.
-2. A cut is silent: carrier stays up, no reset, no ICMP, only frames that never arrive.
-3. Whatever happens to the run, its namespaces go: `close`, atexit, and the next run's `sweep`
-   (names carry the owner's pid and start time, so nobody removes what is still in use).
+No packet leaves these namespaces. A cut is silent: the carrier stays up, and there is no reset and
+no ICMP.
+
+The namespaces are removed by `close`, at exit, or by the next run's `sweep`. Their names hold the
+owner's pid and start time, so that `sweep` spares those in use.
 """
 
 import atexit
@@ -26,7 +27,7 @@ from tests.processes import is_alive, started
 T = TypeVar("T")
 PREFIX = "hade2e"
 NETNS = Path("/run/netns")
-UNUSED_MAC = "02:00:00:00:ff:ff"  # A station that does not exist: frames to it are lost in silence.
+UNUSED_MAC = "02:00:00:00:ff:ff"  # Frames to this address are lost silently.
 _count = itertools.count(1)
 
 
@@ -39,7 +40,6 @@ def owner() -> str:
 
 
 def pids_in(namespace: str) -> Iterator[int]:
-    """Host pids of all processes that live in a namespace."""
     try:
         inode = (NETNS / namespace).stat().st_ino
     except FileNotFoundError:
@@ -52,7 +52,7 @@ def pids_in(namespace: str) -> Iterator[int]:
 
 
 def within_namespace(namespace: str, make: Callable[[], T]) -> T:
-    """What `make` gives when called within a namespace: by a thread that steps into it and ends."""
+    """Call `make` in a thread that has entered the namespace, and return its result."""
     made: list[T] = []
 
     def step_in() -> None:
@@ -75,7 +75,6 @@ def socket_in(
     family: socket.AddressFamily = socket.AF_INET,
     protocol: int = 0,
 ) -> socket.socket:
-    """A socket that lives in a namespace."""
     return within_namespace(namespace, lambda: socket.socket(family, kind, protocol))
 
 
@@ -100,7 +99,7 @@ def _remove(namespace: str) -> None:
 
 
 def sweep() -> None:
-    """Remove what crashed runs left: namespaces whose owner is no more."""
+    """Remove the namespaces whose owner has ended."""
     for name in [entry.name for entry in NETNS.iterdir()] if NETNS.is_dir() else ():
         match = re.fullmatch(rf"{PREFIX}-(\d+)\.(\d+)-.*", name)
         if match and started(int(match[1])) != int(match[2]):
@@ -108,7 +107,7 @@ def sweep() -> None:
 
 
 class Lan:
-    """`size` hosts, numbered from 1, on one bridge; any of them cut off, any direction blocked."""
+    """`size` hosts on one bridge, numbered from 1."""
 
     def __init__(self, size: int) -> None:
         sweep()
@@ -182,7 +181,7 @@ class Lan:
         """Lose all that goes over the TCP connections which a host has now, both ways."""
         door = f"--net={NETNS / self.namespace(number)}"
         listed = run("nsenter", door, "cat", "/proc/net/tcp", "/proc/net/tcp6")
-        pairs = re.findall(r":(\w{4}) \w+:(\w{4}) 01 ", listed)  # Both ends of what is established.
+        pairs = re.findall(r":(\w{4}) \w+:(\w{4}) 01 ", listed)  # The state 01 is ESTABLISHED.
         ends = {frozenset((int(ours, 16), int(theirs, 16))) for ours, theirs in pairs}
         rules = ["add table inet forgot"]
         for way in ("input", "output"):
@@ -198,7 +197,7 @@ class Lan:
         return f"fd77::{number}"
 
     def add_ipv6(self) -> None:
-        """A second address for each host; private, as those of IPv4."""
+        """Give each host a private IPv6 address, too."""
         for number in self.numbers:
             ip(self.namespace(number), f"addr add {self.ipv6(number)}/64 dev eth0 nodad")
 
@@ -239,7 +238,7 @@ def ip(namespace: str, *commands: str) -> None:
 
 
 def run(*command: str, said: str = "") -> str:
-    """A command of the lab's own; returns its output. Raises LabError with what it said."""
+    """Return the command's output. If the command fails, raise LabError."""
     done = subprocess.run(command, input=said, capture_output=True, text=True, check=False)
     if done.returncode:
         raise LabError(f"{' '.join(command)}: {said}: {done.stderr.strip()}")

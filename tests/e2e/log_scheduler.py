@@ -1,13 +1,14 @@
-"""A scheduler whose state is a log: 1 000 lines a second, numbered, as a ClassAd log grows.
+"""A scheduler whose state is a log, to which it adds 1,000 numbered lines a second.
 
     log_scheduler.py JOURNAL LOG RECEIPTS
 
-1. The numbers go on after the last one in LOG, whoever wrote it; a torn last line is cut off
-   first, as HTCondor drops the transaction that a crash cut short.
-2. RECEIPTS, which is never replicated, says `ns number` of each line once it is in LOG. So a
-   number that stands there twice was lost with a copy of LOG and given again.
-3. JOURNAL as scheduler.py keeps it, for the same judge.
-4. At SIGTERM it writes one last line, as slurmctld saves its jobs. RECEIPTS.saves notes that.
+The numbers go on after the last one in LOG. A torn last line is cut off first, as HTCondor drops an
+incomplete transaction.
+
+RECEIPTS is never replicated, and gets `ns number` for each line that is in LOG. So a number that
+appears there twice was lost with a copy of LOG. JOURNAL is the same as in scheduler.py.
+
+At SIGTERM it writes one last line, as slurmctld saves its jobs. RECEIPTS.saves notes that.
 """
 
 import os
@@ -16,11 +17,11 @@ import sys
 import time
 
 RATE = 1_000  # Lines a second.
-EVERY = 5  # Lines for one in the journal.
+EVERY = 5  # The journal gets one line for this many lines of the log.
 
 
 def last_number(log: int) -> int:
-    """The number of the last whole line; what follows it is cut off."""
+    """Cut off a torn last line, and return the number of the last complete line."""
     size = os.fstat(log).st_size
     tail = os.pread(log, 4096, max(0, size - 4096))
     whole = tail[: tail.rfind(b"\n") + 1]

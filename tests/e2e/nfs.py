@@ -48,7 +48,7 @@ class Nfs:
         self.start()
 
     def start(self) -> None:
-        """It remembers nothing of its last life but the files."""
+        """Start the server, which remembers only the files from its last run."""
         shutil.rmtree(self._home / "recovery", ignore_errors=True)
         (self._home / "recovery").mkdir()
         files = {"-f": "ganesha.conf", "-L": "ganesha.log", "-p": "pid"}
@@ -61,7 +61,7 @@ class Nfs:
         self._process.wait()
 
     def stop(self) -> None:
-        """It answers nobody, until `go_on`."""
+        """Freeze the server until `go_on`."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
 
@@ -70,7 +70,7 @@ class Nfs:
         self._process.send_signal(signal.SIGCONT)
 
     def mount(self, host: Host) -> Path:
-        """Where the host has the export now."""
+        """Mount the export on this host, and return the mount point."""
         place = host.home / "shared"
         if place in self._mounts:
             self._unmount(place)

@@ -57,7 +57,7 @@ class Export(Operations):
             nfs.nfs_destroy_context(self._context)
 
     def _call(self, function: Any, path: str, *more: Any) -> int:
-        """Raises FuseOSError. A server that has restarted knows us no more: begin anew, once."""
+        """Call libnfs, or raise FuseOSError. Reconnect once, in case the server has restarted."""
         code = function(self._context, path.encode(), *more)
         if -code in STALE:
             self._connect()

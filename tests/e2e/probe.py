@@ -4,7 +4,7 @@ from typing import Any
 
 from tests.e2e.host import Host
 
-# Well while a line of this member's scheduler in the journal is younger than three seconds.
+# The probe passes if this member's scheduler has written to the journal within three seconds.
 PROBE = """
 import os, sys, time
 with open(sys.argv[1], "rb") as journal:
@@ -16,7 +16,6 @@ sys.exit(time.monotonic_ns() - newest > 3 * 10**9)
 
 
 def probe_status(host: Host) -> dict[str, Any]:
-    """What this member's status says of its probe."""
     view = host.status()
     assert view is not None
     (own,) = (row for row in view["members"] if row["member"] == host.name)

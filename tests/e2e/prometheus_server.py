@@ -28,8 +28,6 @@ def program(name: str) -> str:
 
 
 class Prometheus:
-    """One that runs on a host of the lab."""
-
     def __init__(self, host: Host) -> None:
         self._host = host
 
@@ -58,7 +56,7 @@ class Prometheus:
         return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
 
     def fired(self) -> set[str]:
-        """All alerts that have ever fired, but the one about a busy test machine."""
+        """Return all alerts that have ever fired, but the one about a busy test machine."""
         query = 'last_over_time(ALERTS{alertstate="firing"}[1h])'
         found = self.ask("query", query=query)["result"]
         return {one["metric"]["alertname"] for one in found} - {"HadelectLoopStalled"}
@@ -74,7 +72,7 @@ class Prometheus:
 def prometheus(
     home: Path, host: Host, targets: list[Host], *, hurried: bool = True, ports=(9460,)
 ) -> Iterator[Prometheus]:
-    """Scrapes `targets` from `host`. If hurried, twice a second, and alerts hardly wait."""
+    """Scrape `targets` from `host`. `hurried` shortens the interval and the alerts' delays."""
     home.mkdir()
     rules = (RULES / "hadelect.rules.yml").read_text()
     if hurried:

@@ -21,7 +21,7 @@ SEED = int(os.environ.get("HADELECT_SEED", "51450"))
 
 @dataclass(slots=True)
 class Day:
-    """What goes wrong next, and what was done so far, for the one who reads a failure."""
+    """One story of random faults: its lab, its random numbers, and a log of what was done."""
 
     lab: Lab
     dice: random.Random
@@ -44,7 +44,7 @@ def freeze_part(day: Day, host: Host) -> None:
     part = day.dice.choice([Part.DAEMON, Part.SUPERVISOR, Part.INIT])
     pid, length = host.pid(part), day.some_leases(3)
     day.note(f"freeze {part.value} of {host} for {length:.2f} s")
-    with frozen(pid):  # It may be replaced meanwhile: that is a way to be safe.
+    with frozen(pid):  # hadelect may replace the frozen process meanwhile.
         time.sleep(length)
 
 
@@ -75,10 +75,10 @@ def one_way(day: Day, host: Host) -> None:
 
 
 def one_fault(day: Day, faults: tuple[Fault, ...]) -> None:
-    """Hit a member, mostly the leader; whatever is down is started again some time later."""
+    """Cause a fault on one member, usually the leader. Later, start all members that are down."""
     leader = day.lab.host(day.lab.newest_run().member)
     host = leader if day.dice.random() < 0.7 else day.dice.choice(day.lab.hosts)
-    # What is to be hit may not be there at this moment, e.g. no init on a standby.
+    # The chosen process may not exist at this moment.
     with contextlib.suppress(AssertionError, ProcessLookupError):
         day.dice.choice(faults)(day, host)
     time.sleep(day.some_leases(1.5))

@@ -20,7 +20,7 @@ FRAME = 2048
 
 
 class Ended(Exception):
-    """SIGTERM."""
+    """Raised at SIGTERM."""
 
 
 class Relay:

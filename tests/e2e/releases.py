@@ -1,4 +1,4 @@
-"""An earlier release beside this checkout: its code, from the history, in our environment."""
+"""The code of earlier releases, unpacked from the git history."""
 
 import shlex
 import subprocess
@@ -18,7 +18,7 @@ ON_REAL_MACHINES = (WITHOUT_BACKUPS, LAST_RELEASE)  # tests/real upgrades from t
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:
-    """The package `hadelect` of that commit and `more` of its directories, for PYTHONPATH.
+    """Return the package `hadelect` of that commit and `more` of its directories, for PYTHONPATH.
 
     Skips where the history lacks it.
     """

@@ -1,7 +1,6 @@
 """Replication daemons beside the members of a lab, and a scheduler that keeps its jobs in files.
 
-1. The ledger is the only witness of what a scheduler took, and of what it found when it began.
-2. Nobody writes to a state file but schedulers, and stories that say so.
+The ledger says which jobs a scheduler accepted, and how many it found at its start.
 """
 
 import contextlib
@@ -48,19 +47,19 @@ class SavedCopy:
 
     @property
     def files(self) -> Path:
-        """What was at the place of the state."""
+        """The directory with the saved files of STATE_FILE."""
         return self.path / "0.state"
 
 
 def write_scripts(state: Path, count: int) -> None:
-    """Job scripts, one file for each, until there are so many."""
+    """Add job scripts, one file for each, until there are `count`."""
     (state / "scripts").mkdir(parents=True, exist_ok=True)
     for number in range(scripts_in(state), count):
         (state / "scripts" / str(number)).write_text(f"echo job {number}\n")
 
 
 def scripts_in(state: Path) -> int:
-    """How many job scripts are whole there."""
+    """Return how many job scripts are undamaged."""
     whole = 0
     for script in (state / "scripts").glob("*"):
         with contextlib.suppress(OSError):
@@ -81,7 +80,7 @@ def delete_content(directory: Path) -> None:
 
 
 class Ledger:
-    """The one file in which all schedulers tell what they took: not replicated, always at hand."""
+    """One file outside the state, in which all schedulers record their starts and their jobs."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -93,19 +92,18 @@ class Ledger:
         return [Entry(int(n), word, int(num), int(t), who) for n, word, num, t, who in lines]
 
     def starts(self) -> list[Entry]:
-        """Each start of a scheduler and how many jobs it found; torn ones are a failure."""
+        """Return the entry of each start. Fail if a scheduler has found a torn state."""
         found = [entry for entry in self.entries() if entry.word != "job"]
         assert not [entry for entry in found if entry.word == "torn"], found
         return found
 
     def last_job(self) -> int:
-        """The number of the last job that was told."""
         jobs = [entry for entry in self.entries() if entry.word == "job"]
         return jobs[-1].number if jobs else 0
 
 
 def replication_settings(hosts: Sequence[Host], state: Path) -> dict[str, object]:
-    """The configuration of one of these hosts, whose state is kept on all of them."""
+    """Return the variables that replicate `state` among these hosts."""
     return {
         "HAD_USE_REPLICATION": "true",
         "REPLICATION_LIST": ", ".join(f"{host.address}:{PORT}" for host in hosts),
@@ -115,7 +113,7 @@ def replication_settings(hosts: Sequence[Host], state: Path) -> dict[str, object
 
 
 class Replicas:
-    """The replication daemons of a lab, known by their processes."""
+    """The replication daemons of a lab, and their copies of the state."""
 
     def __init__(self, lab: Lab, **more: object) -> None:
         self.lab = lab
@@ -138,16 +136,16 @@ class Replicas:
         return self._spools[host] / "state"
 
     def key(self, host: Host) -> Path:
-        """Its REPLICATION_KEY_FILE."""
+        """Return the host's REPLICATION_KEY_FILE."""
         return host.home / "key"
 
     def put_state_on(self, host: Host, disk: Path) -> None:
-        """Before it is started: its state lies there."""
+        """Choose the directory for the host's state, before the host is started."""
         self._spools[host] = disk
         host.configure({**self.lab.settings(host), **self.settings(host)})
 
     def set_key(self, key: bytes) -> None:
-        """Before anything is started: all have this key."""
+        """Give all hosts this key, before they are started."""
         for host in self.lab.hosts:
             self.key(host).write_bytes(key)
             self.key(host).chmod(0o600)
@@ -160,12 +158,12 @@ class Replicas:
             host.start_replication()
 
     def start_all(self, *hosts: Host) -> None:
-        """Both daemons of each host, as after its boot."""
+        """Start both daemons of each host."""
         self.start(*hosts)
         self.lab.start(*hosts)
 
     def start_and_wait(self, scripts: int = 0, leader: Host | None = None) -> Host:
-        """Start all, with a long lease. Returns the leader when all copies have so many scripts."""
+        """Start all with a long lease. Return the leader once all copies have `scripts` scripts."""
         self.start_all()
         self.lab.switch_to_long_lease(lease=5)
         found = self.wait_for_current_copies()
@@ -177,32 +175,31 @@ class Replicas:
         return found
 
     def stop_hads(self) -> None:
-        """The scheduler ends where it runs: the standbys first. Replication daemons go on."""
+        """Stop the leader's HAD last, so that the scheduler does not move."""
         leader = self.lab.newest_run().member
         for host in sorted(self.lab.hosts, key=lambda host: host.name == leader):
             if host.up:
                 assert host.end() == 0, host.tail()
 
     def stop_all(self) -> None:
-        """A clean stop of the whole pool."""
         self.stop_hads()
         self.stop(*self.lab.hosts)
 
     def stop(self, *hosts: Host) -> None:
-        """SIGTERM to the replication daemon alone."""
+        """Stop only the replication daemons, with SIGTERM."""
         for host in hosts:
             self._daemon(host).terminate()
         for host in hosts:
             assert self._daemon(host).wait(STOP_TIMEOUT) == 0, host.tail()
 
     def power_cut(self, *hosts: Host) -> None:
-        """As power_off, and the next start is in another boot."""
+        """Power the hosts off, and give them a new boot id."""
         self.power_off(*hosts)
         for host in hosts or self.lab.hosts:
             host.new_boot()
 
     def kill(self, host: Host) -> None:
-        """SIGKILL to the replication daemon alone."""
+        """Kill only the replication daemon."""
         daemon = self._daemon(host)
         daemon.kill()
         daemon.wait(STOP_TIMEOUT)
@@ -211,7 +208,7 @@ class Replicas:
         return frozen(self._daemon(host).pid)
 
     def power_off(self, *hosts: Host) -> None:
-        """All processes of these hosts at once."""
+        """Kill all processes of these hosts at once."""
         for host in hosts or self.lab.hosts:
             signal_each(lan.pids_in(host.namespace), signal.SIGSTOP)
         for host in hosts or self.lab.hosts:
@@ -222,12 +219,12 @@ class Replicas:
         return host.replication
 
     def lose_live(self, *hosts: Host) -> None:
-        """The live files are gone at once: a scheduler may be writing new ones."""
+        """Delete the live files. They are renamed first, because a scheduler may be writing."""
         for host in hosts:
             shutil.rmtree(self.state(host).rename(self.state(host).with_name("lost")))
 
     def lose_all(self, *hosts: Host) -> None:
-        """All that a host keeps of the state, but for what it remembers about it."""
+        """Delete the live files and all stored contents, but keep the records about them."""
         for host in hosts:
             for path in self._spools[host].iterdir():
                 shutil.rmtree(path)
@@ -236,18 +233,18 @@ class Replicas:
     # --- asking --------------------------------------------------------------------------------
 
     def copies(self, host: Host) -> dict[str, dict[str, Any] | None]:
-        """Of every member that this host reaches: what it says of its copy."""
+        """Return the status of the copy of each member that this host reaches."""
         view = host.status()
         rows = view["members"] if view else []
         return {row["member"]: row["replica"] for row in rows if row["reachable"]}
 
     def problem(self, host: Host) -> str:
-        """What this host says is wrong with its own copy; empty also while it does not answer."""
+        """Return the problem of the host's own copy, or "" if it reports none."""
         copy = self.copies(host).get(host.name)
         return str(copy["problem"]) if copy else ""
 
     def wait_for_current_copies(self, *among: Host, within: float | None = None) -> Host:
-        """Wait until the pool is settled and each of these hosts has all that was written then."""
+        """Wait for a leader, and until the hosts have all its writes so far. Return the leader."""
         chosen = among or tuple(host for host in self.lab.hosts if host.up)
         leader = self.lab.wait_for_leader(*among, within=within)
         since = time.monotonic()
@@ -265,7 +262,7 @@ class Replicas:
         return leader
 
     def wait_for_more_jobs(self, jobs: int = 3) -> int:
-        """Wait for so many jobs more; the number of the last."""
+        """Wait until the scheduler has accepted `jobs` more jobs, and return the last number."""
         before = self.ledger.last_job()
 
         def enough() -> bool:
@@ -279,7 +276,7 @@ class Replicas:
         return self.ledger.last_job()
 
     def saved(self, *hosts: Host) -> list[SavedCopy]:
-        """The saved copies of these hosts; default: of all."""
+        """Return the saved copies of these hosts, or of all hosts."""
         return [
             SavedCopy(host, copy["name"], copy["concern"], Path(copy["path"]))
             for host in hosts or self.lab.hosts
@@ -290,12 +287,12 @@ class Replicas:
         return [copy for copy in self.saved(*hosts) if copy.concern == "alarm"]
 
     def submit(self, leader: Host, count: int) -> None:
-        """The running scheduler gets job scripts until it has so many; all hosts have them then."""
+        """Add job scripts on the leader until it has `count`, and wait until all have them."""
         write_scripts(self.state(leader), count)
         self.wait_for_scripts(count)
 
     def wait_for_scripts(self, count: int, *hosts: Host) -> None:
-        """Wait until the live files of these hosts have so many whole scripts; default: of all."""
+        """Wait until these hosts, or all hosts, have exactly `count` undamaged scripts."""
 
         def found() -> list[int]:
             return [scripts_in(self.state(host)) for host in hosts or self.lab.hosts]
@@ -306,40 +303,40 @@ class Replicas:
         )
 
     def listed(self, host: Host) -> dict[str, Any]:
-        """`hadelect state list` there."""
+        """Return the output of `hadelect state list` on this host."""
         answer = host.cli("state", "list", "--format", "json")
         assert answer.stdout, answer.stderr
         found: dict[str, Any] = json.loads(answer.stdout)
         return found
 
     def trouble(self, host: Host, with_: Host) -> str:
-        """Why its daemon is not connected to that one."""
+        """Return why the replication daemon of `host` is not connected to that of `with_`."""
         peers = self.listed(host)["peers"]
         return next(str(peer["trouble"]) for peer in peers if peer["member"] == with_.name)
 
     # --- judging -------------------------------------------------------------------------------
 
     def assert_lost_nothing(self) -> None:
-        """The scheduler that began last found every job that was told before."""
+        """Assert that the newest scheduler found every job that was accepted before its start."""
         start = self._last_start()
         told = max(e.number for e in self.ledger.entries() if e.word == "job" and e.ns < start.ns)
-        assert start.number >= told, f"{told} jobs were told, {start} found less"
-        assert start.number <= told + 1, f"{told} jobs were told, {start} found more"
+        assert start.number >= told, f"{told} jobs were accepted, {start} found less"
+        assert start.number <= told + 1, f"{told} jobs were accepted, {start} found more"
 
     def assert_lost_at_most(self, seconds: float, known: int) -> None:
-        """It found all of the jobs known at some time, but those of so many seconds before."""
+        """Assert that the newest scheduler lacks at most `seconds` of the jobs up to `known`."""
         start = self._last_start()
         missed = (known - start.number) * JOB_PERIOD
         assert missed <= seconds, (
-            f"{missed:.1f} s of jobs are lost: {known} were told, then {start}"
+            f"{missed:.1f} s of jobs are lost: {known} were accepted, then {start}"
         )
 
     def jobs_at_start(self) -> int:
-        """How many jobs the scheduler found that began last."""
+        """Return how many jobs the newest scheduler found at its start."""
         return self._last_start().number
 
     def _last_start(self) -> Entry:
-        """Of the scheduler that the journal says began last; its own word may come a bit later."""
+        """Wait for the newest scheduler's entry, which may come after its first journal line."""
         run = self.lab.newest_run()
 
         def told() -> Entry | None:
@@ -352,7 +349,7 @@ class Replicas:
 
     @contextlib.contextmanager
     def scheduler_frozen(self, *among: Host) -> Iterator[tuple[str, int]]:
-        """The scheduler is frozen, all copies are the same: their version and their last job."""
+        """Freeze the scheduler, wait for equal copies, and yield their version and last job."""
         hosts = among or tuple(self.lab.hosts)
 
         def alike() -> tuple[str, int] | None:
@@ -379,7 +376,7 @@ class Replicas:
         wait_until(there, self.lab.spec.settle_timeout, found)
 
     def torn(self, host: Host) -> str:
-        """What in the live files there is a mixture of two versions; empty = nothing."""
+        """Describe how the host's live files mix two versions, or return "" if they do not."""
         state = self.state(host)
         done = [int(line) for line in (state / "jobs").read_text().split()]
         last = int((state / "last").read_text())
@@ -387,7 +384,7 @@ class Replicas:
         return "" if whole else f"last job {last}, jobs {done[:3]} … {done[-3:]}, {len(done)}"
 
     def jobs(self, host: Host) -> int:
-        """The number of the last job in the live files there; -1 if there are none."""
+        """Return the number of the last job in the host's live files, or -1 without files."""
         try:
             return int((self.state(host) / "last").read_text())
         except (OSError, ValueError):

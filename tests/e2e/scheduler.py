@@ -1,10 +1,10 @@
-"""A scheduler to be kept single: writes who it is to a journal every 5 ms, and has bad manners.
+"""The lab's stand-in scheduler, which appends a line to a journal every 5 ms.
 
     scheduler.py JOURNAL MANNER
 
-A line says what hadelect.demo.journal reads, `ns term pid member`, ns of CLOCK_MONOTONIC at
-the moment of writing, one O_APPEND write each. In place of the pid, which repeats in every PID
-namespace, stands a number that no other life of a scheduler has: the instant at which it began.
+MANNER names one of the behaviours in MANNERS. A line is `ns term pid member`, as
+hadelect.demo.journal reads it, with the time of CLOCK_MONOTONIC. Real pids repeat in every PID
+namespace, so the field `pid` holds the time at which this scheduler began.
 """
 
 import mmap
@@ -20,7 +20,7 @@ from pathlib import Path
 
 PERIOD = 0.005
 JOB_PERIOD = 0.3  # Each job is a version on every head node, which is most of a story's cost.
-BOMBER, BOMBS = 51450, 60  # A user that nobody else is, and the processes it may have.
+BOMBER, BOMBS = 51450, 60  # An unused uid, and its limit of processes.
 SLOW_STOP = 0.7  # Longer than the margin of the fast preset, shorter than its lease.
 HUGE = 1 << 30  # Bytes.
 
@@ -79,7 +79,7 @@ def slow() -> None:
 
 
 def fork_bomb() -> None:
-    """All that its user may have of processes, each forking on; the first one works."""
+    """Forks without end, up to the limit BOMBS. The first process writes the journal."""
     os.setgroups([])
     os.setgid(BOMBER)
     os.setuid(BOMBER)
@@ -100,7 +100,7 @@ def huge() -> None:
 
 
 def writes_to_a_disk() -> None:
-    """A second process writes to $DISK all the time: where that hangs, so does its death."""
+    """Forks a child that writes to $DISK all the time, and cannot be killed if that disk hangs."""
     if os.fork():
         return
     disk = os.open(os.environ["DISK"], os.O_WRONLY | os.O_CREAT, 0o666)

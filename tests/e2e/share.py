@@ -1,4 +1,4 @@
-"""A file system that all hosts of a lab share: each has a link to it, which may lead elsewhere."""
+"""A shared file system. Each host's mount is a symbolic link, which a story can redirect."""
 
 import contextlib
 from collections.abc import Callable, Iterator

@@ -9,7 +9,10 @@ WHY = ("--reason", "a trial")
 
 
 def wait_for_holder(lab: Lab, holder: Host) -> None:
-    """Wait until all that are up follow it and its scheduler runs; they are not fit meanwhile."""
+    """Wait until all follow the holder of a pause or disable, and its scheduler runs.
+
+    Lab.wait_for_leader would fail here, because the other members are not fit meanwhile.
+    """
     up = [host for host in lab.hosts if host.up]
 
     def kept() -> bool:
@@ -28,7 +31,6 @@ def members_with_scheduler(lab: Lab) -> list[str]:
 
 
 def restart_with(lab: Lab, host: Host, **changes: object) -> None:
-    """Stop a member, change its configuration, start it."""
     assert host.end() == 0, host.tail()
     host.configure({**lab.settings(host), **changes})
     host.start()
@@ -37,7 +39,7 @@ def restart_with(lab: Lab, host: Host, **changes: object) -> None:
 def start_pool_with_spare_host(
     build: Build, mode: str, lease: float
 ) -> tuple[Lab, list[Host], Host]:
-    """A pool that its first entry leads, and a host with its configuration that is not in it."""
+    """Start three members, led by the first. A fourth host has their configuration, and is off."""
     lab = build(PoolSpec(mode, hosts=4))
     members, other = lab.hosts[:3], lab.hosts[3]
     listed = ", ".join(host.name for host in members)
@@ -50,7 +52,7 @@ def start_pool_with_spare_host(
 
 
 def end_scheduler(leader: Host) -> None:
-    """In a pause, by hand."""
+    """Kill the scheduler of a paused pool, and wait until HAD has noticed."""
     leader.kill(Part.CONTROLLEE)
 
     def ended() -> bool:

@@ -1,11 +1,9 @@
-"""A Slurm pool of machines: three head nodes under hadelect, one compute node, all with munge.
+"""A real Slurm in the lab: three head nodes under hadelect, and one compute node.
 
-What runs is what deploy/slurm holds, byte by byte: hadelect.conf, slurm.conf, the hook. What
-the lab must say besides (its address, where the files are) stands in config.d, as an
-administrator would override it.
+The files of deploy/slurm run unchanged. The lab's own addresses and paths are in config.d.
 
-A machine is a network namespace, and for each of its commands a mount and a UTS namespace with the
-machine's own /etc/slurm, /etc/hosts, /run, /var/lib and /var/log and its name.
+Each command of a host gets a mount and a UTS namespace, with the host's own name, /etc/slurm,
+/etc/hosts, /run, /var/lib and /var/log.
 """
 
 import shutil
@@ -40,7 +38,7 @@ mount --bind {home}/lib /var/lib
 mount --bind {home}/log /var/log
 exec "$@"
 """
-# The rest of slurm.conf, that each pool has: nodes without cgroups, held by their slurmd alone.
+# The site's own part of slurm.conf. The node uses no cgroups.
 POOL = f"""\
 SlurmdSpoolDir=/var/lib/slurm/slurmd
 SlurmdPidFile=/run/slurmd.pid
@@ -59,7 +57,7 @@ HAD_TLS_CERT = {{tls.cert}}
 HAD_TLS_KEY = {{tls.key}}
 HAD_TLS_CA = {{tls.ca}}
 """
-HEADER = "PROTOCOL_VERSION"  # How slurmctld's job_state begins, as its string with length and NUL.
+HEADER = "PROTOCOL_VERSION"  # The first string in slurmctld's job_state.
 
 
 def unavailable() -> str:
@@ -105,13 +103,13 @@ class SlurmHost(Host):
         return [*super().inside(), "unshare", "--mount", "--uts", "sh", f"{self.home}/machine"]
 
     def run(self, *command: str, within: float = 60.0) -> str:
-        """What a command of an administrator or user on this machine prints. It must succeed."""
+        """Run a command on this host, assert that it succeeds, and return its output."""
         done = self.attempt(*command, within=within)
         assert done.returncode == 0, f"{self.hostname}: {command}: {done.stdout}{done.stderr}"
         return done.stdout
 
     def attempt(self, *command: str, within: float = 60.0) -> subprocess.CompletedProcess[str]:
-        """The same, where it may fail."""
+        """Run a command that may fail."""
         return subprocess.run(
             [*self.inside(), *command],
             capture_output=True,
@@ -141,20 +139,18 @@ class SlurmHeadNode(SlurmHost):
         (home / "config.d" / "lab.conf").write_text(LAB.format(tls=tls))
 
     def boot(self) -> None:
-        """Returns once its HAD answers: the first to be switched on is the first to be heard. One
-        that is up half a second after the others does not lead, though it is first in HAD_LIST.
-        """
+        """Start the daemons, and wait until HAD answers, so that head nodes come up in order."""
         super().boot()
         self.start_replication()
         self.start()
         wait_until(self.status, 10 + PATIENCE, lambda: f"{self.name} does not answer")
 
     def scripts(self) -> int:
-        """How many job scripts are in the state on this machine's own disk."""
+        """Return how many job scripts are in the state on this machine's own disk."""
         return len(list(self.state.glob("hash.*/job.*/script")))
 
     def next_job(self) -> int:
-        """The number after that of the newest job in the state on this machine's own disk."""
+        """Return the next job id in the state on this machine's own disk."""
         return next_job(self.state / "job_state")
 
 
@@ -177,7 +173,7 @@ class SlurmLab:
             machine.reap()
 
     def cut(self, head: SlurmHeadNode) -> None:
-        """Its machine is lost: no link, no process."""
+        """Cut the head node's link, and power it off."""
         self.net.cut(head.number)
         head.power_off()
 
@@ -196,7 +192,7 @@ class SlurmLab:
         return wait_until(agreed, 20 + PATIENCE, lambda: f"no slurmctld of one leader: {named}")
 
     def make_leader(self, head: SlurmHeadNode) -> None:
-        """It leads, if need be by a handover: on a busy machine another one may have been first."""
+        """Hand over to this head node unless it leads. Any head node may win the first election."""
         leader = self.wait_for_leader()
         if leader is not head:
             way = ("--to", head.name, "--wait", "30", "--reason", "the story goes on there")
@@ -205,17 +201,17 @@ class SlurmLab:
             assert self.wait_for_leader() is head
 
     def submit(self, jobs: int, *how: str) -> list[int]:
-        """Submit jobs from the compute node, as a user there would: their numbers."""
+        """Submit jobs from the compute node, and return their ids."""
         loop = f'for i in $(seq {jobs}); do sbatch --parsable "$@"; done'
         return [int(job) for job in self.node.run("sh", "-ec", loop, "sh", *how).split()]
 
     def jobs(self) -> dict[int, str]:
-        """All that slurmctld knows of, with their states."""
+        """Return the state of each job that slurmctld knows."""
         rows = self.node.run("squeue", "--noheader", "--states=all", "--format=%i %T").splitlines()
         return {int(job): state for job, state in (row.split() for row in rows)}
 
     def script(self, job: int) -> str:
-        """As slurmctld reads it from its state."""
+        """Return the job's script, as slurmctld reads it from its state."""
         return self.node.run("scontrol", "write", "batch_script", str(job), "-")
 
     def wait_for_job_on(self, job: int, *among: SlurmHeadNode) -> None:
@@ -232,8 +228,9 @@ class SlurmLab:
 
 
 def next_job(job_state: Path) -> int:
-    """Read from the header of slurmctld's job_state; 0 while there is none. It is replaced by
-    unlink and link, so for an instant there may be none.
+    """Return the next job id in slurmctld's job_state, or 0 if that file is missing.
+
+    slurmctld replaces the file with unlink and link, so it can be missing for a moment.
     """
     try:
         packed = job_state.read_bytes()

@@ -44,13 +44,14 @@ def append_lines(pool: Replicas, writer: Writer) -> None:
 
 
 @pytest.mark.parametrize("found_by", ["comparison", "handover"])
-def test_a_change_in_the_middle_arrives(replicated: Callable[..., Replicas], found_by: str) -> None:
-    """Its writer breaks the declaration, and keeps the file open. The leader's log says so."""
+def test_a_change_in_the_middle_of_an_append_only_file_is_copied_with_a_warning(
+    replicated: Callable[..., Replicas], found_by: str
+) -> None:
     pool = replicated("majority", REPLICATION_INTERVAL=3 if found_by == "comparison" else 300)
     leader = start_pool(pool)
     with closing(Writer(pool.state(leader) / JOURNAL)) as writer:
         append_lines(pool, writer)
-        with pool.frozen(leader):  # It must not see the change without the line.
+        with pool.frozen(leader):  # The daemon must see the change and the new line together.
             writer.overwrite(MIDDLE)
             writer.append()
         if found_by == "handover":

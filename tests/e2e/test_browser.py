@@ -20,7 +20,7 @@ PATIENT = 60_000  # Milliseconds.
 
 @contextmanager
 def browser(host: Host, home: Path) -> Iterator[Any]:
-    """A browser on that host; it is told what to do through a pipe."""
+    """Yield a page of a browser that runs on this host."""
     chromium = shutil.which("chromium")
     if chromium is None:
         pytest.skip("no browser; `make test-all` installs chromium")
@@ -36,10 +36,9 @@ def browser(host: Host, home: Path) -> Iterator[Any]:
         running.close()
 
 
-def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_path: Path) -> None:
-    """A planned move, a cut link, a dead leader, and at last the member that served the page: all
-    is seen without a touch of the browser, and a link leads to another member.
-    """
+def test_the_page_shows_pauses_moves_and_faults_without_a_reload(
+    replicated: Callable[..., Replicas], tmp_path: Path
+) -> None:
     replicas = replicated("majority")
     replicas.start_all()
     lab = replicas.lab
@@ -100,7 +99,7 @@ def test_the_page_tells_what_happens(replicated: Callable[..., Replicas], tmp_pa
 def test_the_page_has_the_colour_of_status(
     build: Callable[[PoolSpec], Lab], tmp_path: Path
 ) -> None:
-    """Amber with a drained member, red without a scheduler, and green when all is mended."""
+    """The page is amber with a drained member, red without a scheduler, and otherwise green."""
     veto = tmp_path / "veto"
     hook = ("HAD_PRE_START", f"/usr/bin/test ! -e {veto}")
     lab = build(PoolSpec("majority", more=(hook, ("HAD_UNFIT_COOLDOWN", 1))))

@@ -1,4 +1,4 @@
-"""Wall clocks that jump: people read them, nothing decides by them."""
+"""The wall clock sets the times in the log, and influences no decision."""
 
 import signal
 import time
@@ -14,15 +14,14 @@ HOUR = 3600
 
 
 def log_time_is_ahead(host: Host, ahead: int) -> bool:
-    """Whether the newest line of its log is stamped so many seconds ahead of our clock."""
+    """Return whether the newest line of the log is about `ahead` seconds ahead of our clock."""
     stamps = [line.split(" ")[0] for line in host.log.read_text().splitlines() if "Z " in line]
     newest = datetime.strptime(stamps[-1], "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=UTC)
     return abs((newest - datetime.now(UTC)).total_seconds() - ahead) < HOUR / 6
 
 
 @proves("wall_clock")
-def test_the_wall_clock_jumps(build: Build, mode: str) -> None:
-    """An hour ahead, then two back, on all members: nobody moves, and the log shows the jump."""
+def test_a_jump_of_the_wall_clock_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     clock = lab[0].home / "clock"
     clock.write_text("+0\n")
@@ -34,7 +33,7 @@ def test_the_wall_clock_jumps(build: Build, mode: str) -> None:
     for ahead in (HOUR, -HOUR):
         set_clock(clock, ahead)
         for host in lab.hosts:
-            host.signal(signal.SIGHUP, Part.SUPERVISOR)  # It says so in its log.
+            host.signal(signal.SIGHUP, Part.SUPERVISOR)  # The reload writes a line to the log.
             wait_until(
                 lambda: log_time_is_ahead(host, ahead),  # noqa: B023
                 lab.spec.settle_timeout,

@@ -92,7 +92,9 @@ class TightPool:
 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("levels", [(40, 20, 0), (64, 52, 46, 34, 28, 10)], ids=["some", "others"])
-def test_every_command_on_a_leader(keyed: Callable[..., Replicas], levels: tuple[int, ...]) -> None:
+def test_each_command_on_a_leader_succeeds_or_changes_nothing(
+    keyed: Callable[..., Replicas], levels: tuple[int, ...]
+) -> None:
     tight = TightPool(keyed("majority"), "leader")
     tight.disk.leave_free(DISK_MIB // 2 * MIB)
     said = one_line(run_hadelect(tight.host, "state", *tight.restore, "--yes"))

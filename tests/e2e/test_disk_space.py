@@ -1,4 +1,4 @@
-"""What an administrator sees when room is short, and when he deletes too much to make some."""
+"""A disk is nearly full, or an administrator deletes too much to make room."""
 
 import os
 import shutil
@@ -16,7 +16,7 @@ from tests.e2e.replicas import Replicated, delete_content, scripts_in
 from tests.waiting import wait_until
 
 
-def test_short_room_is_a_warning_until_there_is_room(keyed: Replicated) -> None:
+def test_a_nearly_full_disk_is_a_warning_until_there_is_room(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader, _, small = pool.lab.hosts
     disk = pool.lab.disk()
@@ -31,7 +31,7 @@ def test_short_room_is_a_warning_until_there_is_room(keyed: Replicated) -> None:
 
 
 def test_a_leader_without_room_to_save_keeps_its_scheduler(keyed: Replicated) -> None:
-    """The accident reaches no other member until an operator gives up the leader's copy."""
+    """The deletion reaches no standby until an operator accepts that the leader saves no copy."""
     pool = keyed("majority")
     leader, standby, _ = pool.lab.hosts
     settings = {**pool.lab.settings(leader), **pool.settings(leader)}
@@ -51,7 +51,6 @@ def test_a_leader_without_room_to_save_keeps_its_scheduler(keyed: Replicated) ->
 
 @pytest.mark.parametrize("role", ["leader", "standby"])
 def test_replication_goes_on_after_its_store_is_deleted(keyed: Replicated, role: str) -> None:
-    """Nobody restarts anything, the scheduler is not touched, and no alarm is raised."""
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=10)
     host = leader if role == "leader" else pool.lab.peers(leader)[0]

@@ -1,4 +1,4 @@
-"""Disks that fail under a member: a leader goes on, nobody is held up, never two."""
+"""A member's disk is full, read-only, hung or gone."""
 
 import contextlib
 import fcntl
@@ -29,7 +29,7 @@ EVERY_FAILURE = pytest.mark.parametrize(
 
 
 def on_disks(lab: Lab) -> dict[Host, Disk]:
-    """Each host's state directory on a disk of its own."""
+    """Put each host's HAD_STATE_DIR on a disk of its own."""
     disks = {host: lab.disk() for host in lab.hosts}
     for host, disk in disks.items():
         host.configure({**lab.settings(host), "HAD_STATE_DIR": disk.state})
@@ -38,8 +38,9 @@ def on_disks(lab: Lab) -> dict[Host, Disk]:
 
 @EVERY_FAILURE
 @pytest.mark.both_modes
-def test_the_leaders_state_directory_fails(build: Build, mode: str, failure: Failure) -> None:
-    """A leader whose state directory fails goes on; when its daemon dies another one leads."""
+def test_a_leader_goes_on_with_a_failed_state_directory_and_can_be_replaced(
+    build: Build, mode: str, failure: Failure
+) -> None:
     lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
@@ -47,7 +48,7 @@ def test_the_leaders_state_directory_fails(build: Build, mode: str, failure: Fai
     before = lab.newest_run()
     disks[leader].fail(failure)
     time.sleep(3 * lab.lease)
-    assert lab.wait_for_single_run().pid == before.pid, "a leader goes on"
+    assert lab.wait_for_single_run().pid == before.pid, "the scheduler has moved"
     leader.kill(Part.DAEMON)
     assert lab.wait_for_run_after(before).member != leader.name
     lab.wait_for_leader(*lab.peers(leader))
@@ -61,8 +62,9 @@ def test_the_leaders_state_directory_fails(build: Build, mode: str, failure: Fai
 
 
 @EVERY_FAILURE
-def test_a_standbys_state_directory_fails(build: Build, mode: str, failure: Failure) -> None:
-    """A standby whose state directory fails moves nobody, and keeps no other from leading."""
+def test_a_standbys_failed_state_directory_neither_causes_nor_blocks_a_failover(
+    build: Build, mode: str, failure: Failure
+) -> None:
     lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
@@ -75,7 +77,7 @@ def test_a_standbys_state_directory_fails(build: Build, mode: str, failure: Fail
     leader.kill(Part.DAEMON)
     after = lab.wait_for_run_after(before)
     if failure in (Failure.READ_ONLY, Failure.HUNG):
-        assert after.member != broken.name, "who cannot remember its vote cannot lead"
+        assert after.member != broken.name, "a member leads that cannot store its vote"
     lab.wait_for_single_run()
     lab.assert_no_overlap()
 
@@ -88,10 +90,9 @@ def test_a_standbys_state_directory_fails(build: Build, mode: str, failure: Fail
     ],
     ids=lambda failure: failure.value,
 )
-def test_a_controllee_ends_on_a_failed_disk(build: Build, mode: str, failure: Failure) -> None:
-    """The leader's scheduler ends while its state directory is full: it is started again in its
-    place. While it is read-only: another member leads at once, and the reason is said.
-    """
+def test_a_dead_scheduler_restarts_on_a_full_disk_and_moves_from_a_read_only_one(
+    build: Build, mode: str, failure: Failure
+) -> None:
     lab = build(PoolSpec(mode))
     disks = on_disks(lab)
     lab.start()
@@ -111,10 +112,7 @@ def test_a_controllee_ends_on_a_failed_disk(build: Build, mode: str, failure: Fa
 
 
 @proves("stderr_hung")
-def test_nobody_reads_stderr(build: Build, mode: str) -> None:
-    """Stderr of every member is a pipe that is full and that nobody reads, HAD_LOG is not set:
-    nobody moves for three leases; the leader's daemon is killed, and another one leads.
-    """
+def test_a_blocked_stderr_neither_causes_nor_blocks_a_failover(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     with contextlib.ExitStack() as pipes:
         for host in lab.hosts:
@@ -143,7 +141,7 @@ def pipe_of_one_page() -> tuple[int, int]:
 
 
 def fill(pipe: int) -> None:
-    """To the last byte; whoever writes to it then waits, as the pipe is not non-blocking."""
+    """Fill the pipe, so that the next write to it blocks."""
     os.set_blocking(pipe, False)
     with contextlib.suppress(BlockingIOError):
         while True:
@@ -152,10 +150,7 @@ def fill(pipe: int) -> None:
 
 
 @proves("log_hung")
-def test_the_log_hangs(build: Build, mode: str) -> None:
-    """Logs of all members on hung disks for three leases: nobody is held up, nobody moves; and the
-    leader's daemon, whose log thread waits in the kernel, is killed: another one leads.
-    """
+def test_a_log_on_a_hung_disk_neither_causes_nor_blocks_a_failover(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     disks = {host: lab.disk() for host in lab.hosts}
     for host, disk in disks.items():
@@ -177,7 +172,8 @@ def test_the_log_hangs(build: Build, mode: str) -> None:
 
 
 @pytest.mark.ci
-def test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it(replicated, tmp_path):
+def test_hads_event_loop_makes_no_file_access_or_name_lookup_that_could_block(replicated, tmp_path):
+    """file_spy/sitecustomize.py writes each such call to the report."""
     pool = replicated(
         "majority",
         HAD_SERVICE_ADDRESS="10.77.0.100/24",

@@ -35,7 +35,7 @@ def members_that_ran(lab: Lab) -> list[str]:
 
 
 def start_pool(build: Build, **more: object) -> Lab:
-    """The first host leads."""
+    """Start a pool that its first host leads."""
     lab = build(PoolSpec("majority", more=tuple(more.items())))
     lab.start()
     lab.switch_to_long_lease()
@@ -78,8 +78,9 @@ def test_two_members_in_mode_majority_can_be_drilled(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
-    """The primary waits for its turn. A state that is not replicated is archived."""
+def test_a_drill_tries_the_primary_last_and_archives_an_unreplicated_state(
+    build: Build, tmp_path: Path
+) -> None:
     (tmp_path / "jobs").write_text("1\n")
     more = (("HAD_USE_PRIMARY", "true"), ("STATE_FILE", tmp_path / "jobs"))
     lab = build(PoolSpec("majority", hosts=4, witnesses=1, more=more))
@@ -102,8 +103,9 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
-    """It stops there, and the scheduler is back where it was."""
+def test_a_drill_stops_at_a_broken_standby_and_moves_the_scheduler_back(
+    build: Build, fault: str
+) -> None:
     lab = build(PoolSpec("majority"))
     disk = lab.disk()  # A place that every user reaches.
     for host in lab.hosts:
@@ -140,8 +142,9 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     lab.assert_no_overlap()
 
 
-def test_the_first_leader_cannot_start_it_again(build: Build, tmp_path: Path) -> None:
-    """Then it stays on a member that has passed."""
+def test_the_scheduler_stays_elsewhere_if_the_first_leader_cannot_start_it_again(
+    build: Build, tmp_path: Path
+) -> None:
     lab = build(PoolSpec("majority"))
     program = tmp_path / "python"
     program.symlink_to(sys.executable)
@@ -170,7 +173,7 @@ def test_a_probe_within_the_start_grace_fails_nobody(build: Build, tmp_path: Pat
     assert drill(lab[0])["status"] == "ok"
 
 
-def test_what_is_refused_moves_nothing(build: Build) -> None:
+def test_a_refused_drill_does_not_move_the_scheduler(build: Build) -> None:
     lab = start_pool(build)
     before = lab.newest_run()
     assert "add --yes" in run_hadelect(lab[0], "drill", code=3)
@@ -183,7 +186,7 @@ def test_what_is_refused_moves_nothing(build: Build) -> None:
 @pytest.mark.parametrize("primary", ["false", "true"])
 @pytest.mark.parametrize("end", ["ctrl-c", "killed", "killed with its member"])
 def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, primary: str) -> None:
-    """Meanwhile no second drill begins."""
+    """A second drill is refused while the first one runs."""
     lab = start_pool(build, HAD_USE_PRIMARY=primary)
     command = lab[2].command("drill", "--yes", "--stay", "600")
     running = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment())
@@ -217,7 +220,9 @@ def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> d
 
 
 @pytest.mark.parametrize("order", ["pause", "handover", "drain"])
-def test_a_colleagues_command_is_nobodys_failure(build: Build, order: str) -> None:
+def test_another_operators_command_ends_the_drill_without_failing_a_member(
+    build: Build, order: str
+) -> None:
     lab = start_pool(build)
     words = [order, *[lab[1].name] * (order == "drain"), "--reason", "a colleague"]
     report = during_a_trial(lab, lambda: run_hadelect(lab[0], *words))
@@ -240,8 +245,7 @@ def test_a_dead_member_is_blamed_only_for_its_own_trial(
     lab.assert_no_overlap()
 
 
-def test_a_refusal_that_is_not_the_successors_fault(build: Build) -> None:
-    """Somebody has drained the next member. The scheduler stays where it has passed."""
+def test_a_member_that_is_drained_during_the_drill_counts_as_not_tried(build: Build) -> None:
     lab = start_pool(build)
     report = during_a_trial(lab, lambda: run_hadelect(lab[0], "drain", lab[2].name), stay=8)
     assert verdicts(report) == ["passed", "not tried", "not tried"]

@@ -1,4 +1,4 @@
-"""Why did it (not) fail over? Asked of real members, whose machines die."""
+"""`hadelect explain` on real members whose machines fail."""
 
 import json
 from typing import Any
@@ -16,19 +16,19 @@ def explained(host: Host, *member: str) -> dict[str, Any]:
 
 
 def line_about(host: Host, topic: str, *member: str) -> dict[str, Any] | None:
-    """The line of that topic, once it is said."""
     lines = explained(host, *member)["lines"]
     return next((line for line in lines if line["topic"] == topic), None)
 
 
-def test_what_holds_a_failover_back_is_said(build: Build) -> None:
-    """By the leader before it happens, by the last member after, of the dead by who heard them."""
+def test_explain_says_what_prevents_a_failover(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
     one, two = lab.peers(leader)
     successor = wait_until(
-        lambda: line_about(leader, "successor"), lab.spec.settle_timeout, lambda: "nobody could"
+        lambda: line_about(leader, "successor"),
+        lab.spec.settle_timeout,
+        lambda: "no successor is named",
     )
     assert successor["facts"]["successor"] in {one.name, two.name}
     assert explained(one, leader.name)["answered_by"] == leader.name
@@ -36,12 +36,14 @@ def test_what_holds_a_failover_back_is_said(build: Build) -> None:
     held = wait_until(
         lambda: line_about(leader, "no_successor"),
         lab.spec.settle_timeout,
-        lambda: "nobody could take over",
+        lambda: "no line says no_successor",
     )
     assert held["holds_back"]
     leader.power_off()
     missing = wait_until(
-        lambda: line_about(one, "majority_missing"), lab.spec.settle_timeout, lambda: "too few"
+        lambda: line_about(one, "majority_missing"),
+        lab.spec.settle_timeout,
+        lambda: "no line says majority_missing",
     )
     assert missing["facts"] == {"count": 1, "voters": 3, "needed": 2}
     dead = explained(one, leader.name)

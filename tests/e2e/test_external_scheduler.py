@@ -1,4 +1,4 @@
-"""Pools whose scheduler another manager runs, on each host its own: never two, and soon one."""
+"""Pools in which another service manager runs the scheduler."""
 
 import os
 import signal
@@ -18,13 +18,16 @@ from tests.waiting import wait_until
 
 @pytest.fixture(params=["kill", pytest.param("unit", marks=needs.CGROUP.mark)])
 def guard(request: pytest.FixtureRequest) -> str:
-    """The sure way to kill: the KILL command, or, where there is a cgroup v2, the unit."""
+    """How hadelect kills the scheduler: with NEGOTIATOR_KILL, or through its unit's cgroup."""
     return str(request.param)
 
 
 @pytest.fixture
 def outside(build: Build, mode: str, guard: str) -> Iterator[ExternalManagers]:
-    """Three members in this mode, all started and settled."""
+    """A running pool of three members.
+
+    After the test, the fixture asserts that no overlap occurred.
+    """
     made = ExternalManagers(build(PoolSpec(mode, preset="fast" if guard == "unit" else "")), guard)
     try:
         made.lab.start()
@@ -36,8 +39,9 @@ def outside(build: Build, mode: str, guard: str) -> Iterator[ExternalManagers]:
 
 
 @proves("external_dies")
-def test_deaths(outside: ExternalManagers) -> None:
-    """Its own death is a restart where it was; the daemon's, then the supervisor's, moves it."""
+def test_a_dead_scheduler_restarts_in_place_and_a_dead_daemon_or_supervisor_moves_it(
+    outside: ExternalManagers,
+) -> None:
     lab = outside.lab
     lab.switch_to_long_lease()
     first = lab.newest_run()
@@ -52,10 +56,9 @@ def test_deaths(outside: ExternalManagers) -> None:
 
 
 @proves("external_moves")
-def test_planned_moves(outside: ExternalManagers) -> None:
-    """A handover and a SIGTERM stop it by STOP, and it starts elsewhere at once: never two, and
-    nobody waits for a lease.
-    """
+def test_a_planned_move_uses_the_stop_command_and_does_not_wait_for_the_lease(
+    outside: ExternalManagers,
+) -> None:
     lab = outside.lab
     leader, before = lab.switch_to_long_lease(), lab.newest_run()
     assert leader.cli("handover", "--reason", "upgrade").returncode == 0
@@ -71,10 +74,7 @@ def test_planned_moves(outside: ExternalManagers) -> None:
 
 @proves("external_hangs")
 @pytest.mark.parametrize("guard", ["kill", "unit"], indirect=True)
-def test_a_probe(outside: ExternalManagers) -> None:
-    """One that hangs under its own manager is ended by STOP and the sure way, and started again
-    where it was; the probe came with a reload.
-    """
+def test_a_hung_scheduler_fails_its_probe_and_restarts_in_place(outside: ExternalManagers) -> None:
     lab = outside.lab
     leader, before = lab.switch_to_long_lease(), lab.newest_run()
     probe = leader.home / "probe.py"
@@ -95,7 +95,7 @@ def test_a_probe(outside: ExternalManagers) -> None:
     assert lab.newest_run().pid == before.pid
     manager = outside.pid(leader)
     for pid in leader.controllees():
-        if pid != manager:  # Its command line names the service.
+        if pid != manager:  # The manager's command line names the scheduler, too.
             os.kill(pid, signal.SIGSTOP)
     again = lab.wait_for_run_after(before)
     assert (again.member, again.term) == (before.member, before.term)
@@ -106,10 +106,9 @@ def test_a_probe(outside: ExternalManagers) -> None:
 
 
 @proves("external_by_hand")
-def test_started_by_hand_on_a_standby(outside: ExternalManagers) -> None:
-    """An administrator's mistake: what was started beside the leader's is killed, the leader's is
-    not touched.
-    """
+def test_a_scheduler_that_is_started_by_hand_on_a_standby_is_killed(
+    outside: ExternalManagers,
+) -> None:
     lab = outside.lab
     leader, before = lab.switch_to_long_lease(), lab.newest_run()
     standby = lab.peers(leader)[0]
@@ -121,13 +120,14 @@ def test_started_by_hand_on_a_standby(outside: ExternalManagers) -> None:
     wait_until(is_killed, lab.spec.settle_timeout, lambda: "nobody noticed")
     assert lab.wait_for_one_scheduler() is leader
     assert lab.wait_for_single_run().pid == before.pid
-    lab.journal.clear()  # Until it was noticed two did run: that is the mistake.
+    lab.journal.clear()  # Two schedulers did run until the standby noticed.
 
 
 @proves("external_cut_off")
 @pytest.mark.parametrize("mode", ["majority"], indirect=True)
-def test_the_leader_is_cut_off(outside: ExternalManagers) -> None:
-    """Cut off, the leader kills it before another member may start one; frozen, too."""
+def test_a_cut_off_or_frozen_leader_kills_its_scheduler_before_the_next_starts(
+    outside: ExternalManagers,
+) -> None:
     lab = outside.lab
     leader, before = lab.wait_for_leader(), lab.newest_run()
     lab.net.cut(leader.number)

@@ -20,10 +20,10 @@ from tests.waiting import wait_until
     ids=["from the leader", "to the leader"],
 )
 @pytest.mark.both_modes
-def test_all_frames_of_one_direction_are_lost(build: Build, mode: str, outwards: bool) -> None:
-    """The leader is not heard any more, or hears nobody: majority never runs two and one soon;
-    mode none may run one on either side; healed, one.
-    """
+def test_one_scheduler_is_left_after_the_leader_loses_one_direction(
+    build: Build, mode: str, outwards: bool
+) -> None:
+    """In mode none, each side may run a scheduler until the network is repaired."""
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()
@@ -47,8 +47,9 @@ def test_all_frames_of_one_direction_are_lost(build: Build, mode: str, outwards:
 
 
 @proves("connections_forgotten")
-def test_a_firewall_forgets_the_leaders_connections(build: Build, mode: str) -> None:
-    """What was established is dropped without a word, what is new passes: nobody moves."""
+def test_the_scheduler_stays_when_a_firewall_drops_established_connections(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -61,7 +62,7 @@ def test_a_firewall_forgets_the_leaders_connections(build: Build, mode: str) -> 
 
 
 def crash(lab: Lab, leader: Host, deaf: Callable[[list[Host]], list[Host]]) -> None:
-    """The leader's daemon dies, its supervisor's notice does not reach `deaf` among the peers."""
+    """Kill the leader's daemon, and drop its death notice to the peers that `deaf` selects."""
     before = lab.newest_run()
     for peer in deaf(lab.peers(leader)):
         lab.net.lose_udp(leader.number, peer.number)
@@ -71,8 +72,9 @@ def crash(lab: Lab, leader: Host, deaf: Callable[[list[Host]], list[Host]]) -> N
 
 @proves("udp_blocked_to_one")
 @pytest.mark.both_modes
-def test_the_death_notice_does_not_reach_one(build: Build, mode: str) -> None:
-    """Who heard the notice convinces who did not: another leads at once, not after the lease."""
+def test_a_failover_waits_for_no_lease_if_one_standby_gets_the_death_notice(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     crash(lab, lab.switch_to_long_lease(), lambda peers: peers[:1])
@@ -83,8 +85,9 @@ def test_the_death_notice_does_not_reach_one(build: Build, mode: str) -> None:
 
 @proves("udp_blocked")
 @pytest.mark.both_modes
-def test_the_death_notice_reaches_nobody(build: Build, mode: str) -> None:
-    """Where a firewall drops UDP a crash costs a lease, and never two."""
+def test_a_failover_happens_even_if_no_standby_gets_the_death_notice(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     crash(lab, lab.wait_for_leader(), lambda peers: peers)

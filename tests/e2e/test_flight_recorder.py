@@ -1,4 +1,4 @@
-"""The flight recorder in real daemons: a failover, recorded, decides the same again."""
+"""The flight recorder of real daemons."""
 
 import json
 import shutil
@@ -12,7 +12,7 @@ from tests.processes import ROOT, typed
 
 
 def replay(flight: Path, code: Path = ROOT) -> subprocess.CompletedProcess[str]:
-    """`hadelect replay`, with the core that lies in `code`."""
+    """Run `hadelect replay` with the source in `code`."""
     return typed("replay", "--strict", flight, PYTHONPATH=str(code))
 
 
@@ -21,7 +21,7 @@ def seconds(stamp: str) -> float:
 
 
 def mutated(home: Path) -> Path:
-    """A copy of the code whose leader forgets the margin before its authority ends."""
+    """Return a copy of the code whose leader forgets the margin before its authority ends."""
     shutil.copytree(ROOT / "hadelect", home / "hadelect")
     path = home / "hadelect" / "core" / "election" / "leader.py"
     whole = path.read_text()
@@ -31,11 +31,9 @@ def mutated(home: Path) -> Path:
     return home
 
 
-def test_a_failover_is_recorded_and_decides_the_same(build: Build, tmp_path: Path) -> None:
-    """The leader's daemon is killed; every member's record, the dead daemon's too, is replayed.
-
-    A core with a fault is found out at the decision where it differs.
-    """
+def test_a_replayed_failover_gives_the_same_decisions_unless_the_core_is_faulty(
+    build: Build, tmp_path: Path
+) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.wait_for_leader()
@@ -54,7 +52,7 @@ def test_a_failover_is_recorded_and_decides_the_same(build: Build, tmp_path: Pat
             told = host.cli("history", "--format", "json", "--since", "1h").stdout.splitlines()
             won = next(e for e in map(json.loads, told) if e["term"] == after.term)
             shown = next(line for line in done.stdout.splitlines() if won["because"] in line)
-            assert abs(seconds(shown[:24]) - seconds(won["time"])) < 10, "one wall clock"
+            assert abs(seconds(shown[:24]) - seconds(won["time"])) < 10, "the times differ"
             assert f"LEADER (was ELECTION), term {after.term}: elected by" in done.stdout
     found = replay(lab.host(after.member).home / "state" / "flight", mutated(tmp_path / "mutated"))
     assert found.returncode == 1

@@ -13,7 +13,7 @@ from tests.processes import frozen, signal_each
 ANY_PART = pytest.mark.parametrize(
     "part", [Part.DAEMON, Part.SUPERVISOR, Part.INIT], ids=lambda part: part.value
 )
-AWAKE = 0.5  # What a machine that wakes may take until its old scheduler is dead.
+AWAKE = 0.5  # The seconds for which the old scheduler may run after its machine wakes.
 EACH_PART = pytest.mark.parametrize(
     "part",
     [
@@ -36,8 +36,7 @@ def freeze_shortly(lab: Lab, part: Part) -> None:
 
 @proves("short_freeze")
 @ANY_PART
-def test_frozen_for_half_a_lease(build: Build, mode: str, part: Part) -> None:
-    """A pause of half a lease: whoever runs afterwards, never two."""
+def test_a_freeze_of_half_a_lease_causes_no_overlap(build: Build, mode: str, part: Part) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.wait_for_leader()
@@ -47,8 +46,9 @@ def test_frozen_for_half_a_lease(build: Build, mode: str, part: Part) -> None:
 @EACH_PART
 @pytest.mark.both_modes
 @pytest.mark.all_variants
-def test_frozen_for_three_leases(build: Build, mode: str, part: Part) -> None:
-    """A pause of three leases: others take over, and what thaws finds its scheduler gone."""
+def test_a_freeze_of_three_leases_starts_a_new_scheduler_without_overlap(
+    build: Build, mode: str, part: Part
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.wait_for_leader()
@@ -64,8 +64,9 @@ def test_frozen_for_three_leases(build: Build, mode: str, part: Part) -> None:
 
 
 @proves("short_freeze")
-def test_a_short_pause_of_the_daemon_moves_nobody(build: Build, mode: str) -> None:
-    """With a lease of 15 s a daemon that is paused for half of it keeps its scheduler."""
+def test_a_daemon_that_is_frozen_for_half_a_lease_keeps_its_scheduler(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.switch_to_long_lease(lease=15)
@@ -75,8 +76,7 @@ def test_a_short_pause_of_the_daemon_moves_nobody(build: Build, mode: str) -> No
 
 
 @proves("standby_frozen")
-def test_a_frozen_standby_moves_nobody(build: Build, mode: str) -> None:
-    """A standby frozen for three leases comes back to the same leader and the same scheduler."""
+def test_a_frozen_standby_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -92,8 +92,9 @@ def test_a_frozen_standby_moves_nobody(build: Build, mode: str) -> None:
 @pytest.mark.ci
 @proves("daemon_and_supervisor_frozen")
 @pytest.mark.both_modes
-def test_daemon_and_supervisor_frozen(build: Build, mode: str) -> None:
-    """Both stopped for two leases: the init alone keeps the deadline, and another leads."""
+def test_the_init_kills_the_scheduler_in_time_if_daemon_and_supervisor_are_frozen(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -109,10 +110,10 @@ def test_daemon_and_supervisor_frozen(build: Build, mode: str) -> None:
 
 @proves("machine_suspended")
 @pytest.mark.both_modes
-def test_the_leaders_machine_sleeps(build: Build, mode: str) -> None:
-    """Every process of the leader's machine is stopped for three leases: another leads; when it
-    wakes, its scheduler dies at once. For that moment there may be two, which is said in the page.
-    """
+def test_a_suspended_leader_is_replaced_and_kills_its_scheduler_on_waking(
+    build: Build, mode: str
+) -> None:
+    """Two schedulers may run for a moment, which is a documented limit."""
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()

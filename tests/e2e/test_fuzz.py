@@ -33,17 +33,15 @@ SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
 PIECES = 10_000  # Of each kind, at each of two members.
 OPEN = 50  # Connections that stay half open meanwhile.
 IN_A_ROW = 100  # Calls on one connection.
-ANSWER_S = 60  # A call without an answer by then is not late: it will never get one.
+ANSWER_S = 60  # A call that has no answer after this time will never get one.
 MORE_RSS_KIB = 32 * 1024
 LINES_PER_1000 = 1
 RESET_AT_CLOSE = struct.pack("ii", 1, 0)
-Connect = Callable[[], socket.socket]  # Makes one connection.
+Connect = Callable[[], socket.socket]
 
 
 @dataclass(frozen=True, slots=True)
 class ResourceUse:
-    """What a daemon holds, and what it has said."""
-
     rss_kib: int
     descriptors: int
     lines: int
@@ -71,7 +69,7 @@ def unix(target: Host) -> Connect:
 
 
 def pour_datagrams(target: Host, lies: Iterable[bytes]) -> None:
-    """A few at a time, so that they arrive rather than being dropped by the kernel."""
+    """Send with short pauses, so that the kernel does not drop the datagrams."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for number, data in enumerate(lies):
             sock.sendto(data, (target.address, target.port))
@@ -80,7 +78,7 @@ def pour_datagrams(target: Host, lies: Iterable[bytes]) -> None:
 
 
 def pour_connections(dice: Random, door: Connect, count: int) -> None:
-    """Each ends in its own way: closed, reset, after a look at the answer, or left half open."""
+    """Send junk on `count` connections. Each is then closed, reset or left open, at random."""
     half_open: collections.deque[socket.socket] = collections.deque()
     for data in junk.openings(dice, count):
         with contextlib.suppress(OSError):
@@ -100,7 +98,7 @@ def pour_connections(dice: Random, door: Connect, count: int) -> None:
 
 
 def pour_calls(door: Connect, calls: list[bytes]) -> None:
-    """Many calls on each connection; all of them get an answer, or lose their connection."""
+    """Send the calls in batches, and wait until each is answered or its connection ends."""
     for start in range(0, len(calls), IN_A_ROW):
         row = calls[start : start + IN_A_ROW]
         received = b""
@@ -124,7 +122,7 @@ class Flood:
     names: list[str]
 
     def pour(self, pieces: int) -> None:
-        """So many of each kind at each port. To be called within the sender's namespace."""
+        """Send `pieces` of each kind to each port. Call this within the sender's namespace."""
         dice, target = self.dice, self.target
         member = tcp(target.address, target.port)
         pour_datagrams(target, self._notices(pieces))
@@ -149,7 +147,7 @@ def calls(
 
 
 def envelopes_of_strangers(dice: Random, pool: str, names: list[str]) -> tuple[bytes, ...]:
-    """Valid envelopes of no member: another pool, a name that is not in the list, no Hello."""
+    """Return well-formed messages from a sender that is not a member."""
     identity = pb.Identity(
         pool="another", members=names, arbitration=pb.ARBITRATION_MAJORITY, controllee="NEGOTIATOR"
     )
@@ -173,7 +171,6 @@ def refused(host: Host) -> float:
 
 
 def messages_with_wrong_seal(dice: Random, names: list[str]) -> tuple[bytes, ...]:
-    """Valid words between replication daemons, sealed by nobody who has the key."""
     says: dict[str, Any] = {"pool": "x", "sender": dice.choice(names), "protocol": 1, "seal": b"x"}
     greeting = replica.Spoken(greeting=replica.Greeting(version="1", members=names, roots=1))
     asker = replica.Asker(**says)
@@ -185,7 +182,7 @@ def messages_with_wrong_seal(dice: Random, names: list[str]) -> tuple[bytes, ...
 
 
 def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) -> None:
-    """A warm-up, then all of it, from the sender's namespace: nothing stays behind in `pid`."""
+    """Send the junk, and assert that `pid` leaks no memory or descriptors, and logs little."""
     idle = ResourceUse.of(target, pid)
     lan.within_namespace(sender.namespace, partial(pour, PIECES // 10))
     warm, began = ResourceUse.of(target, pid), time.monotonic()
@@ -208,8 +205,7 @@ def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], N
 @pytest.mark.timeout(900)  # It is long when others use the cores.
 @proves("fuzz")
 @pytest.mark.release
-def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mode: str) -> None:
-    """Nobody moves; no memory, no descriptor and no flood of log lines stays behind."""
+def test_junk_at_hads_ports_causes_no_leak_and_no_failover(build: Build, mode: str) -> None:
     print(f"HADELECT_FUZZ={SEED}")
     lab = build(PoolSpec(mode, preset=""))
     lab.start()
@@ -231,8 +227,9 @@ def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mo
 @pytest.mark.timeout(900)
 @proves("fuzz")
 @pytest.mark.release
-def test_junk_at_the_port_of_replication(replicated: Callable[..., Replicas], mode: str) -> None:
-    """The same at a port of REPLICATION_LIST: the state is copied on, by the same daemon."""
+def test_junk_at_the_replication_port_causes_no_leak_and_copying_goes_on(
+    replicated: Callable[..., Replicas], mode: str
+) -> None:
     print(f"HADELECT_FUZZ={SEED}")
     pool = replicated(mode)
     pool.start_all()

@@ -1,4 +1,4 @@
-"""A ClassAd-log-like file that grows by 1 000 lines a second, replicated: what a move costs."""
+"""What a move loses of a replicated log that grows by 1,000 lines a second."""
 
 import threading
 import time
@@ -14,20 +14,20 @@ from tests.waiting import wait_until
 
 @dataclass(frozen=True, slots=True)
 class Scrape:
-    """What a member's hadelect_replica_lag_seconds was, asked for at this instant."""
+    """A member's hadelect_replica_lag_seconds, and the time of the request."""
 
     ns: int
     lag: float
 
     @property
     def safe_ns(self) -> int:
-        """What was written before this is said to survive."""
+        """According to this lag, all writes before this time are safe."""
         return self.ns - int(self.lag * 1e9)
 
 
 @contextmanager
 def scraped(host: Host) -> Iterator[list[Scrape]]:
-    """Its lag, asked for all the time."""
+    """Read the host's lag again and again, until the end of the block."""
     scrapes: list[Scrape] = []
     enough = threading.Event()
 
@@ -45,7 +45,7 @@ def scraped(host: Host) -> Iterator[list[Scrape]]:
 
 
 def start_pool(build: Build) -> tuple[Lab, Log, Host]:
-    """A pool whose backups are up to date while its leader writes."""
+    """Start a pool, and wait until the standbys' copies are current."""
     lab = build(PoolSpec("majority"))
     log = Log(lab)
     lab.start()
@@ -65,8 +65,7 @@ def start_pool(build: Build) -> tuple[Lab, Log, Host]:
     return lab, log, leader
 
 
-def test_a_handover_loses_not_a_line(build: Build) -> None:
-    """The new leader goes on at the very line at which the old one ended."""
+def test_a_handover_loses_no_line(build: Build) -> None:
     lab, log, leader = start_pool(build)
     for successor in lab.peers(leader):
         before = lab.newest_run()
@@ -81,14 +80,11 @@ def test_a_handover_loses_not_a_line(build: Build) -> None:
 
 
 def test_a_lost_machine_costs_no_more_than_the_lag_that_was_shown(build: Build) -> None:
-    """The leader's machine is gone at once. Whenever the winner's hadelect_replica_lag_seconds was
-    scraped before, what was older than that then is not missing.
-    """
     lab, log, leader = start_pool(build)
     before = lab.newest_run()
     one, other = lab.peers(leader)
     with scraped(one) as ones, scraped(other) as others:
-        time.sleep(1.5)  # It is written all the time: any moment is as good as another.
+        time.sleep(1.5)  # Collect some scrapes.
         gone = time.monotonic_ns()
         lab.net.cut(leader.number)
         leader.power_off()

@@ -1,7 +1,6 @@
-"""A living HTCondor pool moves to hadelect and back, as docs/admin/htcondor.md has it.
+"""A running HTCondor pool moves to hadelect and back, by the steps of docs/admin/htcondor.md.
 
-What runs is what deploy/htcondor holds, byte by byte. HTCondor's daemons and tools are
-stand-ins; what only the real ones can show stands in the manual.
+The files of deploy/htcondor run unchanged. HTCondor's daemons and tools are stand-ins.
 """
 
 import shutil
@@ -73,7 +72,7 @@ class CentralManager(Host):
         return [*super().inside(), "unshare", "--mount", "sh", "-c", own_hosts, "sh"]
 
     def boot(self, *, leads: bool) -> None:
-        """HTCondor alone. `leads`: its condor_had has won."""
+        """Start HTCondor without hadelect. `leads` says whether its condor_had is the leader."""
         self.accounting.write_text(f"{'new' if leads else 'old'} priorities\n")
         self.leads(leads)
         self.service(sys.executable, str(MASTER), str(self.home / "condor"))
@@ -91,7 +90,7 @@ class CentralManager(Host):
         subprocess.run(["kill", "-HUP", pid], check=True, env=environment())
 
     def is_active(self) -> bool | None:
-        """HadIsActive in its ad; None without one."""
+        """Return HadIsActive of this host's ad, or None if there is no ad."""
         ad = self.home / "ad"
         return "HadIsActive = true\n" in ad.read_text() if ad.exists() else None
 
@@ -127,10 +126,9 @@ def wait_for_leader(managers: list[CentralManager]) -> CentralManager:
     return wait_until(agreed, 20 + PATIENCE, lambda: "no leader with a negotiator")
 
 
-def test_a_living_pool_moves_to_hadelect_and_back(
+def test_a_pool_moves_to_hadelect_and_back_without_overlap_or_lost_priorities(
     managers: list[CentralManager], tmp_path: Path
 ) -> None:
-    """The standbys first, the leader last: never two negotiators, and no priority is lost."""
     journal = Journal(tmp_path / "journal")
     one, old_leader, three = managers
     for manager in managers:

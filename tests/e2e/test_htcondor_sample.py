@@ -41,7 +41,7 @@ HOSTALLOW_ADMINISTRATOR = $(COLLECTOR_HOST)
 
 
 def write_sample(lab: Lab, host: Host) -> None:
-    """What condor_config gives (SBIN, LOG, SPOOL), the sample, and the negotiator's path."""
+    """Write the sample, with the directories of condor_config and the negotiator's path."""
     (host.home / "log").mkdir()
     (host.home / "hosts").write_text("10.77.0.1 cm1.wisc.edu\n10.77.0.2 cm2.wisc.edu\n")
     host.config.write_text(
@@ -52,7 +52,7 @@ def write_sample(lab: Lab, host: Host) -> None:
 
 
 def start_sample(host: Host) -> None:
-    """`hadelect had` without a word of its own: a host with its /etc/hosts and its state."""
+    """Start `hadelect had` without options, and with the host's own /etc/hosts."""
     own_hosts = f'mount --bind {host.home}/hosts /etc/hosts && exec "$@"'
     host.environment = {
         "HADELECT_CONFIG": str(host.config),
@@ -66,8 +66,7 @@ def start_sample(host: Host) -> None:
     )
 
 
-def test_the_sample_of_the_tutorial(build: Build) -> None:
-    """Two central managers, the primary leads, and is followed when it dies, with its old file."""
+def test_with_the_sample_the_primary_leads_and_the_standby_takes_over(build: Build) -> None:
     lab = build(PoolSpec("none", hosts=2, preset=""))
     for host, name in zip(lab.hosts, ("cm1.wisc.edu:51450", "cm2.wisc.edu:51450"), strict=True):
         write_sample(lab, host)

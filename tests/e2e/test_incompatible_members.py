@@ -1,4 +1,4 @@
-"""Members that do not belong together: refused with the reason, and nobody moves."""
+"""Members whose mode, scheduler, list, name or certificate does not fit the pool."""
 
 import json
 import shutil
@@ -39,7 +39,6 @@ HELD_BACK = "no other head node can take over while"
 
 
 def incompatible_settings(setting: str, mode: str) -> dict[str, object]:
-    """What to change, so that a member of a pool in this mode fits no more."""
     other = "none" if mode == "majority" else "majority"
     return OTHER_CONTROLLEE if setting == "HAD_CONTROLLEE" else {setting: other}
 
@@ -47,8 +46,9 @@ def incompatible_settings(setting: str, mode: str) -> dict[str, object]:
 @proves("other_arbitration_or_controllee")
 @EACH_SETTING
 @pytest.mark.both_modes
-def test_a_misfit_is_refused_with_the_reason(build: Build, mode: str, setting: str) -> None:
-    """A member with another arbitration or scheduler takes no part; status says why."""
+def test_an_incompatible_member_takes_no_part_and_status_says_why(
+    build: Build, mode: str, setting: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -68,10 +68,10 @@ def test_a_misfit_is_refused_with_the_reason(build: Build, mode: str, setting: s
 
 @proves("misfit_none", mode="none")
 @EACH_SETTING
-def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
-    """Mode none: a misfit that could lead alone lets nobody take over until it is corrected, and
-    all say so; one that needs a majority holds nobody back.
-    """
+def test_in_mode_none_an_incompatible_member_blocks_a_failover_if_it_could_lead_alone(
+    build: Build, setting: str
+) -> None:
+    """A member in mode majority cannot lead alone. A member with another scheduler can."""
     lab = build(PoolSpec("none"))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -100,22 +100,22 @@ def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
 
 @proves("rolling_change")
 @pytest.mark.both_modes
-def test_the_arbitration_is_changed_one_by_one(build: Build, mode: str) -> None:
-    """Each member is stopped and comes back in the other mode, the leader last: never two."""
+def test_a_rolling_change_of_the_mode_causes_no_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()
     changed = incompatible_settings("HAD_ARBITRATION", mode)
     for host in (*reversed(lab.peers(leader)), leader):
         restart_with(lab, host, **changed)
-        time.sleep(4 * lab.spec.lease)  # Long enough for an election, if anybody dared.
+        time.sleep(4 * lab.spec.lease)  # This is long enough for an election.
     lab.wait_for_one_scheduler()
     assert_no_overlap(lab.journal)
 
 
 @proves("other_list")
-def test_a_changed_list_changes_nothing_by_itself(build: Build, mode: str) -> None:
-    """The agreed list is durable: a member started with another keeps it and warns."""
+def test_a_member_with_an_edited_list_keeps_the_agreed_one_and_warns(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -129,16 +129,12 @@ def test_a_changed_list_changes_nothing_by_itself(build: Build, mode: str) -> No
 
 
 def reset_membership(host: Host) -> None:
-    """As the manual says: one command, which ends."""
     done = host.cli("had", "-p", str(host.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
     assert "the list of members in use is now" in done.stdout
 
 
 def test_reset_membership_takes_the_new_list(build: Build) -> None:
-    """All members stopped, --reset-membership on each, which starts nothing; then all started: the
-    files' list is in force.
-    """
     lab = build(PoolSpec("majority"))
     lab.start()
     lab.wait_for_leader()
@@ -158,8 +154,7 @@ def test_reset_membership_takes_the_new_list(build: Build) -> None:
 
 
 @proves("stranger")
-def test_a_stranger_is_refused(build: Build, mode: str) -> None:
-    """A HAD that is in nobody's list is not heard, whatever its own list says."""
+def test_a_had_that_the_pool_does_not_list_never_leads(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, hosts=4))
     members, stranger = lab.hosts[:3], lab.hosts[3]
     listed = ", ".join(host.name for host in members)
@@ -185,10 +180,8 @@ def log_length(host: Host) -> int:
 @proves("twice_one_name")
 @pytest.mark.parametrize("place", [0, -1], ids=["leader", "last entry"])
 @pytest.mark.both_modes
-def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> None:
-    """A HAD on another machine under a member's name is refused with the reason. In majority it
-    runs nothing and nobody moves; in mode none it may lead as if cut off, until it is stopped.
-    """
+def test_a_second_had_with_a_members_name_is_refused(build: Build, mode: str, place: int) -> None:
+    """In mode none, the second HAD may lead until it is stopped, like a member that is cut off."""
     lab, members, double = start_pool_with_spare_host(build, mode, lease=5)
     before = lab.newest_run()
     name = members[place].name
@@ -220,7 +213,7 @@ def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> N
 
 
 def start_pool_with_twin_witness(build: Build) -> Lab:
-    """Two heads and a witness. The fourth host runs under the witness's name, and is known."""
+    """Start two head nodes, a witness, and a twin: a fourth host under the witness's name."""
     lab = build(PoolSpec("majority", hosts=4))
     first, second, witness, twin = lab.hosts
     lists = {"HAD_LIST": f"{first.name}, {second.name}", "HAD_WITNESS_LIST": witness.name}
@@ -237,9 +230,7 @@ def start_pool_with_twin_witness(build: Build) -> Lab:
 
 @proves("twin_witness", mode="majority")
 def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
-    """The standby keeps the witness that counts, and takes over. The old leader reaches only the
-    twin, and does not count its vote, also after a restart.
-    """
+    """The standby reaches the real witness, and the old leader reaches only the twin."""
     lab = start_pool_with_twin_witness(build)
     first, second, witness, twin = lab.hosts
     leader = lab.wait_for_leader(first, second, witness)
@@ -255,8 +246,7 @@ def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
 
 
 @proves("twin_witness", mode="majority")
-def test_the_twin_counts_when_the_first_machine_stays_off(build: Build) -> None:
-    """Nobody types a command. `status` is OK again, and the twin's vote elects the next leader."""
+def test_the_twins_vote_counts_once_the_real_witness_stays_off(build: Build) -> None:
     lab = start_pool_with_twin_witness(build)
     first, second, witness, _ = lab.hosts
     witness.power_off()
@@ -284,7 +274,6 @@ def tls_of(host: Host, authority: Path) -> dict[str, object]:
 def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
     build: Build, tmp_path: Path, pools: str, newcomers: str
 ) -> None:
-    """It says what it sees and what to type. The pool goes on, and survives its leader."""
     lab = build(PoolSpec("none"))
     first, second, newcomer = lab.hosts
     for host in lab.hosts:
@@ -305,8 +294,7 @@ def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
 
 
 @proves("twice_one_name", mode="majority")
-def test_a_double_while_its_leader_is_cut_off(build: Build) -> None:
-    """What was promised to the leader is not its double's: never two, whoever is heard just now."""
+def test_a_second_had_with_the_name_of_a_cut_off_leader_causes_no_overlap(build: Build) -> None:
     lab, members, double = start_pool_with_spare_host(build, "majority", lease=1)
     double.start("--member", members[0].name)
     for _ in range(3):
@@ -320,10 +308,10 @@ def test_a_double_while_its_leader_is_cut_off(build: Build) -> None:
 
 
 @proves("twice_one_name", mode="majority")
-def test_a_double_on_a_copied_disk(build: Build) -> None:
-    """The leader and one standby lose their link; that one hears the double then. The other one
-    tells it that the leader leads: nobody moves, and the double runs nothing.
-    """
+def test_a_clone_of_the_leader_starts_no_scheduler_when_a_standby_loses_the_leader(
+    build: Build,
+) -> None:
+    """That standby reaches the clone, but the third member reports that the leader is alive."""
     lab, members, double = start_pool_with_spare_host(build, "majority", lease=3)
     before = lab.newest_run()
     state = double.home / "state"

@@ -1,4 +1,4 @@
-"""The judge sees what it is there to see: real stand-in schedulers, without any HAD."""
+"""The assertions of judge.py, on stand-in schedulers that run without HAD."""
 
 import os
 import pwd
@@ -27,7 +27,7 @@ def journal(tmp_path: Path) -> Journal:
 
 @pytest.fixture
 def begin(journal: Journal) -> Iterator[Begin]:
-    """Begins a scheduler of some manner under some term; all are gone after the test."""
+    """A function that starts a scheduler with a manner and a term, and returns its pid."""
     groups: list[subprocess.Popen[bytes]] = []
 
     def start(manner: str, term: int) -> int:
@@ -52,8 +52,7 @@ def wait_for_writers(journal: Journal, count: int) -> None:
     )
 
 
-def test_one_after_the_other_is_no_overlap(journal: Journal, begin: Begin) -> None:
-    """A scheduler that begins after the last line of another: never two, terms rise."""
+def test_consecutive_schedulers_are_no_overlap(journal: Journal, begin: Begin) -> None:
     first = begin("plain", 1)
     wait_for_writers(journal, 1)
     os.kill(first, signal.SIGKILL)
@@ -65,8 +64,9 @@ def test_one_after_the_other_is_no_overlap(journal: Journal, begin: Begin) -> No
     assert [run.term for run in journal.runs()] == [1, 2]
 
 
-def test_two_at_once_are_seen(journal: Journal, begin: Begin) -> None:
-    """Two that run side by side are an overlap, even if both claim one term and member."""
+def test_two_schedulers_at_once_are_an_overlap_even_with_the_same_term_and_member(
+    journal: Journal, begin: Begin
+) -> None:
     begin("plain", 1)
     wait_for_writers(journal, 1)
     begin("plain", 1)
@@ -84,8 +84,7 @@ def test_two_at_once_are_seen(journal: Journal, begin: Begin) -> None:
     )
 
 
-def test_a_term_that_falls_is_seen(journal: Journal, begin: Begin) -> None:
-    """A later start under a lower term fails the judge: any in majority, one's own in none."""
+def test_a_falling_term_fails_the_check(journal: Journal, begin: Begin) -> None:
     first = begin("plain", 5)
     wait_for_writers(journal, 1)
     os.kill(first, signal.SIGKILL)
@@ -98,14 +97,15 @@ def test_a_term_that_falls_is_seen(journal: Journal, begin: Begin) -> None:
         assert_terms_rise(journal, "none")  # It is the same member.
 
 
-# These are proved by the stories that need them.
+# The stories that use these manners test them.
 ODD = {"fails", "fork_bomb", "huge", "keeps_jobs", "maps_a_file", "writes_to_a_disk"}
 
 
 @pytest.mark.parametrize("manner", sorted(set(MANNERS) - ODD))
 @pytest.mark.all_variants
-def test_every_manner_writes(journal: Journal, begin: Begin, manner: str) -> None:
-    """A stand-in of any manner is one writer, and shows the manner it is named for."""
+def test_each_manner_writes_the_journal_and_behaves_as_its_name_says(
+    journal: Journal, begin: Begin, manner: str
+) -> None:
     first = begin(manner, 1)
     wait_for_writers(journal, 1)
     if manner == "changes_uid":

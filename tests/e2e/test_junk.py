@@ -1,4 +1,4 @@
-"""Junk on any port is refused and counted, and nobody moves."""
+"""Invalid input on any port is refused and counted, and the scheduler stays where it is."""
 
 import contextlib
 import json
@@ -17,7 +17,7 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 
 def junk() -> list[bytes]:
-    """Noise, another protocol, a lie about a length, nothing."""
+    """Return random bytes, other protocols, a wrong length and an empty message."""
     return [
         DICE.randbytes(1),
         DICE.randbytes(1200),
@@ -32,7 +32,7 @@ def junk() -> list[bytes]:
 
 
 def notices(lab: Lab, host: Host) -> list[bytes]:
-    """Datagrams that look like those of a member, but are not."""
+    """Return datagrams that look like those of a member, but are not."""
     leader = lab.newest_run()
     true: dict[str, Any] = {
         "v": 1,
@@ -74,8 +74,9 @@ def wait_for_more_refusals(host: Host, before: float) -> None:
 
 
 @proves("junk")
-def test_junk_on_every_port(build: Build, mode: str) -> None:
-    """Noise and lies on TCP, UDP, HTTP and the Unix socket of all members change nothing."""
+def test_junk_on_every_port_is_counted_and_does_not_move_the_scheduler(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -105,8 +106,7 @@ def pour_unix(host: Host, data: bytes) -> None:
         link.recv(4096)
 
 
-def test_http_answers_nonsense_with_a_refusal(build: Build) -> None:
-    """Unknown paths, verbs and endless headers get an error status or a closed connection."""
+def test_a_bad_http_request_gets_an_error_or_a_closed_connection(build: Build) -> None:
     lab = build(PoolSpec("none", hosts=1))
     lab.start()
     host = lab.wait_for_leader()
@@ -124,8 +124,7 @@ def test_http_answers_nonsense_with_a_refusal(build: Build) -> None:
 
 
 @proves("junk")
-def test_a_crowd_of_idle_connections_moves_nobody(build: Build, mode: str) -> None:
-    """Two hundred connections that never say a word do not keep Alive messages from passing."""
+def test_two_hundred_idle_connections_do_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()

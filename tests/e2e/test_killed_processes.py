@@ -1,4 +1,4 @@
-"""Processes that die: whoever of a member is killed, never two schedulers, and soon one again."""
+"""Whichever process of a member is killed, one scheduler soon runs again, without overlap."""
 
 import signal
 
@@ -14,8 +14,7 @@ from tests.waiting import wait_until
 @pytest.mark.ci
 @proves("all_start")
 @pytest.mark.both_modes
-def test_cold_start(build: Build, mode: str) -> None:
-    """Three members started together have one leader and one scheduler, and keep them."""
+def test_a_cold_start_starts_exactly_one_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_LEASE_DURATION", LONG_LEASE),)))
     lab.start()
     leader = lab.wait_for_one_scheduler()
@@ -36,10 +35,9 @@ def test_cold_start(build: Build, mode: str) -> None:
 )
 @pytest.mark.both_modes
 @pytest.mark.all_variants
-def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> None:
-    """SIGKILL of any part of the leader takes its scheduler with it before another one starts; and
-    that is soon: whoever waited for the lease would come later than this.
-    """
+def test_a_killed_process_of_the_leader_gives_a_new_scheduler_within_the_lease(
+    build: Build, mode: str, part: Part
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -47,7 +45,7 @@ def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> 
     leader.kill(part)
     after = lab.wait_for_run_after(before)
     if part is Part.DAEMON:
-        assert after.member != leader.name, "a leader whose daemon died gives way"
+        assert after.member != leader.name, "the member whose daemon died still leads"
     lab.assert_gaps_below(HowLong.AT_ONCE.leases * lab.lease)
     lab.wait_for_one_scheduler()
     assert not set(doomed) & set(lab.controllees())
@@ -56,8 +54,7 @@ def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> 
 
 @pytest.mark.ci
 @proves("controllee_killed")
-def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
-    """A scheduler that ends by itself is started again where it was: no move without need."""
+def test_a_killed_scheduler_restarts_on_the_same_leader(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -76,8 +73,9 @@ def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
     indirect=["mode"],
 )
 @pytest.mark.all_variants
-def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str) -> None:
-    """A scheduler that changes uid, double-forks or daemonises still dies with its supervisor."""
+def test_a_scheduler_that_changes_uid_or_forks_away_dies_with_its_supervisor(
+    build: Build, mode: str, manner: str
+) -> None:
     lab = build(PoolSpec(mode, manner=manner))
     lab.start()
     leader = lab.wait_for_leader()
@@ -109,8 +107,9 @@ def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR], ids=lambda part: part.value)
 @pytest.mark.parametrize("fence", ["subreaper", pytest.param("cgroup", marks=needs.CGROUP.mark)])
 @pytest.mark.all_variants
-def test_without_pid_namespaces(build: Build, fence: str, part: Part, mode: str) -> None:
-    """Fenced by a cgroup, or a subreaper alone, a tree that double-forks dies with its member."""
+def test_a_forked_scheduler_dies_with_its_member_without_pid_namespaces(
+    build: Build, fence: str, part: Part, mode: str
+) -> None:
     settings = (("HAD_FENCE_TREE", fence), ("HAD_ALLOW_UNFENCED", "true"))
     lab = build(PoolSpec(mode, manner="double_forks", more=settings))
     lab.start()
@@ -125,9 +124,7 @@ def test_without_pid_namespaces(build: Build, fence: str, part: Part, mode: str)
 
 @proves("daemon_and_supervisor_killed")
 def test_a_killed_member_comes_back_as_a_standby(build: Build, mode: str) -> None:
-    """SIGKILL of both: the kernel kills the tree, nobody gives notice, a lease decides. Started
-    again it joins quietly: the new leader keeps its scheduler.
-    """
+    """With daemon and supervisor both killed, no death notice is sent, so the lease must end."""
     lab = build(PoolSpec(mode))
     lab.start()
     old = lab.wait_for_leader()
@@ -144,8 +141,7 @@ def test_a_killed_member_comes_back_as_a_standby(build: Build, mode: str) -> Non
 
 
 @proves("standby_killed")
-def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
-    """A standby that is killed and started again is no reason to touch the scheduler."""
+def test_a_killed_standby_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -162,8 +158,7 @@ def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
 @pytest.mark.ci
 @proves("all_machines_lost")
 @pytest.mark.both_modes
-def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
-    """After the whole pool lost power it has one scheduler again, under a higher term."""
+def test_after_all_lose_power_one_scheduler_runs_in_a_higher_term(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.wait_for_leader()
@@ -180,8 +175,9 @@ def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
 @pytest.mark.ci
 @proves("one_of_two_and_witness")
 @pytest.mark.both_modes
-def test_two_members_and_a_witness(build: Build, mode: str) -> None:
-    """With one of two members lost, the other leads; the witness votes and never leads."""
+def test_the_other_head_node_takes_over_and_the_witness_never_leads(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode, witnesses=1))
     lab.start()
     old = lab.switch_to_long_lease()
@@ -196,8 +192,9 @@ def test_two_members_and_a_witness(build: Build, mode: str) -> None:
 
 
 @proves("majority_lost", mode="majority")
-def test_two_of_three_are_enough_and_one_is_not(build: Build) -> None:
-    """In mode majority one of three waits, two of three lead."""
+def test_mode_majority_elects_a_leader_with_two_of_three_members_but_not_with_one(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("majority"))
     lab.start(lab[2])
     wait_until(lab[2].status, lab.spec.settle_timeout, lab[2].tail)
@@ -212,7 +209,6 @@ def test_two_of_three_are_enough_and_one_is_not(build: Build) -> None:
 @pytest.mark.ci
 @proves("all_but_one_lost", mode="none")
 def test_one_of_three_leads_in_mode_none(build: Build) -> None:
-    """In mode none (HTCondor's semantics) the pool survives the loss of all but one."""
     lab = build(PoolSpec("none"))
     lab.start(lab[2])
     assert lab.wait_for_one_scheduler() is lab[2]
@@ -220,8 +216,7 @@ def test_one_of_three_leads_in_mode_none(build: Build) -> None:
 
 
 @proves("leaders_killed_in_a_row")
-def test_a_leader_killed_twice_in_a_row(build: Build, mode: str) -> None:
-    """Leader after leader is killed at once after it started; the last one standing by holds on."""
+def test_three_killed_leaders_in_a_row_cause_no_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.wait_for_leader()

@@ -17,7 +17,7 @@ def notes(host: Host) -> list[str]:
 
 
 def wait_for_kill_note(hosts: list[Host], killer: Host) -> None:
-    """Each has one note, which names the head node that has killed its scheduler."""
+    """Wait until each host has one note, which says that `killer` has killed its scheduler."""
 
     def noted() -> bool:
         named = f"on {killer.name}, NEGOTIATOR {KILLED}"
@@ -34,8 +34,8 @@ def stubborn_pool(build: Build) -> tuple[Lab, Host]:
     return lab, leader
 
 
-def test_a_handover_a_restart_and_a_drain(build: Build) -> None:
-    """Each command succeeds and says so. The note does not change the exit code of `status`."""
+def test_handover_restart_and_drain_succeed_and_report_the_kill(build: Build) -> None:
+    """The note does not change the exit code of `status`."""
     lab, first = stubborn_pool(build)
     assert KILLED in one_line(run_hadelect(lab[2], "handover", "--reason", "maintenance"))
     second = lab.wait_for_leader()
@@ -76,7 +76,7 @@ def test_an_orderly_stop_leaves_no_note(build: Build) -> None:
     assert [notes(host) for host in lab.hosts] == [[], [], []]
 
 
-def test_under_another_manager(build: Build) -> None:
+def test_the_kill_of_an_external_scheduler_is_reported(build: Build) -> None:
     """<X>_STOP does nothing, so <X>_KILL has to end the scheduler."""
     outside = ExternalManagers(build(PoolSpec(preset="")), "kill")
     try:

@@ -18,7 +18,6 @@ from tests.processes import is_alive
 
 @pytest.fixture
 def lan() -> Iterator[Lan]:
-    """All links are up."""
     net = Lan(3)
     assert all(reaches(net, a, b) for a in net.numbers for b in net.numbers if a != b)
     yield net
@@ -26,7 +25,7 @@ def lan() -> Iterator[Lan]:
 
 
 def arrives(lan: Lan, source: int, target: int) -> bool:
-    """Whether one datagram gets through."""
+    """Return whether one datagram gets through."""
     with (
         socket_in(lan.namespace(source), socket.SOCK_DGRAM) as sender,
         socket_in(lan.namespace(target), socket.SOCK_DGRAM) as receiver,
@@ -40,17 +39,15 @@ def arrives(lan: Lan, source: int, target: int) -> bool:
 
 
 def reaches(lan: Lan, source: int, target: int) -> bool:
-    """Whether datagrams get through, as soon as a busy kernel has noted that all links are up."""
+    """Try several datagrams, because a busy kernel needs time to bring a link up."""
     return any(arrives(lan, source, target) for _ in range(25))
 
 
-def test_everybody_hears_everybody(lan: Lan) -> None:
-    """Three hosts on one bridge reach each other, both ways."""
+def test_all_hosts_reach_each_other(lan: Lan) -> None:
     assert all(reaches(lan, a, b) for a in lan.numbers for b in lan.numbers if a != b)
 
 
-def test_a_cut_is_silent_and_mended(lan: Lan) -> None:
-    """A host cut off hears and reaches nobody, is told nothing, and is back when mended."""
+def test_a_cut_host_is_unreachable_until_its_link_is_mended(lan: Lan) -> None:
     lan.cut(1)
     assert not arrives(lan, 1, 2)
     assert not arrives(lan, 3, 1)
@@ -60,7 +57,6 @@ def test_a_cut_is_silent_and_mended(lan: Lan) -> None:
 
 
 def test_one_direction_alone_can_be_lost(lan: Lan) -> None:
-    """Blocked from 1 to 3, datagrams from 3 to 1 still arrive."""
     lan.block(1, 3)
     assert not arrives(lan, 1, 3)
     assert reaches(lan, 3, 1)
@@ -68,8 +64,7 @@ def test_one_direction_alone_can_be_lost(lan: Lan) -> None:
     assert reaches(lan, 1, 3)
 
 
-def test_a_chain_has_no_ends_that_meet(lan: Lan) -> None:
-    """With 1 and 3 parted, 2 still talks to both."""
+def test_two_parted_hosts_still_reach_the_third(lan: Lan) -> None:
     lan.part(1, 3)
     assert not arrives(lan, 1, 3)
     assert not arrives(lan, 3, 1)
@@ -79,8 +74,7 @@ def test_a_chain_has_no_ends_that_meet(lan: Lan) -> None:
     assert reaches(lan, 3, 1)
 
 
-def test_a_crashed_run_is_swept_up() -> None:
-    """Namespaces of a run that was killed, and what still runs in them, go with the next run."""
+def test_sweep_removes_the_namespaces_and_processes_of_a_killed_run() -> None:
     story = textwrap.dedent("""
         import subprocess
         from tests.e2e.lan import Lan
@@ -94,7 +88,8 @@ def test_a_crashed_run_is_swept_up() -> None:
     )
     with run:
         assert run.stdout is not None
-        tag, left_behind = run.stdout.readline().strip(), run.stdout.readline()  # Says: it is in.
+        # The child prints its pid once it is in the namespace.
+        tag, left_behind = run.stdout.readline().strip(), run.stdout.readline()
         os.kill(run.pid, signal.SIGKILL)
     network.sweep()
     assert not list(network.NETNS.glob(f"{tag}-*"))

@@ -90,7 +90,7 @@ def assert_no_alarm(lab: Lab) -> Host:
 
 
 def assert_late_kill_is_reported(lab: Lab, first: Part, seconds: float) -> None:
-    """All guards sleep until two schedulers have run for `seconds`. Then `first` kills alone."""
+    """Freeze all GUARDS until two schedulers have run for `seconds`, and wake `first` to kill."""
     old = start_pool(lab)
     pids = {part: init_of(old) if part is Part.INIT else old.pid(part) for part in GUARDS}
     lab.expects_two = True
@@ -116,7 +116,9 @@ def test_a_late_kill_is_reported(build: Build, mode: str, first: Part, seconds: 
 
 @EXTERNAL
 @pytest.mark.parametrize("first", GUARDS)
-def test_a_late_kill_of_an_external_scheduler(build: Build, guard: str, first: Part) -> None:
+def test_a_late_kill_of_an_external_scheduler_is_reported(
+    build: Build, guard: str, first: Part
+) -> None:
     with closing(ExternalManagers(build(PoolSpec(preset="")), guard)) as outside:
         assert_late_kill_is_reported(outside.lab, first, 0.1)
 
@@ -157,13 +159,17 @@ def test_a_frozen_daemon_raises_no_alarm(build: Build, mode: str, also: tuple[Pa
 
 
 @EXTERNAL
-def test_an_external_scheduler_that_the_init_kills_in_time(build: Build, guard: str) -> None:
+def test_an_external_scheduler_that_the_init_kills_in_time_raises_no_alarm(
+    build: Build, guard: str
+) -> None:
     with closing(ExternalManagers(build(PoolSpec(preset="")), guard)) as outside:
         assert_timely_kill_raises_no_alarm(outside.lab, Part.DAEMON, Part.SUPERVISOR)
 
 
 @pytest.mark.parametrize("seconds", [0.7, 8])
-def test_the_old_leader_is_reset_during_a_split(build: Build, seconds: float) -> None:
+def test_a_split_brain_is_reported_even_if_the_old_leader_is_reset_during_it(
+    build: Build, seconds: float
+) -> None:
     lab = build(PoolSpec("none", hosts=2, preset=""))
     old = start_pool(lab)
     lab.net.cut(old.number)
@@ -190,7 +196,7 @@ def test_a_power_cut_raises_no_alarm(build: Build, mode: str) -> None:
     assert "without a scheduler" not in said
 
 
-def test_a_pause_stays_reported_when_the_clock_is_corrected(build: Build) -> None:
+def test_a_paused_machine_stays_reported_when_its_clock_is_corrected(build: Build) -> None:
     """The old leader returns as a paused machine does: killed in time, and its clock is behind."""
     lab = build(PoolSpec(preset=""))
     old, clock = lab[0], lab[0].home / "clock"
@@ -211,7 +217,7 @@ def test_a_pause_stays_reported_when_the_clock_is_corrected(build: Build) -> Non
     assert "two schedulers may have run" in new.cli("monitor", "--since", "1h").stdout
 
 
-def test_the_last_release_reads_the_new_lines(build: Build, tmp_path: Path) -> None:
+def test_the_last_release_reads_a_history_with_late_kills(build: Build, tmp_path: Path) -> None:
     lab = build(PoolSpec("none", hosts=2, preset=""))
     ours, theirs = lab.hosts
     theirs.environment = {"PYTHONPATH": str(unpacked(LAST_RELEASE, tmp_path / "release"))}

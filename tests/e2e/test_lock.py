@@ -18,7 +18,10 @@ from tests.waiting import wait_until
 
 @pytest.fixture
 def shared(build: Callable[[PoolSpec], Lab]) -> Iterator[tuple[Lab, Nfs]]:
-    """Two members that run, and share a file system."""
+    """Two running members and their NFS server.
+
+    The fixture finally asserts that no overlap occurred.
+    """
     if reason := nfs.unavailable():
         pytest.skip(reason)
     lab = build(PoolSpec("lock", hosts=2, servers=1, more=(("HAD_RESTART_LIMIT", 1000),)))
@@ -35,8 +38,9 @@ def shared(build: Callable[[PoolSpec], Lab]) -> Iterator[tuple[Lab, Nfs]]:
         server.close()
 
 
-def test_the_server_comes_back_without_its_locks(shared: tuple[Lab, Nfs]) -> None:
-    """It is away for two leases, and knows nobody when it returns."""
+def test_the_scheduler_stops_while_the_file_server_is_down_and_returns_with_it(
+    shared: tuple[Lab, Nfs],
+) -> None:
     lab, server = shared
     server.crash()
     wait_until(
@@ -67,7 +71,7 @@ def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
     lab.net.part(leader.number, other.number)
 
     def knows() -> bool:
-        """It hears nobody, and knows who leads: the lock says so."""
+        """Return whether the standby knows the unreachable leader, which only the lock can tell."""
         view = other.status()
         rows = {row["member"]: row["reachable"] for row in view["members"]} if view else {}
         return view is not None and view["leader"] == leader.name and not rows[leader.name]
@@ -78,7 +82,9 @@ def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
     wait_until(other.controllees, lab.lease + lab.spec.settle_timeout, lambda: "nobody takes over")
 
 
-def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> None:
+def test_a_short_hang_of_the_file_server_does_not_move_the_scheduler(
+    shared: tuple[Lab, Nfs],
+) -> None:
     lab, server = shared
     leader = lab.switch_to_long_lease()
     scheduler = lab.newest_run().pid
@@ -93,7 +99,7 @@ def test_a_short_hang_of_the_server_moves_nobody(shared: tuple[Lab, Nfs]) -> Non
 
 
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR])
-def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
+def test_the_standby_takes_over_from_a_crashed_leader(shared: tuple[Lab, Nfs], part: Part) -> None:
     lab, _ = shared
     leader: Host = lab.wait_for_leader()
     leader.signal(signal.SIGKILL, part)
@@ -103,8 +109,7 @@ def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
 
 @pytest.mark.timeout(LENGTH + 240)
 @pytest.mark.release
-def test_a_bad_day(shared: tuple[Lab, Nfs]) -> None:
-    """Members and file server fail in turn: never two schedulers, and one in the end."""
+def test_random_faults_of_members_and_file_server_cause_no_overlap(shared: tuple[Lab, Nfs]) -> None:
     lab, server = shared
     day = Day(lab, random.Random(SEED))
 

@@ -12,8 +12,8 @@ from tests.e2e.shared_steps import SILENCE, WHY
 from tests.waiting import wait_until
 
 
-def test_a_head_alone_makes_no_lock(build: Build) -> None:
-    """Not in a bare mount point, and at a first start only by the command that `status` names."""
+def test_one_head_node_alone_creates_the_lock_only_by_command(build: Build) -> None:
+    """The command refuses a mount point on which nothing is mounted."""
     lab = build(PoolSpec("lock", hosts=2))
     share, (first, second) = Share(lab), lab.hosts
     share.unmount(second)
@@ -30,8 +30,7 @@ def test_a_head_alone_makes_no_lock(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_lock_that_is_gone_for_ever(build: Build) -> None:
-    """One command on one head; the other one learns of the new lock from the leader."""
+def test_lock_create_on_one_head_node_replaces_a_deleted_lock(build: Build) -> None:
     lab, share, _, standby = start_lock_pool(build)
     shutil.rmtree(share.lock.rename(share.path / "gone"))
     follow_advice(standby, wait_for_status_text(standby, "NO LEADER", "lock create"), "lock create")
@@ -39,7 +38,7 @@ def test_a_lock_that_is_gone_for_ever(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_read_only_mount(build: Build) -> None:
+def test_a_standby_with_a_read_only_mount_is_unfit_and_gets_no_handover(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     before = lab.newest_run()
     with share.read_only(standby):
@@ -49,7 +48,7 @@ def test_a_read_only_mount(build: Build) -> None:
     assert lab.newest_run().pid == before.pid
 
 
-def test_an_older_lock_comes_back(build: Build) -> None:
+def test_a_lock_that_is_restored_from_a_backup_causes_no_overlap(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     backup = share.path / "backup"
     with leader.suspended():
@@ -62,7 +61,7 @@ def test_an_older_lock_comes_back(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_an_older_lock_is_all_that_a_dead_leader_leaves(build: Build) -> None:
+def test_the_standby_takes_over_from_a_dead_leader_with_a_restored_lock(build: Build) -> None:
     lab, share, first, second = start_lock_pool(build)
     backup = share.path / "backup"
     with first.suspended():
@@ -76,8 +75,9 @@ def test_an_older_lock_is_all_that_a_dead_leader_leaves(build: Build) -> None:
 
 
 @pytest.mark.parametrize("mounted", ["nothing", "another lock"])
-def test_a_head_reboots_cut_off_with_a_wrong_mount(build: Build, mounted: str) -> None:
-    """With nothing mounted its disk is new, too. Of the other lock it has learned before."""
+def test_a_standby_that_reboots_cut_off_with_a_wrong_mount_does_not_lead(
+    build: Build, mounted: str
+) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     before = lab.newest_run()
     standby.power_off()
@@ -103,8 +103,7 @@ def test_a_head_reboots_cut_off_with_a_wrong_mount(build: Build, mounted: str) -
     lab.assert_no_overlap()
 
 
-def test_a_standby_mounts_a_copy_of_the_lock(build: Build) -> None:
-    """It does not take that when it is cut off; with the right mount it takes over as usual."""
+def test_a_standby_does_not_take_a_copy_of_the_lock(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     before, copy = lab.newest_run(), standby.home / "copy"
     with leader.suspended():
@@ -120,7 +119,7 @@ def test_a_standby_mounts_a_copy_of_the_lock(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_the_leaders_mount_becomes_read_only(build: Build) -> None:
+def test_a_leader_whose_mount_becomes_read_only_is_replaced(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     before = lab.newest_run()
     with share.read_only(leader):
@@ -130,8 +129,7 @@ def test_the_leaders_mount_becomes_read_only(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_standby_loses_its_mount(build: Build) -> None:
-    """Nothing is stopped in its favour."""
+def test_no_command_moves_the_scheduler_to_a_standby_without_its_mount(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     before = lab.newest_run()
     share.unmount(standby)
@@ -144,8 +142,9 @@ def test_a_standby_loses_its_mount(build: Build) -> None:
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
-def test_held_and_apart(build: Build, hold: str) -> None:
-    """The standby does not call for a leader, and does not become one."""
+def test_a_cut_off_standby_does_not_take_over_during_a_pause_or_disable(
+    build: Build, hold: str
+) -> None:
     lab, _, leader, standby = start_lock_pool(build)
     run_hadelect(leader, hold, *WHY)
     before = lab.newest_run()

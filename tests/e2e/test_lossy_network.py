@@ -1,6 +1,6 @@
-"""Bad weather for long: frames lost and late, every core busy, and nobody moves.
+"""A pool on a network with packet loss and jitter, while every core is busy.
 
-`HADELECT_SOAK=SECONDS` makes it longer (`make soak`: an hour), `HADELECT_SEED` picks other dice.
+`HADELECT_SOAK=SECONDS` sets the length, and `HADELECT_SEED=N` sets the seed.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ LOOK = 0.25
 
 
 def lowest_lease(leader: Host, length: float) -> float:
-    """Look at the leader's authority for a while: the least that was left of it."""
+    """Watch the leader for `length` seconds, and return the least that was left of its lease."""
     lowest = float("inf")
     end = time.monotonic() + length
     while time.monotonic() < end:
@@ -33,13 +33,14 @@ def lowest_lease(leader: Host, length: float) -> float:
 
 @proves("bad_weather")
 @pytest.mark.timeout(LENGTH + 120)
-def test_bad_weather_moves_nobody(build: Build, mode: str) -> None:
-    """5 % loss, up to 50 ms of jitter and every core busy, at default timing: nobody moves."""
+def test_loss_jitter_and_busy_cores_cause_no_failover_at_default_timing(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode, preset="", weather=replace(BAD, seed=SEED)))
     lab.start()
     leader = lab.wait_for_leader(within=2 * lab.spec.settle_timeout)
     before = lab.newest_run()
-    lab.journal.clear()  # What happened while they met is not the story.
+    lab.journal.clear()  # Moves during the start do not count.
     with all_cores_busy():
         lowest = lowest_lease(leader, LENGTH)
     runs = lab.journal.runs()

@@ -1,4 +1,4 @@
-"""A disk is lost, and with it what its member had promised: never two, in mode majority."""
+"""A member loses its disk, and with it the record of its promise to the leader."""
 
 import shutil
 
@@ -7,14 +7,13 @@ from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import PoolSpec
 
 LONG = 14  # Seconds: the lease of the pool.
-SILENCE = 16 + LONG  # Whoever lost its disk is silent for 15 s; the old leader lives for a lease.
+# A member with an empty disk is mute for 15 s, and the old leader may run for one more lease.
+SILENCE = 16 + LONG
 
 
 @proves("voter_disk_lost", mode="majority")
-def test_a_replaced_disk_and_a_file_with_the_default_lease(build):
-    """The leader may act for 14 s unheard. The voter that promised it so much comes back with an
-    empty disk and the default lease of 3 s, beside a member that is new: they must wait.
-    """
+def test_a_voter_with_an_empty_disk_and_a_shorter_lease_causes_no_overlap(build):
+    """The cut-off leader may run for 14 s, although the other members' files now say 3 s."""
     lab = build(PoolSpec("majority", preset="", more=(("HAD_LEASE_DURATION", LONG),)))
     first, second, new = lab.hosts
     lab.start(first, second)
@@ -32,4 +31,4 @@ def test_a_replaced_disk_and_a_file_with_the_default_lease(build):
     )
     lab.net.mend(old.number)
     lab.wait_for_leader()
-    assert_no_overlap(lab.journal)  # The term may fall: who knew the last one was not heard.
+    assert_no_overlap(lab.journal)  # The term may fall, because no voter remembered the last term.

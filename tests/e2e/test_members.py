@@ -19,38 +19,35 @@ from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.replicas import Replicas, replication_settings
 from tests.waiting import wait_until
 
-ENOUGH = 20  # Jobs: a copy would have had some of them.
+ENOUGH = 20  # After this many jobs, a member that still gets copies would have some of them.
 
 
 def configure_members(lab: Lab, host: Host, *members: Host, **more: object) -> None:
-    """Write a file with these members."""
     names = ", ".join(member.name for member in members)
     host.configure({**lab.settings(host), "HAD_LIST": names, **more})
 
 
 def member(host: Host, *words: str, code: int = 0) -> str:
-    """`hadelect member WORDS`, typed on this host: what it printed."""
+    """Run `hadelect member WORDS`, assert its exit code, and return its output."""
     done = host.cli("member", *words, within=90)
     assert done.returncode == code, done.stdout + done.stderr + host.tail()
     return done.stdout + done.stderr
 
 
 def wait_for_member_list_text(host: Host, words: str) -> None:
-    """Wait until `member list` says this of a file: a busy member may not answer at once."""
+    """Repeat `member list` until it prints `words`, because a busy member may answer late."""
     wait_until(
         lambda: words in member(host, "list", code=1), 60, lambda: f"it does not say {words}"
     )
 
 
 def agreed(host: Host) -> dict[str, Any]:
-    """The agreed configuration, as this member knows it."""
+    """Return the agreed configuration, as this member knows it."""
     return (host.status() or {}).get("agreed") or {}
 
 
 def wait_for_agreement(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
-    """Wait until these hosts know that they (or `expected`) are the members, and no change is under
-    way.
-    """
+    """Wait until these hosts agree that they, or else `expected`, are the members."""
     wanted = {host.name for host in expected or members}
 
     def same() -> bool:
@@ -68,9 +65,7 @@ def wait_for_agreement(lab: Lab, *members: Host, expected: Sequence[Host] = ()) 
 def start_pool(
     build: Build, among: int, hosts: int, mode: str = "majority"
 ) -> tuple[Lab, list[Host]]:
-    """A pool of the first so many hosts, with a lease that no busy machine ends. Its journal begins
-    now.
-    """
+    """Start the first `among` hosts as a pool with a long lease, and clear the journal."""
     lab = build(PoolSpec(mode, hosts=hosts))
     members = lab.hosts[:among]
     for host in members:
@@ -91,7 +86,6 @@ def scheduler_starts(lab: Lab) -> int:
 
 @proves("members_changed")
 def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -> None:
-    """From one member to four and back to three, one at a time: the same scheduler all the time."""
     lab, members = start_pool(build, among=1, hosts=4, mode=mode)
     first = members[0]
     for new in lab.hosts[1:]:
@@ -100,7 +94,7 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
         new.start()
         wait_until(new.status, 60, new.tail)
         said = member(first, "add", new.name, "--reason", "more of them")
-        assert f"write this on {first.name}" in said, "its file is to be corrected"
+        assert f"write this on {first.name}" in said, "no advice to correct the file"
     wait_for_agreement(lab, *lab.hosts)
     gone = members.pop(1)
     member(members[-1], "remove", gone.name)
@@ -112,7 +106,6 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
 
 @proves("members_changed", mode="majority")
 def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
-    """One planned move, and the member that is out runs nothing."""
     lab, _ = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
     rest = lab.peers(leader)
@@ -125,17 +118,17 @@ def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     assert "its machine is sold" in rest[0].cli("history").stdout
     told = leader.cli("status").stdout
     assert f"{leader.name} is not a member of this pool" in told
-    assert "the pool survives no failures" in told, "its own vote counts no more"
+    assert "the pool survives no failures" in told, "the removed vote still counts"
     written = {host: log_length(host) for host in lab.hosts}
     time.sleep(2)
     for host, before in written.items():
-        assert log_length(host) < before + 10, "it is told once that one runs on that is no member"
+        assert log_length(host) < before + 10, "the removed member floods the log"
     lab.assert_no_overlap()
 
 
 @proves("members_changed", mode="majority")
 def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
-    """In one change, and the new one's vote counts: it keeps the leader when another one dies."""
+    """The new member's vote keeps the leader in place when a further member dies."""
     lab, members = start_pool(build, among=3, hosts=4)
     leader, new = lab.wait_for_leader(*members), lab.hosts[3]
     dead, other = [host for host in members if host is not leader]
@@ -156,7 +149,7 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
 
 @proves("other_list", mode="majority")
 def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
-    """--reset-membership with a file that names it alone: it listens before it leads."""
+    """After --reset-membership, its list names only itself. It listens before it would lead."""
     lab, members = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
     standby = lab.peers(leader)[-1]
@@ -194,8 +187,8 @@ def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> Non
 
 
 @proves("members_changed", mode="majority")
-def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
-    """The first member's file still names it alone: it asks before it leads."""
+def test_a_member_restored_from_before_the_pool_grew_rejoins_as_a_standby(build: Build) -> None:
+    """Its file and its restored record both say that it is the only member."""
     lab, (first,) = start_pool(build, among=1, hosts=3)
     members, state, backup = list(lab.hosts), first.home / "state", first.home / "backup"
     subprocess.run(["cp", "-a", state, backup], check=True)
@@ -217,8 +210,10 @@ def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
 
 @proves("members_changed")
 @pytest.mark.both_modes
-def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
-    """Its one member is off while new ones begin with the new list: it asks before it leads."""
+def test_hosts_that_were_added_only_in_the_files_give_way_to_the_old_member(
+    build: Build, mode: str
+) -> None:
+    """The only member is off while the new hosts start with the longer list."""
     lab, (first,) = start_pool(build, among=1, hosts=3, mode=mode)
     first.end()
     lab.assert_no_overlap()
@@ -239,8 +234,9 @@ def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
 
 
 @proves("members_changed", mode="none")
-def test_two_sides_that_have_removed_each_other(build: Build) -> None:
-    """Mode none: when the link is whole again, one scheduler is left."""
+def test_one_scheduler_is_left_after_two_sides_of_a_split_have_removed_each_other(
+    build: Build,
+) -> None:
     lab, (one, other) = start_pool(build, among=2, hosts=2, mode="none")
     lab.net.cut(other.number)
 
@@ -255,8 +251,10 @@ def test_two_sides_that_have_removed_each_other(build: Build) -> None:
 
 
 @proves("members_changed", mode="none")
-def test_a_member_is_removed_that_does_not_hear_the_leader(build: Build) -> None:
-    """Mode none: the others tell it, before their silence makes it a second leader."""
+def test_a_removed_member_that_cannot_reach_the_leader_learns_it_from_the_others(
+    build: Build,
+) -> None:
+    """In mode none, that member would otherwise become a second leader."""
     lab = build(PoolSpec("none", hosts=3))
     lab.start()
     leader = lab.wait_for_leader()
@@ -278,8 +276,7 @@ def test_a_member_is_removed_that_does_not_hear_the_leader(build: Build) -> None
 
 
 @proves("members_changed", mode="majority")
-def test_two_members_get_a_witness(build: Build) -> None:
-    """While the scheduler runs; from then on either member survives the other."""
+def test_a_witness_added_to_two_running_members_makes_a_failover_possible(build: Build) -> None:
     lab, members = start_pool(build, among=2, hosts=3)
     witness = lab.hosts[2]
     leader, before = lab.wait_for_leader(*members), lab.newest_run()
@@ -298,7 +295,6 @@ def test_two_members_get_a_witness(build: Build) -> None:
 
 @proves("members_changed", mode="majority")
 def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
-    """It is named, and the list stays; --force takes it all the same."""
     lab, members = start_pool(build, among=3, hosts=4)
     off = lab.hosts[3]
     leader = lab.wait_for_leader(*members)
@@ -312,10 +308,10 @@ def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
 
 
 @proves("members_changed", mode="majority")
-def test_copies_of_the_state_follow_the_members(replicated: Callable[..., Replicas]) -> None:
-    """A new member gets them and takes over with all jobs, a removed one gets no more: no file of
-    the others is corrected, and none of their daemons has to be restarted.
-    """
+def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
+    replicated: Callable[..., Replicas],
+) -> None:
+    """The files of the other members are not corrected."""
     pool = replicated("majority")
     lab = pool.lab
     *old, new = lab.hosts
@@ -335,7 +331,7 @@ def test_copies_of_the_state_follow_the_members(replicated: Callable[..., Replic
     member(leader, "add", new.name)
     assert pool.wait_for_current_copies() is leader
     pool.kill(old[1])
-    pool.start(old[1])  # By its file, which does not name the new one, until its HAD has spoken.
+    pool.start(old[1])  # Its file lacks the new member, so it must learn the list from HAD.
     assert pool.wait_for_current_copies() is leader
     answer = new.cli("handover", "--to", new.name, "--reason", "it is the faster machine")
     assert answer.returncode == 0, answer.stderr
@@ -354,10 +350,7 @@ def test_copies_of_the_state_follow_the_members(replicated: Callable[..., Replic
 
 
 @proves("other_list", mode="majority")
-def test_an_empty_disk_and_an_old_file_join_again(build: Build) -> None:
-    """A new machine under its old name needs no command, although its file is older than the list;
-    a member whose HAD_LIST is mistyped needs none either. Their `member list` says what to correct.
-    """
+def test_a_member_with_an_empty_disk_and_an_outdated_file_rejoins_by_itself(build: Build) -> None:
     lab, members = start_pool(build, among=2, hosts=3)
     first, second, third = lab.hosts
     leader = lab.wait_for_leader(*members)
@@ -379,8 +372,9 @@ def test_an_empty_disk_and_an_old_file_join_again(build: Build) -> None:
 
 
 @proves("other_list", mode="majority")
-def test_a_mistyped_list_at_the_first_start(build: Build) -> None:
-    """The others agree on their list, and the member whose file is wrong takes it."""
+def test_a_member_with_a_mistyped_list_takes_the_majoritys_list_at_the_first_start(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("majority"))
     *right, mistaken = lab.hosts
     configure_members(lab, mistaken, mistaken, right[0])
@@ -396,7 +390,6 @@ def test_a_mistyped_list_at_the_first_start(build: Build) -> None:
 
 @proves("reloaded", mode="majority")
 def test_one_reload_changes_the_lease_of_all(build: Build) -> None:
-    """A file with another lease proposes it to the pool; nobody moves."""
     lab, members = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
     standby = lab.peers(leader)[0]
@@ -419,7 +412,7 @@ def test_one_reload_changes_the_lease_of_all(build: Build) -> None:
 
 
 def request_members(asked: Host, *members: Host) -> CommandReply | None:
-    """What `hadelect member` sends, without the start of a command; None = nobody answered."""
+    """Send the request of `hadelect member` directly. Return None if there is no answer."""
     path = asked.home / "state" / "control.sock"
     with grpc.insecure_channel(f"unix:{path}", [("grpc.default_authority", "localhost")]) as link:
         stub = ControlStub(link)
@@ -439,8 +432,9 @@ def request_members(asked: Host, *members: Host) -> CommandReply | None:
 
 @proves("killed_in_a_change", mode="majority")
 @pytest.mark.parametrize("seed", range(3))
-def test_a_member_is_killed_in_the_middle_of_a_change(build: Build, seed: int) -> None:
-    """Whoever it is, and whenever: all settle on one list, the old or the new one."""
+def test_all_agree_on_one_list_after_a_member_is_killed_during_a_change(
+    build: Build, seed: int
+) -> None:
     dice = random.Random(seed)
     lab, three = start_pool(build, among=3, hosts=4)
     configure_members(lab, lab.hosts[3], *lab.hosts)
@@ -461,10 +455,8 @@ def test_a_member_is_killed_in_the_middle_of_a_change(build: Build, seed: int) -
 
 
 @proves("majority_gone", mode="majority")
-def test_one_goes_on_without_a_majority_that_is_gone(build: Build) -> None:
-    """`member force` is refused while one of them was heard lately; then the survivor leads alone.
-    A machine that returns all the same waits until it is added again.
-    """
+def test_member_force_lets_the_survivor_lead_once_the_majority_is_silent(build: Build) -> None:
+    """A lost member that returns waits until it is added again."""
     lab, _ = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
     survivor, other = lab.peers(leader)

@@ -1,4 +1,4 @@
-"""`hadelect monitor` beside real members: what cron would mail after a bad night."""
+"""The mails that `hadelect monitor` sends about real members."""
 
 import json
 import time
@@ -11,7 +11,7 @@ from tests.waiting import wait_until
 
 
 def mailing(home: Path) -> tuple[tuple[str, object], ...]:
-    """Configuration with a mail program of ours, which keeps each mail in a file."""
+    """Return the settings for a mail program that writes each mail to a file."""
     program = home / "sendmail"
     program.write_text(f"#!/bin/sh\ncat >{home}/mail.$$\n")
     program.chmod(0o755)
@@ -19,7 +19,7 @@ def mailing(home: Path) -> tuple[tuple[str, object], ...]:
 
 
 def run_monitor(host: Host, home: Path) -> str:
-    """As cron does; returns the mail."""
+    """Run `hadelect monitor` as cron does, and return what it has mailed."""
     done = host.cli("monitor")
     assert done.returncode in {0, 1, 2}, done.stderr
     mails = list(home.glob("mail.*"))
@@ -30,7 +30,7 @@ def run_monitor(host: Host, home: Path) -> str:
 
 
 def wait_for_mail(host: Host, home: Path, words: str, lab: Lab) -> str:
-    """Run until that is said: a busy member may only be read by a later run."""
+    """Repeat the monitor until it mails `words`, because a run may miss a busy member."""
     mails: list[str] = []
 
     def said() -> str | None:
@@ -42,10 +42,9 @@ def wait_for_mail(host: Host, home: Path, words: str, lab: Lab) -> str:
     )
 
 
-def test_a_bad_night(build: Build, tmp_path: Path) -> None:
-    """A move by an operator is no failure. A hook that fails is one, and so is a pool that has lost
-    two of three machines. Each is mailed once, and the end as well.
-    """
+def test_failures_and_their_end_are_mailed_once_and_a_handover_is_not(
+    build: Build, tmp_path: Path
+) -> None:
     hook = ("HAD_POST_START", "/bin/false")
     lab = build(PoolSpec("majority", more=(*mailing(tmp_path), hook)))
     lab.start()
@@ -69,10 +68,7 @@ def test_a_bad_night(build: Build, tmp_path: Path) -> None:
     assert "two schedulers" not in said
 
 
-def test_two_schedulers_of_a_split_network(build: Build, tmp_path: Path) -> None:
-    """Mode none: each side has led. Once the sides can be asked again, the mail says for how long
-    there were two schedulers.
-    """
+def test_a_split_brain_is_mailed_once_the_network_has_healed(build: Build, tmp_path: Path) -> None:
     lab = build(PoolSpec("none", more=mailing(tmp_path)))
     lab.start()
     leader = lab.wait_for_leader()
@@ -96,7 +92,7 @@ def test_two_schedulers_of_a_split_network(build: Build, tmp_path: Path) -> None
 
 
 def write_long_history(host: Host, lines: int, seconds_apart: int) -> None:
-    """A history of reloads that ends now."""
+    """Write a history of reloads that ends now."""
     directory, now = host.home / "state", time.time()
     directory.mkdir(exist_ok=True)
     line = {"member": host.name, "term": 64, "role": "PASSIVE", "was": None, "cause": None}
@@ -107,8 +103,8 @@ def write_long_history(host: Host, lines: int, seconds_apart: int) -> None:
             file.write(json.dumps({"time": at, **line}, separators=(",", ":")) + "\n")
 
 
-def test_the_last_day_of_very_long_histories(build: Build, tmp_path: Path) -> None:
-    """Each has ten times the default size. A day of it is more than one message of the election."""
+def test_the_last_day_of_very_long_histories_can_be_read(build: Build, tmp_path: Path) -> None:
+    """Each history has ten times the default size, and one day of it needs several messages."""
     lab = build(PoolSpec("majority", more=(*mailing(tmp_path), ("MAX_HAD_HISTORY", 0))))
     for host in lab.hosts:
         write_long_history(host, lines=230_000, seconds_apart=100)

@@ -1,4 +1,4 @@
-"""Links that fail: mode majority never runs two, mode none never two within one partition."""
+"""Links fail. Only mode none may then run two schedulers, one on each side of a partition."""
 
 import time
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 
 
 def assert_no_overlap_in_mode_majority(lab: Lab) -> None:
-    """No overlap; in mode none the two sides of a partition are two pools for its length."""
+    """In mode none, each side of a partition may run a scheduler."""
     if lab.spec.mode == "majority":
         lab.assert_no_overlap()
 
@@ -29,8 +29,9 @@ def wait_for_no_scheduler_on(lab: Lab, host: Host) -> None:
 @pytest.mark.ci
 @proves("link_cut")
 @pytest.mark.both_modes
-def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
-    """A leader cut off without a word: never two in majority, and one again when it is healed."""
+def test_a_cut_off_leader_is_replaced_and_one_scheduler_runs_after_the_repair(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     old = lab.switch_to_long_lease()
@@ -42,13 +43,13 @@ def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
         wait_for_no_scheduler_on(lab, old)
         new = lab.switch_to_long_lease(*lab.peers(old))
         lab.net.mend(old.number)
-        assert lab.wait_for_one_scheduler() is new, "who comes back follows"
+        assert lab.wait_for_one_scheduler() is new, "the old leader leads again"
     else:
         lab.wait_for_leader(*lab.peers(old))
         wait_until(
             old.controllees,
             lab.spec.settle_timeout,
-            lambda: "in mode none each side of a partition leads",
+            lambda: "the cut-off leader runs no scheduler",
         )
         lab.net.mend(old.number)
         lab.wait_for_one_scheduler()
@@ -57,8 +58,7 @@ def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
 
 @proves("link_cut", mode="majority")
 @pytest.mark.both_modes
-def test_the_leaders_link_is_cut_at_default_timing(build: Build) -> None:
-    """The same at lease 3 s, where most pools live."""
+def test_a_cut_off_leader_is_replaced_without_overlap_at_default_timing(build: Build) -> None:
     lab = build(PoolSpec("majority", preset=""))
     lab.start()
     old = lab.wait_for_leader()
@@ -71,8 +71,7 @@ def test_the_leaders_link_is_cut_at_default_timing(build: Build) -> None:
 
 
 @proves("link_blinks")
-def test_a_blink_of_the_link_moves_nobody(build: Build, mode: str) -> None:
-    """A link that is gone for half a lease is no reason to move."""
+def test_a_cut_of_half_a_lease_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=15)
@@ -87,8 +86,7 @@ def test_a_blink_of_the_link_moves_nobody(build: Build, mode: str) -> None:
 
 @proves("standby_cut_off")
 @pytest.mark.both_modes
-def test_a_standby_is_cut_off(build: Build, mode: str) -> None:
-    """A partition with the leader on the larger side moves nobody there; healed, all agree."""
+def test_the_leader_stays_while_a_standby_is_cut_off(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -108,8 +106,9 @@ def test_a_standby_is_cut_off(build: Build, mode: str) -> None:
 
 
 @proves("split_heals", mode="none")
-def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
-    """Mode none, two leaders meet: the higher priority keeps its scheduler untouched."""
+def test_after_a_split_the_leader_with_the_higher_priority_keeps_its_scheduler(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("none"))
     lab.start()
     old = lab.switch_to_long_lease(lease=5)
@@ -131,8 +130,7 @@ def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
 
 @proves("chain")
 @pytest.mark.both_modes
-def test_a_chain(build: Build, mode: str) -> None:
-    """A-B-C with A and C parted: B's acks tell, and there is one scheduler all the time."""
+def test_the_scheduler_stays_if_two_members_reach_only_the_third(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.switch_to_long_lease(lease=5)
@@ -147,8 +145,9 @@ def test_a_chain(build: Build, mode: str) -> None:
 
 @proves("chain")
 @pytest.mark.both_modes
-def test_a_chain_from_the_start(build: Build, mode: str) -> None:
-    """Members that never met each other end up with one leader through the third."""
+def test_members_that_reach_only_the_third_from_the_start_elect_one_leader(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.net.part(1, 3)
     lab.start()
@@ -162,8 +161,9 @@ def test_a_chain_from_the_start(build: Build, mode: str) -> None:
 
 @proves("one_way_to_one")
 @pytest.mark.both_modes
-def test_a_one_way_link(build: Build, mode: str) -> None:
-    """Frames from the leader to one standby are lost, the other way works: still one scheduler."""
+def test_the_scheduler_stays_if_the_leaders_packets_to_one_standby_are_lost(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -179,8 +179,9 @@ def test_a_one_way_link(build: Build, mode: str) -> None:
 @pytest.mark.ci
 @proves("everybody_alone")
 @pytest.mark.both_modes
-def test_everybody_alone(build: Build, mode: str) -> None:
-    """All links cut: nobody runs (majority) or everybody does (none); healed, exactly one."""
+def test_with_all_links_cut_no_member_leads_in_mode_majority_and_all_do_in_mode_none(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     lab.wait_for_leader()
@@ -200,8 +201,7 @@ def test_everybody_alone(build: Build, mode: str) -> None:
 
 @proves("primary_lost")
 @pytest.mark.both_modes
-def test_the_returning_primary_takes_its_place(build: Build, mode: str) -> None:
-    """With HAD_USE_PRIMARY the first entry leads again after its return, without overlap."""
+def test_a_returning_primary_leads_again_without_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"),)))
     lab.start()
     primary = lab[0]
@@ -227,7 +227,7 @@ def test_the_returning_primary_takes_its_place(build: Build, mode: str) -> None:
 
 @proves("primary_lost", mode="majority")
 def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -> None:
-    """After its boot NEGOTIATOR_READY says no for a while. It would lead if there were no other."""
+    """NEGOTIATOR_READY fails for a while after the primary's boot."""
     ready = tmp_path / "ready"
     ready.touch()
     asks = ("NEGOTIATOR_READY", f"/usr/bin/test -e {ready}")
@@ -252,8 +252,7 @@ def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -
 
 
 @proves("machine_lost")
-def test_without_a_primary_nobody_returns(build: Build, mode: str) -> None:
-    """Without HAD_USE_PRIMARY the returning first entry stays a standby."""
+def test_without_a_primary_a_returning_leader_stays_a_standby(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     first = lab.wait_for_leader()

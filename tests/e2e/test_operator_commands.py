@@ -1,4 +1,4 @@
-"""What operators do on purpose: stop, hand over, drain, reload, upgrade. Never any overlap."""
+"""Everyday commands of an operator: stop, handover, drain, retry, reload and status."""
 
 import json
 import signal
@@ -22,9 +22,6 @@ from tests.waiting import wait_until
     ["slow", pytest.param("stubborn", marks=proves("stubborn_controllee")), "daemonises"],
 )
 def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) -> None:
-    """SIGTERM to the leader: its scheduler has stopped, then another starts, at once: whoever
-    waited for the lease would come later. Exit code 0.
-    """
     stop_timeout = ("NEGOTIATOR_STOP_TIMEOUT", 1.5)
     lab = build(PoolSpec(mode, manner=manner, more=(stop_timeout,)))
     lab.start()
@@ -37,16 +34,13 @@ def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) ->
     lab.wait_for_one_scheduler()
     if manner == "slow":
         stopped = next(run for run in lab.journal.runs() if run.pid == before.pid)
-        assert stopped.last - before.last > (SLOW_STOP - 0.1) * 1e9, "it was given its time"
+        assert stopped.last - before.last > (SLOW_STOP - 0.1) * 1e9, "the stop was cut short"
     lab.assert_no_overlap()
 
 
 @pytest.mark.ci
 @proves("handed_over")
 def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
-    """`handover --to` moves the scheduler there, at once and without overlap, and exits 0 when it
-    is done.
-    """
     lab = build(PoolSpec(mode, manner="slow"))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -60,8 +54,7 @@ def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
 
 
 @proves("handed_over")
-def test_handover_asked_of_a_standby(build: Build, mode: str) -> None:
-    """The command may be given on any member; it is carried to the leader."""
+def test_a_standby_passes_a_handover_on_to_the_leader(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -74,8 +67,9 @@ def test_handover_asked_of_a_standby(build: Build, mode: str) -> None:
 
 
 @proves("handed_over")
-def test_a_handover_that_cannot_be_is_refused(build: Build, mode: str) -> None:
-    """A handover to a member that is down, or as a dry run, touches nothing."""
+def test_a_dry_run_or_a_handover_to_a_dead_or_unknown_member_moves_nothing(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -141,7 +135,7 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
 
 @proves("drained")
 def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
-    """Drain moves the scheduler away and keeps it away, even when its new home dies."""
+    """This is true even when the next leader dies."""
     lab = build(PoolSpec(mode))
     lab.start()
     drained = lab.wait_for_leader()
@@ -165,7 +159,6 @@ def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
 
 @proves("drained", mode="none")
 def test_an_undrained_member_leads_again(build: Build) -> None:
-    """Undrained, a member may lead: nobody else being left, it does."""
     lab = build(PoolSpec("none"))
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
@@ -181,10 +174,8 @@ def test_an_undrained_member_leads_again(build: Build) -> None:
 
 
 @proves("hooks_and_veto", mode="majority")
-def test_a_mistake_in_the_schedulers_configuration_is_repaired(build: Build) -> None:
-    """It makes one member after the other unfit, and the last one goes on trying: once it is
-    repaired, the scheduler runs. One word makes another member fit again.
-    """
+def test_the_last_fit_member_retries_a_failing_start_until_it_is_repaired(build: Build) -> None:
+    """The other members become unfit, and `hadelect retry` makes such a member fit again."""
     lab = build(PoolSpec())
     mistake = lab.hosts[0].home / "mistake"
     check = ("HAD_PRE_START", f"/usr/bin/test ! -e {mistake}")
@@ -210,8 +201,7 @@ def test_a_mistake_in_the_schedulers_configuration_is_repaired(build: Build) -> 
 
 
 @proves("foreign_controllee", mode="majority")
-def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> None:
-    """Its member says so, in status and to a monitoring system, until that scheduler has ended."""
+def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(build: Build) -> None:
     lab = build(PoolSpec())
     host = lab.hosts[1]
     settings = lab.settings(host)
@@ -247,7 +237,7 @@ def test_nothing_is_handed_over_to_a_scheduler_started_by_hand(build: Build) -> 
 
 
 @proves("foreign_controllee", mode="majority")
-def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
+def test_a_witness_reports_a_scheduler_started_by_hand_and_keeps_its_vote(build: Build) -> None:
     """The witness is the former head node. Somebody types `./scheduler` there."""
     lab = build(PoolSpec("majority", witnesses=1))
     first, second, witness = lab.hosts
@@ -280,14 +270,15 @@ def test_a_witness_names_a_scheduler_and_keeps_its_vote(build: Build) -> None:
 
 
 def _unfit(host: Host) -> str:
-    """Why this member should not lead, as it says itself."""
+    """Return the reason that this member gives for being unfit, or ""."""
     status = host.status()
     return str(_member(status, host.name)["unfit_because"] or "") if status else ""
 
 
 @proves("standby_upgraded")
-def test_reload_and_upgrade_of_a_standby_move_nobody(build: Build, mode: str) -> None:
-    """SIGHUP everywhere and a standby stopped and started leave the scheduler alone."""
+def test_a_reload_and_a_restart_of_a_standby_do_not_move_the_scheduler(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -302,8 +293,7 @@ def test_reload_and_upgrade_of_a_standby_move_nobody(build: Build, mode: str) ->
     lab.assert_no_overlap()
 
 
-def test_status_and_leader_tell_the_pool(build: Build) -> None:
-    """`status` and `leader` say the same from every member."""
+def test_commands_and_http_name_the_same_leader_on_every_member(build: Build) -> None:
     lab = build(PoolSpec())
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -322,8 +312,7 @@ def test_status_and_leader_tell_the_pool(build: Build) -> None:
     assert all(host.get("/ready")[0] == host.get("/health")[0] == 200 for host in lab.hosts)
 
 
-def test_status_with_two_of_three_down(build: Build) -> None:
-    """`status` answers though most are down: exit 2 without a leader, 3 when nobody answers."""
+def test_status_exits_2_without_a_leader_and_3_if_no_member_answers(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     last = lab.peers(lab.wait_for_leader())[0]

@@ -28,8 +28,9 @@ from tests.waiting import wait_until
 
 
 @pytest.mark.parametrize("wrong", ["lock", "none"])
-def test_one_file_with_another_mode(build: Build, tmp_path: Path, wrong: str) -> None:
-    """That member never leads, even alone; with its file corrected it takes part at once."""
+def test_a_member_whose_file_has_another_mode_does_not_lead_even_if_cut_off(
+    build: Build, tmp_path: Path, wrong: str
+) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.switch_to_long_lease(lease=3)
@@ -46,7 +47,7 @@ def test_one_file_with_another_mode(build: Build, tmp_path: Path, wrong: str) ->
     lab.assert_no_overlap()
 
 
-def test_one_head_of_a_lock_pool_in_mode_none(build: Build) -> None:
+def test_a_standby_of_a_lock_pool_that_restarts_in_mode_none_does_not_lead(build: Build) -> None:
     lab, _, leader, standby = start_lock_pool(build)
     before = lab.newest_run()
     restart_with(lab, standby, HAD_ARBITRATION="none")
@@ -59,7 +60,7 @@ def test_one_head_of_a_lock_pool_in_mode_none(build: Build) -> None:
 
 
 def test_half_of_the_files_do_not_change_the_mode(build: Build) -> None:
-    """Two of four say none. Nobody leads until the files agree."""
+    """Two of four files say none. No member leads until the files agree."""
     lab = build(PoolSpec("majority", hosts=4))
     lab.start()
     wrong = lab.peers(lab.switch_to_long_lease(lease=3))[:2]
@@ -74,8 +75,7 @@ def test_half_of_the_files_do_not_change_the_mode(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_from_majority_to_lock_and_back(build: Build) -> None:
-    """As the manual says: stop all, change all files, start all."""
+def test_a_stopped_pool_can_change_from_majority_to_lock_and_back(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     Share(lab)
     lab.start()
@@ -105,7 +105,9 @@ def start_clone(original: Host, clone: Host) -> None:
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
-def test_a_clone_of_the_holder(build: Build, hold: str) -> None:
+def test_a_clone_of_a_paused_or_disabled_leader_starts_no_scheduler(
+    build: Build, hold: str
+) -> None:
     lab, members, clone = start_pool_with_spare_host(build, "majority", lease=3)
     run_hadelect(members[0], hold, *WHY)
     before = lab.newest_run()
@@ -116,8 +118,9 @@ def test_a_clone_of_the_holder(build: Build, hold: str) -> None:
 
 
 @pytest.mark.parametrize("how", ["disable", "disable and cut", "remove"])
-def test_a_clone_does_not_learn_that_it_needs_no_votes(build: Build, how: str) -> None:
-    """While it runs, its original begins a `disable`, or becomes the only member."""
+def test_a_clone_starts_no_scheduler_when_its_original_no_longer_needs_votes(
+    build: Build, how: str
+) -> None:
     lab, (original, *others), clone = start_pool_with_spare_host(build, "majority", lease=3)
     before = lab.newest_run()
     start_clone(original, clone)
@@ -134,7 +137,7 @@ def test_a_clone_does_not_learn_that_it_needs_no_votes(build: Build, how: str) -
 
 
 def test_a_disable_that_has_ended_does_not_come_back(build: Build) -> None:
-    """Its holder is restored, and its network is late."""
+    """The former holder is restored from a backup, and its network comes up late."""
     lab = build(PoolSpec("majority"))
     lab.start()
     holder = lab.switch_to_long_lease(lease=3)
@@ -156,8 +159,9 @@ def test_a_disable_that_has_ended_does_not_come_back(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_orders_while_a_member_is_dead(build: Build) -> None:
-    """Those that need it are refused, like their dry runs, and move nothing. --lost goes on."""
+def test_commands_that_need_a_dead_member_are_refused_unless_it_is_declared_lost(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("majority", hosts=3))
     lab.start()
     leader = lab.switch_to_long_lease(lease=3)
@@ -184,7 +188,7 @@ def test_orders_while_a_member_is_dead(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_ctrl_c_says_what_goes_on(build: Build) -> None:
+def test_ctrl_c_says_that_the_pool_may_still_carry_out_the_command(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -218,7 +222,7 @@ def test_a_pause_whose_leader_dies_meanwhile_is_not_called_refused(build: Build)
     lab.assert_no_overlap()
 
 
-def test_disable_while_the_file_server_is_gone(build: Build) -> None:
+def test_disable_starts_a_scheduler_while_the_file_server_is_gone(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     for host in lab.hosts:
         share.unmount(host)
@@ -239,8 +243,7 @@ def test_disable_while_the_file_server_is_gone(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_new_file_server_during_a_disable(build: Build) -> None:
-    """The holder makes the new lock, and its scheduler runs on."""
+def test_the_holder_of_a_disable_creates_a_new_lock_while_its_scheduler_runs(build: Build) -> None:
     lab, share, leader, standby = start_lock_pool(build)
     run_hadelect(leader, "disable", *WHY)
     before = lab.newest_run()
@@ -272,10 +275,10 @@ def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> Non
 
 @pytest.mark.parametrize("mode", ["majority", "lock"])
 @pytest.mark.parametrize("hold", ["pause", "disable"])
-def test_a_held_pool_of_the_last_release_is_upgraded(
+def test_a_pause_or_disable_survives_a_rolling_upgrade(
     build: Build, tmp_path: Path, mode: str, hold: str
 ) -> None:
-    """The scheduler never runs elsewhere, and no dry run is taken for the command itself."""
+    """An old member must not mistake a dry run for the real command."""
     lab, old = build(PoolSpec(mode)), unpacked(WITHOUT_PROVENANCE, tmp_path / "released")
     Share(lab)
     for host in lab.hosts:
@@ -320,7 +323,7 @@ def test_status_says_why_had_has_refused_to_start(build: Build) -> None:
     )
 
 
-def test_a_head_that_was_removed_goes_on_alone(build: Build) -> None:
+def test_a_removed_head_node_can_lead_again_with_member_force(build: Build) -> None:
     lab, _, leader, standby = start_lock_pool(build)
     run_hadelect(leader, "member", "remove", standby.name)
     leader.power_off()
@@ -331,8 +334,7 @@ def test_a_head_that_was_removed_goes_on_alone(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_holder_that_cannot_write(build: Build) -> None:
-    """`enable` and `status` name its disk; the others go on once it is switched off."""
+def test_a_disable_whose_holder_cannot_write_ends_with_enable_lost(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     disk, holder = lab.disk(), lab[0]
     holder.configure({**lab.settings(holder), "HAD_STATE_DIR": disk.state})
@@ -351,8 +353,8 @@ def test_a_holder_that_cannot_write(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_the_token_rises_after_member_force(build: Build) -> None:
-    """The survivor has missed three leaderships."""
+def test_the_term_rises_after_member_force(build: Build) -> None:
+    """The survivor has missed three terms."""
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.switch_to_long_lease(lease=3)

@@ -14,8 +14,9 @@ from tests.waiting import wait_until
 
 @proves("paused")
 @pytest.mark.both_modes
-def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
-    """It is killed and stays away, an operator starts it, its HAD restarts, the pause ends."""
+def test_in_a_pause_the_scheduler_neither_restarts_by_itself_nor_moves(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()
@@ -44,7 +45,7 @@ def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
 
 @proves("paused", mode="majority")
 def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> None:
-    """The scheduler runs on, alone; nobody else starts one until its machine is dead."""
+    """The holder's scheduler runs on. Another one starts only after `resume --lost`."""
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.wait_for_leader()
@@ -70,8 +71,9 @@ def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> Non
 
 
 @proves("disabled", mode="majority")
-def test_without_high_availability_one_member_runs_it(build: Build) -> None:
-    """On the member that was named, after a reboot, too, while all others are off."""
+def test_after_disable_the_named_member_runs_the_scheduler_even_alone_after_a_restart(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
     chosen = lab.peers(lab.wait_for_leader())[-1]
@@ -105,7 +107,6 @@ def test_a_pause_ends_by_itself(build: Build) -> None:
 
 @proves("pause_runs_out", mode="majority")
 def test_a_pause_runs_out_though_its_holder_is_cut_off(build: Build) -> None:
-    """The holder's scheduler ends, the next one starts, and no operator is needed."""
     lab = build(PoolSpec("majority"))
     lab.start()
     leader = lab.wait_for_leader()

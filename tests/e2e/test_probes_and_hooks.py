@@ -1,4 +1,4 @@
-"""The scheduler's whole life: one that hangs, one that cannot live here, hooks, the fence."""
+"""Health probes, the restart limit, hooks and HAD_FENCE_COMMAND."""
 
 import signal
 import sys
@@ -25,7 +25,10 @@ def script(path: Path, text: str) -> Path:
 
 
 def with_hooks(lab: Lab) -> Path:
-    """All hooks of all hosts tell it in one file; `veto` beside a host's script makes it veto."""
+    """Make all hooks log to one file, and return it.
+
+    A host's file `veto` fails its HAD_PRE_START.
+    """
     told = lab.hosts[0].home.parent / "told"
     for host in lab.hosts:
         hook = script(host.home / "hook", HOOK.format(told=told, veto=host.home / "veto"))
@@ -39,10 +42,9 @@ def hook_calls(told: Path, *names: str) -> list[list[str]]:
 
 
 @proves("controllee_frozen")
-def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None:
-    """SIGSTOP for the scheduler: its probe fails, it is started again where it was. A probe that
-    cannot be run moves nothing: the next leader's, after a handover, is not there.
-    """
+def test_a_failing_probe_restarts_the_scheduler_and_a_missing_probe_does_not(
+    build: Build, mode: str, tmp_path: Path
+) -> None:
     probe = tmp_path / "probe.py"
     probe.write_text(PROBE)
     lab = build(PoolSpec(mode))
@@ -72,7 +74,7 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
     wait_until(
         lambda: probe_status(leader)["state"] == "passing", lab.spec.settle_timeout, leader.tail
     )
-    gone.unlink()  # It was there at the reload, else that would have been refused.
+    gone.unlink()  # The probe had to exist at the reload, which would otherwise be refused.
     assert leader.cli("handover", "--to", unable.name, "--wait", "20").returncode == 0
     assert lab.wait_for_leader() is unable
     moved = lab.newest_run()
@@ -88,10 +90,9 @@ def test_a_scheduler_that_hangs(build: Build, mode: str, tmp_path: Path) -> None
 
 
 @proves("failing_controllee")
-def test_negotiator_churn(build: Build, mode: str) -> None:
-    """F1: a primary whose scheduler always fails is unfit after its restarts; another one leads and
-    is left alone, and status says why.
-    """
+def test_a_primary_whose_scheduler_always_fails_becomes_unfit_and_stays_a_standby(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"), ("HAD_RESTART_LIMIT", 2))))
     first, *others = lab.hosts
     why = "NEGOTIATOR ended 2 times within HAD_RESTART_WINDOW"
@@ -117,10 +118,9 @@ def test_negotiator_churn(build: Build, mode: str) -> None:
 
 
 @proves("hooks_and_veto")
-def test_hooks_of_a_handover(build: Build, mode: str) -> None:
-    """The old leader's HAD_POST_STOP is over before the new leader's HAD_PRE_START begins; a veto
-    moves on to the next member.
-    """
+def test_hooks_run_in_order_in_a_handover_and_a_veto_passes_to_the_next_member(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     told = with_hooks(lab)
     lab.start()
@@ -145,7 +145,7 @@ def test_hooks_of_a_handover(build: Build, mode: str) -> None:
     planned = {line[-1]: line[1] for line in hook_calls(told, "HAD_PRE_START")}
     assert planned[new.name] == "1", "handed over"
     before = lab.newest_run()
-    for host in (old, new):  # The new daemon of the one that is killed may stand again.
+    for host in (old, new):  # The killed member's new daemon may be a candidate again.
         (host.home / "veto").touch()
     new.kill(Part.DAEMON)
     assert lab.wait_for_run_after(before).member == last.name
@@ -158,8 +158,7 @@ def test_hooks_of_a_handover(build: Build, mode: str) -> None:
 
 
 @proves("hook_hangs")
-def test_a_hook_that_hangs_at_pre_stop(build: Build, mode: str) -> None:
-    """A clean stop waits for it, no longer than HAD_HOOK_TIMEOUT; the next one starts at once."""
+def test_a_stop_waits_for_a_hanging_hook_only_until_its_timeout(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     for host in lab.hosts:
         hook = script(host.home / "hook", "#!/bin/sh\ntrap '' TERM\nexec sleep 60\n")
@@ -176,10 +175,7 @@ def test_a_hook_that_hangs_at_pre_stop(build: Build, mode: str) -> None:
 
 
 @proves("fence_refuses", mode="none")
-def test_fence_command(build: Build) -> None:
-    """Mode none: as long as HAD_FENCE_COMMAND refuses nobody takes over from a silent leader; once
-    it permits somebody does.
-    """
+def test_no_standby_takes_over_until_the_fence_command_succeeds(build: Build) -> None:
     lab = build(PoolSpec("none"))
 
     def fenced(host: Host) -> Path:

@@ -23,8 +23,7 @@ DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
 
 
 @pytest.mark.timeout(900)
-def test_the_rules_are_right_and_proved() -> None:
-    """promtool: the syntax, and the tests of every alert."""
+def test_promtool_accepts_the_rules_and_passes_their_tests() -> None:
     for words in (
         ("check", "rules", "hadelect.rules.yml"),
         ("test", "rules", "hadelect.rules.test.yml"),
@@ -40,46 +39,46 @@ def test_the_rules_are_right_and_proved() -> None:
 
 
 def wait_for_data_in_every_panel(seen: Prometheus) -> None:
-    """The queries of the dashboard, as Grafana would send them."""
+    """Send the dashboard's queries as Grafana would."""
     panels = json.loads(DASHBOARD.read_text())["panels"]
     for panel in panels:
         for target in panel["targets"]:
             asked = target["expr"].replace("$pool", "pool").replace("$__rate_interval", "10s")
             if panel["title"] == "Cut links":
-                asked = asked.replace("== 0", "== 1")  # None is cut.
+                asked = asked.replace("== 0", "== 1")  # No link is cut.
             if panel["title"] == "Faults":
-                asked += " or vector(0)"  # There need be none.
-            wait_for(lambda asked=asked: seen.ask("query", query=asked)["result"], f"said {asked}")
+                asked += " or vector(0)"  # The pool may have no fault.
+            wait_for(
+                lambda asked=asked: seen.ask("query", query=asked)["result"], f"data of {asked}"
+            )
 
 
 def wait_for(holds: Callable[[], object], words: str, within: float = 30.0) -> None:
-    wait_until(lambda: holds() or None, within, lambda: f"never {words}")
+    wait_until(lambda: holds() or None, within, lambda: f"still waiting for {words}")
 
 
-def test_three_members_are_scraped_and_a_standby_alone_raises_the_alarm(
+def test_the_dashboard_has_data_and_one_standbys_metrics_suffice_for_alerts(
     build: Build, tmp_path: Path
 ) -> None:
-    """All three answer; two machines die, and what the third says is enough."""
     lab = build(PoolSpec("majority", preset="fast"))
     program("prometheus")
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
     last = lab.peers(leader)[0]
     with prometheus(tmp_path / "all", last, lab.hosts) as seen:
-        wait_for(lambda: seen.value("sum(up)") == 3, "were three scraped")
-        wait_for(lambda: seen.value("sum(hadelect_is_leader)") == 1, "did one lead")
-        wait_for(lambda: seen.value("max(hadelect_redundancy)") == 1, "was there redundancy")
+        wait_for(lambda: seen.value("sum(up)") == 3, "three scraped members")
+        wait_for(lambda: seen.value("sum(hadelect_is_leader)") == 1, "one leader")
+        wait_for(lambda: seen.value("max(hadelect_redundancy)") == 1, "redundancy")
         assert "HadelectNoLeader" not in seen.firing()
         wait_for_data_in_every_panel(seen)
     with prometheus(tmp_path / "one", last, [last]) as seen:
-        wait_for(
-            lambda: seen.value("max(hadelect_peer_controllee_up)") == 1, "did it run elsewhere"
-        )
-        wait_for(lambda: not seen.firing(), "was it calm")  # At its start Prometheus is blind.
+        wait_for(lambda: seen.value("max(hadelect_peer_controllee_up)") == 1, "a peer's scheduler")
+        # Alerts may fire until the first scrape.
+        wait_for(lambda: not seen.firing(), "all alerts to end")
         for host in lab.peers(last):
             host.power_off()
         wanted = {"HadelectNoLeader", "HadelectPeerDown", "HadelectRedundancyLost"}
-        wait_for(lambda: wanted <= seen.firing(), f"did {wanted} fire")
+        wait_for(lambda: wanted <= seen.firing(), f"{wanted} to fire")
 
 
 SPLIT_SECONDS = 20
@@ -93,8 +92,8 @@ FIRED = {
 }
 
 
-def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
-    """Four pools at once, with the rules as they are shipped."""
+def test_each_situation_fires_exactly_its_alerts(build: Build, tmp_path: Path) -> None:
+    """Four pools run at once, with the rules as they are shipped."""
     program("prometheus")
     more = (("HAD_LEASE_DURATION", LONG_LEASE),)
     witnessed = PoolSpec("majority", witnesses=1, servers=1, preset="", more=more)
@@ -114,7 +113,7 @@ def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
             for name, lab in labs.items()
         }
         for one in seen.values():
-            wait_for(lambda one=one: one.value("min(hadelect_redundancy)") == 1, "was it scraped")
+            wait_for(lambda one=one: one.value("min(hadelect_redundancy)") == 1, "a scrape")
 
         drained = labs["drain"][0]
         assert drained.cli("drain", drained.name, within=ALERT_SECONDS).returncode == 0
@@ -125,10 +124,10 @@ def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
 
         for name, wanted in FIRED.items():
             has_fired = lambda name=name, wanted=wanted: wanted <= seen[name].fired()  # noqa: E731
-            wait_for(has_fired, f"did {wanted} fire", ALERT_SECONDS)
+            wait_for(has_fired, f"{wanted} to fire", ALERT_SECONDS)
         drained.new_boot()
         drained.start()
-        wait_for(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "was it back")
+        wait_for(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "the drained member")
         assert {name: one.fired() for name, one in seen.items()} == FIRED
         assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1  # Pending.
         assert seen["outage"].description("HadelectUsersNotServed") == (
@@ -173,19 +172,19 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
         def wait_until_forgotten(host: Host) -> None:
             wait_until(lambda: not series_of(host), ALERT_SECONDS, lambda: str(series_of(host)))
 
-        wait_for(lambda: seen.value("sum(up)") == 8, "were all scraped")
+        wait_for(lambda: seen.value("sum(up)") == 8, "all daemons")
         assert series_of(retired)
         remove(retired)
         wait_until_forgotten(retired)
 
         lab.wait_for_leader(*staying, dead)
         dead.power_off()
-        wait_for(lambda: seen.firing() >= LOST, f"did {LOST} fire", ALERT_SECONDS)
+        wait_for(lambda: seen.firing() >= LOST, f"{LOST} to fire", ALERT_SECONDS)
         remove(dead)
         wait_until_forgotten(dead)
         dead.new_boot()
         replicas.start_all(dead)
-        wait_for(lambda: seen.value("sum(up)") == 8, "was the dead machine back")
+        wait_for(lambda: seen.value("sum(up)") == 8, "the restarted machine")
         wait_until_forgotten(dead)
         assert seen.fired() - {"HadelectDegraded"} == LOST
         degraded = 'last_over_time(ALERTS{alertname="HadelectDegraded", alertstate="firing"}[1h])'
@@ -195,7 +194,7 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
         lab.wait_for_leader(*staying).power_off()
         dead.power_off()
         wanted = FIRED["outage"] - LOST
-        wait_for(lambda: wanted <= seen.firing(), f"did {wanted} fire", ALERT_SECONDS)
+        wait_for(lambda: wanted <= seen.firing(), f"{wanted} to fire", ALERT_SECONDS)
         assert series_of(retired) == series_of(dead) == set()
 
 
@@ -232,7 +231,7 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
             old.replication.kill()
             (job,) = pool.submit(1, "--hold", "--wrap=true")
             pool.cut(old)
-            wait_for(lambda: losses() - before, "did a new alert fire", ALERT_SECONDS)
+            wait_for(lambda: losses() - before, "a new alert", ALERT_SECONDS)
             pool.wait_for_leader()
             assert job not in pool.jobs()
             pool.net.mend(old.number)
@@ -258,8 +257,8 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
     time.sleep(SPLIT_SECONDS)
     lab.net.join(first.number, second.number)
     assert lab.wait_for_leader() is first
-    wait_for(lambda: split_brain_note(first) and split_brain_note(second), "did both have the note")
-    wait_for(lambda: "HadelectSplitBrain" in seen.firing(), "did the alert fire")
+    wait_for(lambda: split_brain_note(first) and split_brain_note(second), "both notes")
+    wait_for(lambda: "HadelectSplitBrain" in seen.firing(), "the alert")
     assert f"{first.name} and {second.name} both ran a scheduler for " in split_brain_note(first)
     begin, end = moves(first)[-2:]
     assert (begin["to"], begin["split"]["members"]) == (second.name, [first.name, second.name])
@@ -273,7 +272,7 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
     second.start()
     wait_for(
         lambda: split_brain_note(first) != old and split_brain_note(second),
-        "did both have a new note",
+        "both new notes",
     )
     # The first scheduler has started before the lines that are read here.
     since = moves(first, "--since", end["time"][:19])
@@ -285,4 +284,4 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
 
 def split_pool(lab: Lab) -> None:
     lab.net.part(lab[0].number, lab[1].number)
-    wait_for(lambda: len(lab.journal.running()) == 2, "did a second scheduler start")
+    wait_for(lambda: len(lab.journal.running()) == 2, "a second scheduler")

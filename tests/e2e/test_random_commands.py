@@ -67,7 +67,7 @@ class Operator:
         self.codes[self.types(other, self.idea(other)).returncode] += 1
 
     def wrong_mode(self, day: Day, host: Host) -> None:
-        """Only where it cannot pass for a change of the mode: a majority of two is one of them."""
+        """Restart the host in another mode. With two members, that could pass for a real change."""
         if len((host.status() or {}).get("members", ())) < 3:
             return
         right = host.config.read_text()
@@ -93,7 +93,7 @@ class Operator:
             self.command()
 
     def follows_status(self) -> bool:
-        """Whether a scheduler runs; else he types what `status` names."""
+        """Return whether a scheduler runs. If none runs, first follow the advice of `status`."""
         host = self.dice.choice(self.lab.hosts)
         if not self.lab.journal.running():
             for command in WAYS_OUT.findall(one_line(host.cli("status").stdout)):
@@ -104,8 +104,9 @@ class Operator:
 @pytest.mark.timeout(LENGTH + 600)
 @pytest.mark.parametrize("mode", ["majority", "lock"])
 @pytest.mark.release
-def test_a_tired_operator(build: Callable[[PoolSpec], Lab], mode: str) -> None:
-    """Never two; and after each round a scheduler comes back, at most by what `status` names."""
+def test_random_commands_cause_no_overlap_and_status_always_names_a_way_out(
+    build: Callable[[PoolSpec], Lab], mode: str
+) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     operator = Operator(day, Share(lab))

@@ -1,6 +1,6 @@
-"""A bad day from one seed: fault upon fault on real members, and never two schedulers.
+"""Random faults on real members never cause two schedulers at once.
 
-`HADELECT_BAD_DAY=SECONDS` makes the day longer, `HADELECT_SEED=N` picks another one.
+`HADELECT_BAD_DAY=SECONDS` sets the length of a story, and `HADELECT_SEED=N` sets its seed.
 """
 
 import contextlib
@@ -36,11 +36,11 @@ from tests.waiting import wait_until
 def lose_disk(day: Day, host: Host) -> None:
     day.note(f"{host} loses its disk")
     host.power_off()
-    shutil.rmtree(host.home / "state", ignore_errors=True)  # It may not have started since.
+    shutil.rmtree(host.home / "state", ignore_errors=True)  # The directory may not exist yet.
 
 
 def restore_backup(day: Day, host: Host) -> None:
-    """The older the copy, the more it does not know; each is restored twice or so."""
+    """Restore HAD_STATE_DIR from its backup. Half of the calls then make a new backup."""
     state, backup = host.home / "state", host.home / "backup"
     host.power_off()
     state.mkdir(exist_ok=True)
@@ -54,7 +54,7 @@ def restore_backup(day: Day, host: Host) -> None:
 
 
 def new_lease(day: Day, host: Host) -> None:
-    """By a reload on this member alone, or on all."""
+    """Reload another lease, on this member or on all members."""
     lease = day.dice.choice([1, 1, 2, 3, 5, 14])
     among = day.dice.choice([[host], day.lab.hosts])
     day.note(f"HAD_LEASE_DURATION = {lease} for {among}")
@@ -65,7 +65,7 @@ def new_lease(day: Day, host: Host) -> None:
 
 
 def forget_while_cut(day: Day, host: Host) -> None:
-    """The scheduler still runs behind the cut when a voter of its leader forgets its promise."""
+    """Cut the host off, and make one of its voters forget its promise meanwhile."""
     voter = day.dice.choice(day.lab.peers(host))
     day.note(f"cut {host}")
     day.lab.net.cut(host.number)
@@ -77,7 +77,7 @@ def forget_while_cut(day: Day, host: Host) -> None:
 
 
 def change_members(day: Day, host: Host) -> None:
-    """An operator adds or removes somebody, and something else goes wrong meanwhile."""
+    """Add or remove a member during a fault."""
     one = day.dice.choice(day.lab.hosts)
     words = ["member", day.dice.choice(["add", "remove"]), one.name]
     words += ["--force"] if words[1] == "add" and day.dice.random() < 0.3 else []
@@ -85,7 +85,7 @@ def change_members(day: Day, host: Host) -> None:
 
 
 def run_during_a_fault(day: Day, host: Host, words: list[str]) -> None:
-    """An operator types this, and the machine fails before the answer."""
+    """Start the command, and cause a fault on its host before the answer."""
     day.note(f"{host}: hadelect {' '.join(words)}")
     asked = threading.Thread(target=try_command, args=(host, *words))
     asked.start()
@@ -96,15 +96,14 @@ def run_during_a_fault(day: Day, host: Host, words: list[str]) -> None:
 
 
 def try_command(host: Host, *words: str) -> None:
-    """Its answer does not matter: the member that was asked may have died."""
+    """Ignore the command's result, because its member may have died."""
     with contextlib.suppress(subprocess.TimeoutExpired):
         host.cli(*words, within=60)
 
 
 @pytest.mark.timeout(LENGTH + 120)
 @proves("bad_day")
-def test_a_bad_day(build: Build, mode: str) -> None:
-    """Whatever goes wrong, one thing at a time, there are never two; and one in the end."""
+def test_random_faults_of_processes_and_links_cause_no_overlap(build: Build, mode: str) -> None:
     # Schedulers are killed more often than any restart limit would bear.
     lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
@@ -123,10 +122,7 @@ def test_a_bad_day(build: Build, mode: str) -> None:
 @pytest.mark.timeout(LENGTH + 300)
 @proves("killed_in_a_change", mode="majority")
 @pytest.mark.release
-def test_a_bad_day_for_members(build: Build) -> None:
-    """The list changes while members die, freeze and are cut off: never two; and in the end all can
-    be members again.
-    """
+def test_random_faults_during_changes_of_the_members_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(hosts=4, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     lab.start()
@@ -140,7 +136,7 @@ def test_a_bad_day_for_members(build: Build) -> None:
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
 
     def all_are_members() -> bool:
-        """Whoever is missing is added, by the leader."""
+        """Return whether all hosts are members, and try to add the missing ones."""
         leader = lab.host(lab.newest_run().member)
         agreed = (leader.status() or {}).get("agreed") or {"now": {"members": ()}}
         missing = {host.name for host in lab.hosts} - set(agreed["now"]["members"])
@@ -156,10 +152,7 @@ def test_a_bad_day_for_members(build: Build) -> None:
 @pytest.mark.timeout(LENGTH + 240)
 @proves("voter_disk_lost", mode="majority")
 @pytest.mark.release
-def test_a_bad_day_for_disks(build: Build) -> None:
-    """Disks are lost or restored from backups and leases change, while schedulers run behind cut
-    links: there are never two, and one in the end.
-    """
+def test_lost_and_restored_disks_with_changing_leases_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     faults = (forget_while_cut, forget_while_cut, lose_disk, restore_backup, new_lease, kill_part)
@@ -167,7 +160,7 @@ def test_a_bad_day_for_disks(build: Build) -> None:
     lab.wait_for_leader()
     end = time.monotonic() + LENGTH
     while time.monotonic() < end:
-        # Each fault finds a scheduler that runs; it may take two of the longest leases to have one.
+        # Each fault must meet a running scheduler. That may take two of the longest leases.
         wait_until(
             lab.journal.running, lab.spec.settle_timeout + 2 * 15, lambda: "nobody runs a scheduler"
         )
@@ -180,9 +173,7 @@ def test_a_bad_day_for_disks(build: Build) -> None:
 
 
 def change_hold(day: Day, host: Host) -> None:
-    """An operator pauses the pool or disables its high availability, or ends that, and something
-    else goes wrong meanwhile.
-    """
+    """Pause, disable or resume the pool during a fault."""
     one = day.dice.choice(day.lab.hosts)
     words = day.dice.choice(
         [
@@ -197,10 +188,7 @@ def change_hold(day: Day, host: Host) -> None:
 @pytest.mark.timeout(LENGTH + 300)
 @proves("paused", "disabled", mode="majority")
 @pytest.mark.release
-def test_a_bad_day_for_a_held_pool(build: Build) -> None:
-    """Whoever keeps the scheduler is killed, frozen and cut off: never two; and when the pool is
-    held no more, one leads as ever.
-    """
+def test_random_faults_during_pause_and_disable_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     lab.start()
@@ -211,7 +199,7 @@ def test_a_bad_day_for_a_held_pool(build: Build) -> None:
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
 
     def is_free() -> bool:
-        """The one that keeps the scheduler may have to hear a majority first."""
+        """Repeat `resume`, because the holder may have to reach a majority first."""
         views = [host.status() or {} for host in lab.hosts]
         if any(view.get("paused") for view in views):
             try_command(lab.hosts[0], "resume")

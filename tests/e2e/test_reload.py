@@ -1,4 +1,4 @@
-"""F15: maintenance does not cause the outage. A reload moves nobody, whatever is in the file."""
+"""A reload does not move the scheduler, whatever the file says."""
 
 import json
 import signal
@@ -23,7 +23,6 @@ STORM = 100
 
 
 def leader_and_pids(lab: Lab, leader: Host) -> tuple[Any, ...]:
-    """Who leads in which term, with which processes: what no reload changes."""
     status = leader.status()
     assert status is not None
     pids = tuple(leader.pid(part) for part in Part)
@@ -48,9 +47,7 @@ def outcomes(answer: dict[str, Any]) -> dict[str, str]:
 @pytest.mark.ci
 @proves("reloaded")
 def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
-    """The same file, other timings, one more node, a syntax error, another arbitration: same pids,
-    same term; what is refused keeps the old configuration and raises the metric.
-    """
+    """A refused reload leaves the old configuration in force, and sets a metric."""
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -85,7 +82,7 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     code, answer = reload(leader)
     assert (code, leader.metric(failed)) == (1, 1)
     assert "Changing the mode" in answer["problems"][0]
-    rewrite(lab, leader, HAD_LOG=leader.config / "log")  # Below what is no directory.
+    rewrite(lab, leader, HAD_LOG=leader.config / "log")  # Its parent is not a directory.
     code, answer = reload(leader)
     assert (code, answer["ok"]) == (1, False)
 
@@ -97,10 +94,9 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_restart_takes_what_was_reloaded(build: Build, mode: str) -> None:
-    """The scheduler's new environment holds from its next start on, and `restart` is one: on the
-    same leader, in the same term, as often as one likes.
-    """
+def test_restart_applies_a_reloaded_environment_on_the_same_leader_in_the_same_term(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -129,8 +125,9 @@ def test_a_restart_takes_what_was_reloaded(build: Build, mode: str) -> None:
 
 
 @proves("reloaded")
-def test_a_storm_of_signals(build: Build, mode: str) -> None:
-    """A hundred SIGHUPs at the supervisor, with the file changing meanwhile: nothing moves."""
+def test_a_hundred_sighups_with_a_changing_file_do_not_move_the_scheduler(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -147,8 +144,9 @@ def test_a_storm_of_signals(build: Build, mode: str) -> None:
 
 
 @proves("reloaded_midway")
-def test_a_reload_in_the_middle_of_a_failover_and_a_handover(build: Build, mode: str) -> None:
-    """Every member reloads other timings while the leader's place is taken: one scheduler."""
+def test_a_reload_during_a_failover_or_a_handover_causes_no_overlap(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()
@@ -174,10 +172,8 @@ def test_a_reload_in_the_middle_of_a_failover_and_a_handover(build: Build, mode:
 
 
 @proves("reloaded_commands")
-def test_hooks_and_a_probe_come_live(build: Build, mode: str) -> None:
-    """A probe is run for the scheduler that runs already, a hook at the next stop; nothing moves
-    before that, not by a probe that always fails either: it has the start grace.
-    """
+def test_a_reloaded_probe_and_hook_apply_to_the_running_scheduler(build: Build, mode: str) -> None:
+    """The probe always fails, but causes no restart, because the start grace applies to it."""
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -203,10 +199,9 @@ def test_hooks_and_a_probe_come_live(build: Build, mode: str) -> None:
 
 @proves("reloaded_disk")
 @pytest.mark.parametrize("failure", [Failure.FULL, Failure.REMOVED], ids=lambda f: f.value)
-def test_a_reload_with_the_state_directory_full_or_gone(
+def test_a_reload_with_the_state_directory_full_or_gone_moves_nothing(
     build: Build, failure: Failure, mode: str
 ) -> None:
-    """It is answered in the log, and nothing moves."""
     lab = build(PoolSpec(mode))
     disks = {host: lab.disk() for host in lab.hosts}
     states = {host: {"HAD_STATE_DIR": disk.state} for host, disk in disks.items()}
@@ -231,14 +226,13 @@ def test_a_reload_with_the_state_directory_full_or_gone(
 
 
 @proves("certificates_renewed")
-def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -> None:
-    """A new certificate is used from the next connection on, an expired one is refused; the
-    scheduler does not notice, and no stream is lost.
-    """
+def test_a_reload_takes_a_new_certificate_and_refuses_an_expired_one(
+    build: Build, tmp_path: Path, mode: str
+) -> None:
     lab = build(PoolSpec(mode))
 
     def renew(host: Host, days: int) -> dict[str, object]:
-        """In place; what the configuration says of it."""
+        """Overwrite the host's certificate, and return the settings for it."""
         tls = certify(tmp_path, f"IP:{host.address}", days)
         return {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
 
@@ -274,8 +268,7 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
 @proves("certificates_renewed", mode="majority")
 @pytest.mark.parametrize("port", [PORT, replicas.PORT], ids=["had", "replication"])
 @pytest.mark.release
-def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_path, port):
-    """None fails, and both daemons stay the same processes."""
+def test_no_handshake_fails_while_certificates_are_renewed(replicated, tmp_path, port):
     pool = replicated("majority")
     lab = pool.lab
     for host in lab.hosts:

@@ -1,4 +1,4 @@
-"""The scheduler's state is there, whole and newest, wherever it starts."""
+"""Wherever the scheduler starts, it finds the newest state, undamaged."""
 
 import os
 import shutil
@@ -13,17 +13,15 @@ from tests.e2e.lab import PATIENCE, START_TIMEOUT
 from tests.e2e.replicas import PORT, Replicas, Replicated
 from tests.waiting import wait_until
 
-# Seconds of jobs that a crash may cost: the wait for a pause between jobs, a copy, a busy machine.
-# test_growing_log.py has it exactly: no more than the lag that was shown.
+# The seconds of jobs that a crash may lose on a busy machine. test_growing_log.py checks the exact
+# bound, which is the lag that was shown.
 LAG = 4.0
-ENOUGH = 50  # Jobs: more than that.
+ENOUGH = 50  # This many jobs take longer than LAG.
 
 
 @proves("state_moved", "state_restored")
 def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
-    """Handed over, handed back, and stopped by SIGTERM: each scheduler finds all jobs of the one
-    before it, and goes on with the next number. In the end an operator goes back to an old version.
-    """
+    """Two handovers and a SIGTERM move the scheduler. Finally, an old version is restored."""
     pool = replicated(mode, REPLICATION_KEEP=1000)  # A slow run makes hundreds of versions.
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -47,9 +45,7 @@ def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
 
 
 def assert_old_version_can_be_restored(pool: Replicas, *members: Host) -> None:
-    """An operator wants what was there before the last jobs; while a scheduler runs he is told how
-    to get it, and when none does he gets it, on a standby, too.
-    """
+    """A restore needs --yes while a scheduler runs. In a stopped pool, it works on a standby."""
     leader = pool.wait_for_current_copies(*members)
     with pool.scheduler_frozen(*members) as (version, jobs):
         pass
@@ -69,16 +65,19 @@ def assert_old_version_can_be_restored(pool: Replicas, *members: Host) -> None:
     # The scheduler may have been frozen between a job and its number in `last`.
     assert pool.jobs_at_start() in {jobs, jobs + 1}, "not what the version held"
     why = "jobs were deleted by mistake"
-    wait_until(lambda: why in standby.cli("history").stdout, PATIENCE, lambda: "nobody knows why")
+    wait_until(
+        lambda: why in standby.cli("history").stdout,
+        PATIENCE,
+        lambda: "the history lacks the reason",
+    )
     pool.wait_for_current_copies(*members)
     assert [copy.concern for copy in pool.saved(*members)] == ["kept", "kept"]
 
 
 @proves("state_leader_cut")
-def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
-    """A power cut costs the jobs of the last moment, not more; what the lost machine took alone is
-    saved when it is back.
-    """
+def test_a_power_cut_of_the_leader_loses_only_the_last_seconds_of_jobs(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode)
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -95,10 +94,8 @@ def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
 
 @proves("state_split")
 @pytest.mark.both_modes
-def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> None:
-    """The side that leads in the end goes on with its jobs, on all members; what the other side
-    took meanwhile is saved where it was taken, and listed. An operator can restore or forget it.
-    """
+def test_jobs_of_the_losing_side_of_a_split_are_saved(replicated: Replicated, mode: str) -> None:
+    """An operator can restore or delete that saved copy."""
     pool = replicated(mode)
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -108,7 +105,8 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
     pool.lab.wait_for_run_after(before)
     pool.assert_lost_at_most(LAG, known)
     pool.wait_for_more_jobs()
-    if mode == "majority":  # With as many jobs, both sides have the same files: nothing to save.
+    # With equally many jobs, both sides would have equal files, and nothing would be saved.
+    if mode == "majority":
         pool.wait_for_more_jobs(max(pool.jobs(old) - pool.ledger.last_job(), 0) + 20)
     old.net.mend(old.number)
     leader = pool.wait_for_current_copies()
@@ -135,10 +133,9 @@ def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> Non
 
 
 @proves("replication_daemon_killed")
-def test_either_daemon_may_die_alone(replicated: Replicated, mode: str) -> None:
-    """The replication daemon of the leader killed, frozen and started again, then that of a
-    standby, then the HAD of a standby: the scheduler stays where it is, and copies are fresh again.
-    """
+def test_a_dead_replication_daemon_moves_nothing_and_copies_catch_up_afterwards(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode)
     pool.start_all()
     pool.lab.switch_to_long_lease()
@@ -184,7 +181,9 @@ def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Rep
 
 @proves("replication_daemon_killed")
 @pytest.mark.parametrize("ends", ["its HAD is killed", "a power cut"])
-def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends) -> None:
+def test_a_standby_with_a_frozen_replication_daemon_does_not_take_over(
+    replicated, mode, ends
+) -> None:
     pool = replicated(mode)
     leader = pool.start_and_wait(scripts=10)
     winner = pool.lab.peers(leader)[0]
@@ -208,7 +207,9 @@ def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends)
 
 @proves("state_cold_start")
 @pytest.mark.both_modes
-def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated, mode: str) -> None:
+def test_the_scheduler_starts_on_a_copy_that_arrives_during_the_pre_start_hook(
+    replicated: Replicated, mode: str
+) -> None:
     """Two members have lost all, and the one that has the state comes up late."""
     pool = replicated(mode)
     has_state = pool.start_and_wait(scripts=10)
@@ -239,9 +240,7 @@ def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated,
 @proves("state_cold_start")
 @pytest.mark.both_modes
 def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -> None:
-    """All machines are lost when only the last in HAD_LIST has the newest jobs, and one has lost
-    its files: whoever leads then starts on all of them.
-    """
+    """All machines lose power while only the last one in HAD_LIST has the newest jobs."""
     pool = replicated(mode)
     pool.start_all()
     first, second, last = pool.lab.hosts
@@ -267,8 +266,9 @@ def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -
 def test_state_that_is_deleted_under_its_scheduler_comes_back(
     replicated: Replicated, mode: str
 ) -> None:
-    """Every member names a way; a restart is enough, too. Consent to start on nothing is refused
-    there: it would make nothing the newest state everywhere.
+    """A restart brings the state back.
+
+    --accept-empty-state is refused, because it would empty the state on all members.
     """
     pool = replicated(mode)
     pool.start_all()
@@ -300,10 +300,9 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
 
 
 @proves("state_gone")
-def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mode: str) -> None:
-    """Where jobs were known and nobody has them, no scheduler starts on nothing, until an operator
-    consents and says why.
-    """
+def test_if_every_copy_is_gone_no_scheduler_starts_without_consent(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode)
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -335,8 +334,9 @@ def test_state_that_is_gone_everywhere_starts_nothing(replicated: Replicated, mo
 
 
 @proves("standby_damaged")
-def test_status_shows_how_far_a_long_copy_is(replicated: Replicated, mode: str) -> None:
-    """On the leader, too."""
+def test_status_on_the_leader_shows_the_progress_of_a_long_copy(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode, REPLICATION_RATE_LIMIT="1 MB")
     leader = pool.start_and_wait()
     (pool.state(leader) / "large").write_bytes(os.urandom(64 << 20))

@@ -1,4 +1,4 @@
-"""What keeps a copy of the state from being current: it is said, and nothing is started on it."""
+"""A copy that cannot be kept current is reported, and no scheduler starts on it unnoticed."""
 
 import subprocess
 import time
@@ -17,10 +17,9 @@ MAX_LAG = 2.0
 
 
 @proves("state_newest_lost")
-def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
-    """The leader's replication daemon hung for longer than REPLICATION_MAX_LAG when its machine is
-    lost: no scheduler starts on what is that old, until an operator gives up what lies between.
-    """
+def test_no_scheduler_starts_without_consent_on_a_copy_older_than_the_max_lag(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode, REPLICATION_MAX_LAG=MAX_LAG)
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -46,15 +45,14 @@ def test_much_would_be_lost(replicated: Replicated, mode: str) -> None:
     assert "its disk burnt" in refusing.cli("history").stdout
     pool.start_all(leader)
     pool.wait_for_current_copies()
-    assert pool.saved(leader), "what it alone had is kept"
+    assert pool.saved(leader), "the old leader's last jobs are not saved"
     pool.lab.assert_no_overlap()
 
 
 @proves("replica_disk_full", "replica_disk_read_only")
-def test_a_disk_takes_no_copy(replicated: Replicated, mode: str) -> None:
-    """On a standby whose disk is full, then read-only, the old version stays whole; it says what is
-    wrong, is not handed over to, and is current again when there is room.
-    """
+def test_a_standby_with_a_full_or_read_only_disk_keeps_its_copy_and_later_catches_up(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode)
     disk = pool.lab.disk()
     leader, _, broken = pool.lab.hosts
@@ -90,7 +88,7 @@ def wait_for_peer_trouble(pool: Replicas, host: Host, other: Host, said: str) ->
 
 
 def assert_copy_is_stalled(pool: Replicas, leader: Host, broken: Host, remedy: str) -> None:
-    """One copy goes no further than it was, whole, and everybody can know it."""
+    """Assert that the copy is undamaged, its problem is reported, and a handover is refused."""
     pool.wait_for_more_jobs()
     wait_until(
         lambda: remedy in pool.problem(broken),
@@ -111,7 +109,7 @@ def assert_copy_is_stalled(pool: Replicas, leader: Host, broken: Host, remedy: s
 
 
 def remount(path: Path, how: str) -> None:
-    """Until nobody writes at this moment."""
+    """Repeat the remount, which fails while a process is writing."""
 
     def done() -> bool:
         command = ["mount", "-o", f"remount,{how}", str(path)]
@@ -121,17 +119,17 @@ def remount(path: Path, how: str) -> None:
 
 
 @proves("replication_key_differs")
-def test_another_key_is_no_member(replicated: Replicated, mode: str) -> None:
-    """A standby with another REPLICATION_KEY_FILE gets nothing and gives nothing: all say so, the
-    others go on; with the right key it catches up.
-    """
+def test_a_standby_with_another_key_gets_no_copy_until_the_key_is_corrected(
+    replicated: Replicated, mode: str
+) -> None:
     pool = replicated(mode)
     right, wrong = b"sixteen bytes at least", b"something else, as long"
     pool.set_key(right)
     stranger = pool.lab.hosts[2]
     pool.key(stranger).write_bytes(wrong)
-    pool.start_all(*pool.lab.hosts[:2])  # Else it may be elected first, on a busy machine.
-    # A start waits for the word of all daemons, and a little for one that is not there.
+    # The third host starts later, so that it cannot win the first election.
+    pool.start_all(*pool.lab.hosts[:2])
+    # The first start waits a little for the missing replication daemon.
     pool.wait_for_current_copies(*pool.lab.hosts[:2], within=pool.lab.spec.settle_timeout + 5)
     pool.start_all(stranger)
     leader = pool.lab.switch_to_long_lease(*pool.lab.hosts[:2])
@@ -151,10 +149,7 @@ def test_another_key_is_no_member(replicated: Replicated, mode: str) -> None:
 @pytest.mark.full
 @proves("replication_daemons_apart")
 def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode: str) -> None:
-    """While the leader's replication daemon cannot talk to a standby's, nothing is handed over to
-    that standby, and all can know it before. Another standby may have the leadership, and SIGTERM
-    is never refused.
-    """
+    """A handover to another standby still works, and SIGTERM is never refused."""
     pool = replicated(mode)
     pool.start_all()
     pool.lab.switch_to_long_lease(lease=5)
@@ -192,7 +187,7 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
 
 
 def wait_for_disconnection_warning(host: Host, one: Host, other: Host) -> None:
-    """Whoever looks there knows that the replication daemons of these two cannot talk."""
+    """Wait until `host` reports that the replication daemons of the two cannot talk."""
     one, other = sorted((one, other), key=lambda member: member.number)  # As in HAD_LIST.
 
     def said() -> bool:

@@ -29,7 +29,7 @@ UNFINISHED = "a restore of the state is not finished"
 
 
 def after_rm_rf(pool: Replicas) -> tuple[Host, list[str]]:
-    """Gives the leader, and the command that its alarm names."""
+    """Start the pool and delete its state. Return the leader, and the command in its alarm."""
     leader = pool.start_and_wait(scripts=SCRIPTS)
     with pool.scheduler_frozen():
         delete_content(pool.state(leader))
@@ -43,7 +43,7 @@ def is_paused(host: Host) -> bool:
     return "paused" in host.cli("status").stdout
 
 
-def test_one_command_on_a_standby_while_the_third_member_is_off(
+def test_a_restore_works_from_a_standby_while_the_third_member_is_off(
     keyed: Replicated, mode: str
 ) -> None:
     """Without --yes, nothing is stopped."""
@@ -70,8 +70,10 @@ def test_one_command_on_a_standby_while_the_third_member_is_off(
 
 
 @pytest.mark.parametrize(("hold", "end"), [("pause", "resume"), ("disable", "enable")])
-def test_an_operators_hold_stays(keyed: Replicated, hold: str, end: str) -> None:
-    """In a pause nobody is asked, and the scheduler waits for `resume`."""
+def test_a_restore_does_not_end_an_operators_pause_or_disable(
+    keyed: Replicated, hold: str, end: str
+) -> None:
+    """In a pause, the restore needs no --yes, and the scheduler waits for `resume`."""
     pool = keyed("majority")
     leader, restore = after_rm_rf(pool)
     starts = len(pool.ledger.starts())
@@ -116,7 +118,7 @@ def test_a_backup_on_any_head_node_names_what_the_leader_does_not_copy(keyed):
 
 
 def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
-    """The leader fetches it. Nothing of it is left, whether the operator agrees or not."""
+    """The leader fetches the backup, and keeps no copy of it afterwards."""
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=SCRIPTS)
     standby, before = pool.lab.peers(leader)[0], pool.lab.newest_run()
@@ -176,8 +178,9 @@ def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(keyed: Replicate
     assert not pool.saved(leader)
 
 
-def test_after_a_failure_nothing_starts_until_it_is_repeated(keyed: Replicated, mode: str) -> None:
-    """Not by `resume` or `restart`, not after a power cut, and not on another member."""
+def test_after_a_failed_restore_no_scheduler_starts_until_the_restore_is_repeated(
+    keyed: Replicated, mode: str
+) -> None:
     pool = keyed(mode)
     leader, good = failed_restore(pool)
     standby, starts = pool.lab.peers(leader)[0], len(pool.ledger.starts())
@@ -223,7 +226,9 @@ def test_missing_state_comes_back_as_status_says(keyed: Replicated) -> None:
     wait_for_status_ok(pool.lab.hosts)
 
 
-def test_at_a_terminal_it_asks_and_goes_on_after_ctrl_c(keyed: Replicated, tmp_path: Path) -> None:
+def test_a_restore_asks_at_a_terminal_and_goes_on_after_ctrl_c(
+    keyed: Replicated, tmp_path: Path
+) -> None:
     """HAD_PRE_STOP holds the restore up until the command has been interrupted."""
     hook, stops = tmp_path / "hook", tmp_path / "stops"
     hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
@@ -275,7 +280,9 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
     pool.wait_for_current_copies()
 
 
-def test_daemons_of_the_last_release_restore_as_they_did(keyed: Replicated, tmp_path: Path) -> None:
+def test_with_daemons_of_an_old_release_a_restore_needs_a_stopped_scheduler(
+    keyed: Replicated, tmp_path: Path
+) -> None:
     """The package is upgraded, but its daemons have not been restarted yet."""
     pool, release = keyed("majority"), unpacked("cf9464f", tmp_path / "release")
     for host in pool.lab.hosts:

@@ -1,4 +1,4 @@
-"""State that is replaced and not continued is saved first, and one command brings it back."""
+"""Before an accident or an edit replaces the state, a copy is saved that can be restored."""
 
 import contextlib
 import shutil
@@ -24,13 +24,14 @@ from tests.e2e.replicas import Replicas, Replicated, delete_content, needs_rsync
 from tests.e2e.shared_steps import end_scheduler
 from tests.waiting import wait_until
 
-LEFTOVERS = 3  # That a member keeps.
+LEFTOVERS = 3  # How many leftover copies a member keeps.
 
 
 @proves("state_emptied")
 def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str) -> None:
-    """The scheduler writes on, so the loss reaches all members. Each saves the state before, and
-    says so. The printed commands bring it back, undo that, and end the alarm.
+    """The deletion reaches all members, and each saves the previous state.
+
+    The printed commands restore that state, undo the restore, and end the alarm.
     """
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=40)
@@ -57,7 +58,7 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
 @proves("state_emptied")
 @pytest.mark.parametrize("before", ["nothing", "a purge"])
 def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, before: str) -> None:
-    """Although only one version is kept, and although one before it had more files."""
+    """This is true even with REPLICATION_KEEP = 1, and if an earlier version had more files."""
     pool = keyed(mode, REPLICATION_KEEP=1)
     leader, scripts = pool.start_and_wait(scripts=60), 60
     if before == "a purge":
@@ -75,7 +76,7 @@ def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, befo
 
 @proves("state_edited")
 def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: str) -> None:
-    """The next scheduler starts on the edited files. Each member has saved those before, once."""
+    """The next scheduler starts on the edited files. Each member saves the old files once."""
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=10)
     run_hadelect(leader, "pause", "--reason", "two jobs crash the scheduler")
@@ -143,7 +144,7 @@ def test_an_edit_under_a_frozen_standby_is_saved(keyed: Replicated, mode: str) -
 
 
 def backed_up(pool: Replicas) -> tuple[Host, Path]:
-    """The leader has 20 scripts, and a backup of the time when it had 10."""
+    """Return a leader with 20 scripts, and a backup from the time when it had 10."""
     leader = pool.start_and_wait(scripts=10)
     with pool.scheduler_frozen():
         backup = shutil.copytree(pool.state(leader), leader.home / "backup")
@@ -196,7 +197,9 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
 @needs_rsync
 @proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("trouble", ["crashes", "is vetoed"])
-def test_a_backup_is_copied_in_between_two_starts(keyed: Replicated, tmp_path, trouble) -> None:
+def test_a_backup_copied_in_between_two_starts_can_be_undone(
+    keyed: Replicated, tmp_path, trouble
+) -> None:
     """No other member may lead, so the leader tries again and again."""
     veto = tmp_path / "veto"
     pool = keyed("majority", HAD_PRE_START=f"/usr/bin/test ! -e {veto}", HAD_RESTART_LIMIT=1)
@@ -220,8 +223,9 @@ def test_a_backup_is_copied_in_between_two_starts(keyed: Replicated, tmp_path, t
 @needs_rsync
 @proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("stopped", ["the HADs", "all daemons"])
-def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: str) -> None:
-    """It is taken, and what it replaces is saved on every member."""
+def test_a_backup_copied_over_a_stopped_leader_is_used_and_can_be_undone(
+    keyed: Replicated, stopped: str
+) -> None:
     pool = keyed("majority")
     leader, backup = backed_up(pool)
     pool.stop_hads()
@@ -239,8 +243,10 @@ def test_a_backup_is_copied_over_a_stopped_leader(keyed: Replicated, stopped: st
 
 @needs_rsync
 @proves("state_rolled_back", mode="majority")
-def test_a_backup_is_copied_over_a_running_leader(keyed: Replicated) -> None:
-    """The older times of its files give it away."""
+def test_a_backup_copied_over_a_running_leader_is_noticed_and_can_be_undone(
+    keyed: Replicated,
+) -> None:
+    """The daemon notices the backup by the older times of its files."""
     pool = keyed("majority")
     leader, backup = backed_up(pool)
     known = min(pool.jobs(host) for host in pool.lab.hosts)
@@ -250,15 +256,14 @@ def test_a_backup_is_copied_over_a_running_leader(keyed: Replicated) -> None:
 
 @proves("no_room_to_save")
 def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) -> None:
-    """A standby whose HAD_STATE_DIR is on a small disk keeps the good state, until an operator
-    gives it up by the command that `status` names.
-    """
+    """A standby with a small disk keeps the good state until an operator uses --accept-unsaved."""
     pool = keyed(mode)
     leader, _, small = pool.lab.hosts
     settings = {**pool.lab.settings(small), **pool.settings(small)}
     small.configure({**settings, "HAD_STATE_DIR": pool.lab.disk().state})
     pool.start_and_wait(scripts=40, leader=leader)
-    with pool.frozen(leader):  # A version with only a few files less would be no accident.
+    # The daemon must see the whole deletion at once, because a few deleted files are no accident.
+    with pool.frozen(leader):
         delete_content(pool.state(leader))
     text = wait_for_degraded(leader, small.name, "cannot be saved", "--accept-unsaved")
     assert scripts_in(pool.state(small)) == 40
@@ -271,7 +276,7 @@ def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) 
 
 @contextlib.contextmanager
 def stranger_writing(state: Path) -> Iterator[set[str]]:
-    """Makes a link there every millisecond. Gives the names of those that it has made."""
+    """Create a link in `state` every millisecond, and yield the growing set of their names."""
     names, ended = set(), threading.Event()
 
     def write() -> None:
@@ -352,10 +357,9 @@ def pool_restarted(pool: Replicas, _: Host) -> None:
 @pytest.mark.timeout(900)
 @proves("ordinary_failovers")
 @pytest.mark.release
-def test_ordinary_failovers_alarm_nobody(keyed: Replicated, mode: str) -> None:
-    """One member leads and loses its place, again and again, in five ways. What it leaves behind
-    does not pile up.
-    """
+def test_ordinary_failovers_raise_no_alarm_and_leave_few_saved_copies(
+    keyed: Replicated, mode: str
+) -> None:
     pool = keyed(mode)
     host = pool.start_and_wait(scripts=10)
     ways = [daemon_killed, machine_lost, handed_over, pool_restarted]

@@ -1,4 +1,4 @@
-"""Controllees that are hard to end, and pids that are not what they were: never two."""
+"""Schedulers that are hard to kill, and pids that have been reused."""
 
 import json
 import mmap
@@ -19,7 +19,7 @@ from tests.waiting import wait_until
 
 
 def resident(host: Host) -> int:
-    """Bytes that its scheduler has touched."""
+    """Return the resident memory of the host's scheduler, in bytes."""
     statm = [Path(f"/proc/{pid}/statm").read_text().split() for pid in host.controllees()]
     return sum(int(pages) for _, pages, *_ in statm) * mmap.PAGESIZE
 
@@ -31,8 +31,9 @@ def resident(host: Host) -> int:
         pytest.param("huge", marks=proves("huge_controllee")),
     ],
 )
-def test_a_big_tree_dies_with_its_daemon(build: Build, mode: str, manner: str) -> None:
-    """A fork bomb, or 1 GiB of memory: all of it is gone before another scheduler starts."""
+def test_a_fork_bomb_or_a_huge_scheduler_is_gone_before_the_next_one_starts(
+    build: Build, mode: str, manner: str
+) -> None:
     lab = build(PoolSpec(mode, manner=manner))
     lab.start()
     leader = lab.switch_to_long_lease()
@@ -61,21 +62,20 @@ def stuck(build: Build, mode: str) -> tuple[Lab, Disk]:
 
 
 def says_stop_failed(host: Host) -> bool:
-    """Whether its status, or its log while it is in PRE, says that something cannot be killed."""
+    """Look in the log, too, because only the log says so while the member is in PRE."""
     return "stop_failed" in json.dumps(host.status()) or "stop_failed" in host.log.read_text()
 
 
 @proves("unkillable_crash")
-def test_a_crash_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
-    """A scheduler that not even SIGKILL ends, and a daemon that dies: another leads by the lease,
-    the old member says `stop_failed` until it is over.
-    """
+def test_a_crashed_leader_with_an_unkillable_scheduler_is_replaced_and_reports_it(
+    stuck: tuple[Lab, Disk],
+) -> None:
     lab, disk = stuck
     leader = lab.wait_for_leader()
     before, doomed = lab.newest_run(), set(leader.controllees())
     disk.fail(Failure.HUNG)
     leader.kill(Part.DAEMON)
-    # The new one hangs on the same disk soon, but it began.
+    # The new scheduler starts, although it soon hangs on the same disk.
     assert lab.wait_for_run_after(before, HowLong.LEASE.within(lab.spec)).member != leader.name
     assert doomed & set(leader.controllees()), "it should be in state D"
     wait_until(
@@ -87,8 +87,7 @@ def test_a_crash_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
 
 
 @proves("unkillable_handover")
-def test_a_handover_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
-    """While its scheduler cannot be killed a leader keeps its lease: nobody starts beside it."""
+def test_a_handover_waits_while_the_old_scheduler_cannot_be_killed(stuck: tuple[Lab, Disk]) -> None:
     lab, disk = stuck
     leader = lab.switch_to_long_lease(lease=5)
     before, target = lab.newest_run(), lab.peers(leader)[0]
@@ -104,7 +103,7 @@ def test_a_handover_with_a_tree_in_state_d(stuck: tuple[Lab, Disk]) -> None:
         lambda: f"{leader} says nothing",
     )
     time.sleep(2 * lab.lease)
-    assert lab.newest_run().pid == before.pid, "nobody starts beside it"
+    assert lab.newest_run().pid == before.pid, "a second scheduler has started"
     disk.repair()
     assert lab.wait_for_run_after(before).member == target.name
     order.wait(40)
@@ -125,7 +124,7 @@ def bystander() -> Iterator[subprocess.Popen[bytes]]:
 def test_a_reused_pid_is_not_touched(
     build: Build, mode: str, bystander: subprocess.Popen[bytes]
 ) -> None:
-    """A record of this boot that names a pid that is somebody else's by now: not killed."""
+    """The record of the previous run names a pid that now belongs to another process."""
     lab = build(PoolSpec(mode))
     lab.start()
     leader = lab.wait_for_leader()

@@ -31,7 +31,7 @@ def ip(host: Host, *words: str) -> str:
 
 
 def shown(address: str) -> str:
-    """How it begins in `ip address`."""
+    """Return the text with which `ip address` begins this address."""
     return address.partition("/")[0] + "/"
 
 
@@ -55,13 +55,13 @@ def start_pool(build: Build, mode: str = "majority", address: str = V4, **more: 
 
 
 def neighbour(client: Host, address: str) -> int:
-    """The number of the host to which the client sends packets for this address."""
+    """Return the number of the host to which the client sends packets for this address."""
     entry = ip(client, "neighbour", "show", address.partition("/")[0]).split()
     return int(entry[entry.index("lladdr") + 1][-2:], 16) if "lladdr" in entry else 0
 
 
 def send_one_packet(client: Host, address: str) -> None:
-    """From then on the client changes its table only if somebody tells it."""
+    """Put the address into the client's neighbour table, which only announcements change then."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with lan.socket_in(client.namespace, socket.SOCK_DGRAM, family) as link:
         link.sendto(b"", (address.partition("/")[0], 9))
@@ -75,7 +75,7 @@ def wait_for_neighbour(client: Host, address: str, leader: Host) -> None:
 
 
 @pytest.mark.parametrize("address", [V4, V6, f"{V4} dev eth0"])
-def test_it_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str) -> None:
+def test_the_address_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str) -> None:
     """It is there at HAD_PRE_START and gone at HAD_POST_STOP, and the neighbours learn of it."""
     plain, seen, hook = address.split(maxsplit=1)[0], tmp_path / "seen", tmp_path / "hook"
     hook.write_text(f"echo $HADELECT_HOOK $(ip address show | grep -cF {shown(plain)}) >> {seen}")
@@ -104,10 +104,10 @@ def test_it_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str)
         ("lock", V4, "frozen"),
     ],
 )
-def test_it_is_gone_before_the_next_one_starts(
+def test_the_address_is_never_on_two_hosts(
     build: Build, tmp_path: Path, mode: str, address: str, fault: str
 ) -> None:
-    """The next leader's hook counts the hosts that have it."""
+    """The next leader's hook counts the hosts that have the address."""
     counted, hook = tmp_path / "counted", tmp_path / "hook"
     hook.touch()
     lab = start_pool(build, mode, address, HAD_PRE_START=f"/bin/sh {hook}")
@@ -127,7 +127,7 @@ def test_it_is_gone_before_the_next_one_starts(
 
 
 @pytest.mark.parametrize("hold", ["pause", "disable"])
-def test_it_stays_while_the_pool_is_held(build: Build, hold: str) -> None:
+def test_the_address_stays_during_a_pause_or_disable(build: Build, hold: str) -> None:
     """The kernel reports no removal, although the leader is cut off for two leases."""
     lab = start_pool(build)
     leader = lab.switch_to_long_lease(lease=3)
@@ -144,7 +144,7 @@ def test_it_stays_while_the_pool_is_held(build: Build, hold: str) -> None:
     assert owners(lab) == [leader]
 
 
-def test_it_is_announced_when_a_split_has_healed(build: Build) -> None:
+def test_the_address_is_announced_when_a_split_has_healed(build: Build) -> None:
     lab = start_pool(build, "none")
     lab.switch_to_long_lease(lease=3)
     lab.make_leader(lab[0])
@@ -161,7 +161,9 @@ def test_it_is_announced_when_a_split_has_healed(build: Build) -> None:
 
 
 @pytest.mark.parametrize("address", [V4, V6])
-def test_another_machine_answers_for_it(build: Build, address: str) -> None:
+def test_status_warns_if_another_machine_answers_for_the_address(
+    build: Build, address: str
+) -> None:
     lab = start_pool(build, address=address)
     leader, (other,) = lab.switch_to_long_lease(), lab.servers
     ip(other, "address", "add", address, "dev", "eth0", *["nodad"] * (address == V6))
@@ -172,7 +174,7 @@ def test_another_machine_answers_for_it(build: Build, address: str) -> None:
 
 
 def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build) -> None:
-    """Ours comes back first. With a wrong prefix it is still the source of nothing."""
+    """The service address returns first, and must not become the source address of packets."""
     lab = start_pool(build, address="10.77.0.100/25")
     leader = lab.switch_to_long_lease()
     ip(leader, "address", "flush", "dev", "eth0")
@@ -184,7 +186,7 @@ def test_the_machines_own_address_survives_a_restart_of_its_network(build: Build
     assert not has_address(leader)
 
 
-def test_a_member_without_ipv6_makes_way(build: Build) -> None:
+def test_a_primary_without_ipv6_is_not_ready_for_an_ipv6_address(build: Build) -> None:
     more = (("HAD_SERVICE_ADDRESS", f"{V6} dev eth0"), ("HAD_USE_PRIMARY", "true"))
     lab = build(PoolSpec("majority", preset="", more=more))
     lan.run(*lab[0].inside(), "sysctl", "net.ipv6.conf.eth0.disable_ipv6=1")
@@ -197,7 +199,7 @@ def test_a_member_without_ipv6_makes_way(build: Build) -> None:
 
 @pytest.mark.parametrize("lifetime", ["forever", "3600"], ids=["static", "by DHCP"])
 def test_a_fixed_address_is_never_removed(build: Build, lifetime: str) -> None:
-    """That member is not ready, so another one leads."""
+    """A member that has the service address as a fixed address is not ready."""
     lab = build(PoolSpec("majority", preset="", more=(("HAD_SERVICE_ADDRESS", V4),)))
     first, second, _ = lab.hosts
     ip(first, "address", "add", V4, "dev", "eth0", "valid_lft", lifetime, "preferred_lft", lifetime)
@@ -223,7 +225,7 @@ def test_a_leader_that_loses_the_device_makes_way(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_the_hook_script_goes_on_working(build: Build) -> None:
+def test_the_shipped_hook_script_moves_the_address_too(build: Build) -> None:
     hook = f"{ROOT}/deploy/slurm/service-address {V4} eth0"
     names = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
     lab = build(PoolSpec("majority", servers=1, more=tuple(dict.fromkeys(names, hook).items())))
@@ -279,7 +281,7 @@ def test_a_new_hardware_address_is_announced(build: Build, address: str) -> None
     wait_for_neighbour_card(client, address, 0x77)
 
 
-def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
+def test_the_address_follows_a_device_that_is_created_again(build: Build) -> None:
     users = "10.78.0.100/24"
     lab = build(
         PoolSpec("none", hosts=1, servers=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),))
@@ -305,7 +307,7 @@ def test_it_follows_a_device_that_is_made_anew(build: Build) -> None:
 
 @pytest.mark.parametrize("second", ["10.78.0.1/24", "10.77.0.77/24"], ids=["other", "same subnet"])
 def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second: str) -> None:
-    """Neither for the leader nor for a standby. A machine that really has the address is found."""
+    """A machine that really has the address is still found."""
     lab = build(PoolSpec("none", hosts=2, servers=1))
     (leader, standby), (other,), address = lab.hosts, lab.servers, parse(V4)
     add_card(lab, leader, second)
@@ -339,7 +341,9 @@ def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second
 @pytest.mark.parametrize(
     ("first", "second"), [("10.78.0.1/24", "10.78.0.2/24"), ("fd78::1/64", "fd78::2/64")]
 )
-def test_its_route_outlives_another_pools_address(build: Build, first: str, second: str) -> None:
+def test_the_route_stays_when_another_pools_address_in_the_subnet_is_removed(
+    build: Build, first: str, second: str
+) -> None:
     """The machine has no address of its own in that subnet."""
     host = build(PoolSpec("none", hosts=2)).hosts[0]
     addresses = [parse(f"{text} dev eth0") for text in (first, second)]
@@ -357,7 +361,7 @@ def test_its_route_outlives_another_pools_address(build: Build, first: str, seco
     assert str(interface.network) in ip(host, f"-{interface.version}", "route")
 
 
-def test_it_moves_to_the_second_card_when_the_first_loses_its_link(build: Build) -> None:
+def test_the_address_moves_to_the_second_card_when_the_first_loses_its_link(build: Build) -> None:
     users = "10.78.0.100/24"
     lab = build(PoolSpec("none", hosts=1, preset="", more=(("HAD_SERVICE_ADDRESS", users),)))
     (leader,) = lab.hosts
@@ -421,7 +425,7 @@ def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
         (("10.77.0.8", "127.0.1.1"), False),
     ],
 )
-def test_advice_for_a_name_with_several_addresses_of_one_family(
+def test_check_config_advises_against_a_name_with_several_addresses_of_one_family(
     build: Build, addresses: tuple[str, ...], is_advised: bool
 ) -> None:
     """Login nodes often share a name. The exit code stays 0."""
@@ -432,15 +436,16 @@ def test_advice_for_a_name_with_several_addresses_of_one_family(
     assert ("advice: login has several addresses" in done.stdout) is is_advised
 
 
-def test_a_thread_that_is_kept_waiting_does_not_keep_the_caller(build: Build) -> None:
-    """The status says so. Afterwards only the newest order counts."""
+def test_a_blocked_address_thread_does_not_block_the_caller(build: Build) -> None:
+    """When the thread goes on, it carries out only the newest request."""
     (host,), goes_on = build(PoolSpec("none", hosts=1)).hosts, threading.Event()
     holder = AddressHolder(
         parse(V4),
         owner=lambda: NoOwner.NOBODY if goes_on.wait(START_TIMEOUT) else NoOwner.NOT_KNOWN_YET,
     )
     holder.authority = (boottime_ms() + 600_000, 600_000)
-    lan.within_namespace(host.namespace, lambda: holder.take(0.01))  # Its thread stays in there.
+    # The holder's thread stays in that namespace.
+    lan.within_namespace(host.namespace, lambda: holder.take(0.01))
     wait_until(lambda: "does not answer" in holder.trouble, START_TIMEOUT, lambda: holder.trouble)
     holder.release(0.01)
     holder.take(0.01)

@@ -42,7 +42,9 @@ def states(host: Host) -> list[str]:
     return [row["state"] for row in rows if row["kind"] == "in use"]
 
 
-def test_a_pool_is_set_up_renewed_and_grown(build: Build) -> None:
+def test_a_pool_from_init_renews_certificates_and_grows_while_its_scheduler_runs(
+    build: Build,
+) -> None:
     lab = build(PoolSpec("majority", hosts=4, servers=1, preset=""))
     (first, second, witness, newcomer), (client,) = lab.hosts, lab.servers
     init(
@@ -118,7 +120,7 @@ def test_the_api_pages_examples_work_with_the_certificates_of_init(build: Build)
 
 
 def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
-    """The second head is stopped as soon as the first one runs, and is told how to join."""
+    """Once the first head node runs, `init` on the second one refuses, and says how to join."""
     lab = build(PoolSpec("none", hosts=2, preset=""))
     first, second = lab.hosts
     for host in lab.hosts:
@@ -135,8 +137,8 @@ def test_init_on_both_heads_founds_one_pool(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-def test_a_running_pool_gets_tls(build: Build) -> None:
-    """Each machine's first step is to stop the whole pool. A new head must not add TLS alone."""
+def test_init_says_to_stop_the_whole_pool_before_it_gets_tls(build: Build) -> None:
+    """A new head node must not switch TLS on alone."""
     lab = build(PoolSpec("none", hosts=2))
     first, second = lab.hosts
     lab.start(first)

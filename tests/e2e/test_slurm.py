@@ -1,6 +1,6 @@
-"""Debian's Slurm under hadelect: its jobs outlive its head nodes, which share no disk.
+"""Debian's Slurm under hadelect, on head nodes that share no disk.
 
-The configuration is that of deploy/slurm, byte by byte; docs/admin/slurm.md is the recipe.
+Only these stories run deploy/slurm/hadelect-with-scripts.conf.
 """
 
 import os
@@ -37,11 +37,8 @@ def pool(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[SlurmLab]:
     pool.close()
 
 
-def test_no_job_is_lost(pool: SlurmLab) -> None:
-    """A pool of three head nodes loses the leader's machine, hands over, and is switched off as a
-    whole; then the member with the oldest state is the first to come back and leads. Every job that
-    was there is there, one that runs runs on, and no number is given twice.
-    """
+def test_a_failover_a_handover_and_a_cold_start_lose_no_job_and_reuse_no_id(pool: SlurmLab) -> None:
+    """After the cold start, the head node with the oldest state leads."""
     cm1, cm2, cm3 = pool.heads
     pool.boot()
     pool.make_leader(cm1)
@@ -91,10 +88,9 @@ def test_no_job_is_lost(pool: SlurmLab) -> None:
     assert not any(hooks), hooks
 
 
-def test_a_mistake_in_slurm_conf(pool: SlurmLab) -> None:
-    """`scontrol reconfigure` on the leader refuses it, and the same slurmctld goes on. One that
-    crashes is seen at once, though it runs in the background, and starts again with all jobs.
-    """
+def test_slurmctld_survives_a_bad_reconfigure_and_restarts_with_all_jobs_after_a_crash(
+    pool: SlurmLab,
+) -> None:
     pool.boot()
     leader = pool.wait_for_leader()
     before = leader.controllees()
@@ -129,10 +125,7 @@ def wait_for_scripts(pool: SlurmLab, count: int) -> None:
     wait_until(lambda: set(found()) == {count}, 60 + PATIENCE, lambda: f"not {count}: {found()}")
 
 
-def test_a_deleted_queue_comes_back(pool: SlurmLab) -> None:
-    """`rm -rf StateSaveLocation/*` on the leader, and slurmctld writes on. The command that
-    `status` names brings all jobs back, with their scripts.
-    """
+def test_the_advised_restore_brings_back_a_deleted_queue_with_its_scripts(pool: SlurmLab) -> None:
     pool.boot()
     leader = pool.wait_for_leader()
     standbys = [head for head in pool.heads if head is not leader]
@@ -154,10 +147,7 @@ def test_a_deleted_queue_comes_back(pool: SlurmLab) -> None:
     wait_for_status_ok(pool.heads)
 
 
-def test_everyday_work_alarms_nobody(pool: SlurmLab) -> None:
-    """A queue of 100 jobs is cancelled and purged, the leader hands over, and slurmctld is shut
-    down in a pause. The purge is saved as a precaution, which raises no alarm.
-    """
+def test_a_purge_a_handover_and_a_shutdown_in_a_pause_raise_no_alarm(pool: SlurmLab) -> None:
     for machine in (*pool.heads, pool.node):
         with (machine.home / "slurm" / "pool.conf").open("a") as conf:
             conf.write("MinJobAge=2\n")

@@ -1,4 +1,4 @@
-"""Mistakes of an operator: the start is refused with exit 78, one line each, with the remedy."""
+"""Which mistakes make HAD refuse its start, with exit code 78."""
 
 import re
 import subprocess
@@ -12,7 +12,7 @@ EX_CONFIG = 78
 
 
 def assert_start_is_refused(host: Host, *arguments: str) -> list[str]:
-    """Start what is configured; it must end with 78 and explain itself without a traceback."""
+    """Assert that HAD exits with EX_CONFIG and without a traceback. Return its log's lines."""
     host.start(*arguments)
     assert host.had is not None
     code = host.had.wait(START_TIMEOUT)
@@ -23,14 +23,13 @@ def assert_start_is_refused(host: Host, *arguments: str) -> list[str]:
 
 
 def line_with(lines: list[str], *words: str) -> str:
-    """The line that has all of these words, in any case."""
+    """Return the first line with all these words, ignoring case. Fail if there is none."""
     found = [line for line in lines if all(w.lower() in line.lower() for w in words)]
     assert found, f"no line says {words}:\n" + "\n".join(lines)
     return found[0]
 
 
-def test_all_errors_at_once(build: Build) -> None:
-    """Three mistakes, three lines, one start; tests/config has every single one."""
+def test_one_start_reports_each_mistake_on_a_line_of_its_own(build: Build) -> None:
     lab = build(PoolSpec("none", hosts=1))
     host = lab[0]
     mistakes = {"HAD_ARBITRATION": "x1", "HAD_LEASE_DURATION": "x2", "NEGOTIATOR": "/x3"}
@@ -40,8 +39,9 @@ def test_all_errors_at_once(build: Build) -> None:
 
 
 @proves("twice_one_directory")
-def test_a_second_had_on_one_state_directory(build: Build, mode: str) -> None:
-    """The state directory belongs to one HAD: another one is refused, the first goes on."""
+def test_a_second_had_on_one_state_directory_is_refused_and_the_first_goes_on(
+    build: Build, mode: str
+) -> None:
     lab = build(PoolSpec(mode, hosts=2))
     host, peer = lab.hosts
     names = f"{host.name}, {peer.name}, {host.address}:51451"
@@ -70,7 +70,7 @@ def test_a_second_had_on_one_state_directory(build: Build, mode: str) -> None:
 
 @proves("state_corrupt")
 def test_corrupt_durable_state_is_refused(build: Build, mode: str) -> None:
-    """A record that was damaged stops the start with its path; it is never reset in silence."""
+    """The message names the damaged file, and the file is not reset."""
     lab = build(PoolSpec(mode, hosts=1))
     host = lab[0]
     host.start()
@@ -86,7 +86,7 @@ def test_corrupt_durable_state_is_refused(build: Build, mode: str) -> None:
 
 
 def _records(host: Host) -> list[Path]:
-    """What the daemon keeps of terms and votes: binary, written in place."""
+    """Return the files in which the daemon stores terms and votes."""
     found = [
         path
         for path in (host.home / "state").iterdir()
@@ -97,8 +97,7 @@ def _records(host: Host) -> list[Path]:
 
 
 @proves("unresolvable")
-def test_an_unresolvable_member_is_a_member_that_is_down(build: Build, mode: str) -> None:
-    """A name that nobody knows is no error: the others lead without it."""
+def test_a_member_whose_name_does_not_resolve_counts_as_down(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, hosts=2))
     names = ", ".join(host.name for host in lab.hosts)
     for host in lab.hosts:

@@ -1,4 +1,4 @@
-"""Each kind of accident, on leader and standby: the whole job scripts stay or can be had again."""
+"""After an accident to the files of a leader or a standby, the job scripts can be recovered."""
 
 import os
 from collections.abc import Callable
@@ -59,8 +59,9 @@ def restore_as_advised(pool: Replicas, host: Host) -> None:
 
 @proves("state_emptied", mode="majority")
 @pytest.mark.parametrize("accident", OBVIOUS_ACCIDENTS)
-def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
-    """The damage reaches all members, and the command that a standby names undoes it."""
+def test_damage_on_the_leader_is_undone_by_the_command_in_a_standbys_alarm(
+    keyed: Replicated, accident: Accident
+) -> None:
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=SCRIPTS)
     standby = pool.lab.peers(leader)[0]
@@ -73,8 +74,9 @@ def test_under_the_scheduler(keyed: Replicated, accident: Accident) -> None:
 
 @proves("standby_damaged", mode="majority")
 @pytest.mark.parametrize("accident", [*OBVIOUS_ACCIDENTS, changed_with_the_same_size_and_time])
-def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
-    """It is damaged just before the leader loses power, and starts on whole scripts."""
+def test_a_standby_that_is_damaged_just_before_a_failover_starts_on_a_repaired_copy(
+    keyed: Replicated, accident: Accident
+) -> None:
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=SCRIPTS)
     standby, other = pool.lab.peers(leader)
@@ -90,7 +92,7 @@ def test_on_the_next_leader(keyed: Replicated, accident: Accident) -> None:
 
 
 def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Replicas, Host]:
-    """A hook of the next leader damages its copy after the last check. Gives the old leader."""
+    """Hand over to a member whose hook damages its copy. Return the pool and the old leader."""
     hook, armed = home / "hook", home / "armed"
     hook.write_text(f'[ -e {armed} ] || exit 0\ncd "$1"; rm {armed}; {accident}\n')
     pool = keyed("majority", HAD_PRE_START=f"/bin/sh {hook} $(STATE_FILE)")
@@ -102,8 +104,9 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
 
 
 @proves("standby_damaged", mode="majority")
-def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) -> None:
-    """The copy is repaired first."""
+def test_a_state_that_vanishes_just_before_the_start_is_repaired_first(
+    keyed: Replicated, tmp_path: Path
+) -> None:
     pool, _ = handed_over_with(keyed, tmp_path, "cd ..; mv state elsewhere")
     pool.wait_for_more_jobs()
     pool.wait_for_scripts(SCRIPTS)
@@ -112,14 +115,16 @@ def test_all_is_gone_just_before_the_start(keyed: Replicated, tmp_path: Path) ->
 
 @proves("state_emptied", mode="majority")
 @pytest.mark.parametrize("accident", ["truncate -s 0 scripts/*", "mv scripts .."])
-def test_just_before_the_start(keyed: Replicated, tmp_path: Path, accident: str) -> None:
+def test_damage_just_before_the_start_can_be_undone(
+    keyed: Replicated, tmp_path: Path, accident: str
+) -> None:
     pool, leader = handed_over_with(keyed, tmp_path, accident)
     restore_as_advised(pool, leader)
     pool.lab.assert_no_overlap()
 
 
 @proves("odd_files", mode="majority")
-def test_odd_files_stop_nothing(keyed: Replicated) -> None:
+def test_files_with_odd_names_times_or_types_do_not_stop_replication(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=10)
     state, standby = pool.state(leader), pool.lab.peers(leader)[0]

@@ -11,7 +11,9 @@ from tests.waiting import wait_until
 
 
 @proves("idle_pool")
-def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str) -> None:
+def test_equal_copies_show_a_lag_of_0_and_a_missing_copy_shows_none(
+    keyed: Replicated, mode: str
+) -> None:
     """The scheduler writes nothing. One member's replication daemon has not been started yet."""
     pool = keyed(mode, manner="plain")
     *two, late = pool.lab.hosts
@@ -34,10 +36,8 @@ def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str
 
 
 @proves("mapped_writes", mode="majority")
-def test_writes_through_a_mapping_are_copied_and_counted(keyed: Replicated) -> None:
-    """The scheduler writes the time into a mapped file. A standby's copy goes on, and it is never
-    older than the lag says.
-    """
+def test_writes_through_mmap_are_copied_within_the_shown_lag(keyed: Replicated) -> None:
+    """The scheduler writes the time into a mapped file, so a copy shows its own age."""
     pool = keyed("majority", manner="maps_a_file")
     pool.start_all()
     standby = pool.lab.peers(pool.lab.switch_to_long_lease())[0]

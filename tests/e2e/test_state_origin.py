@@ -1,4 +1,4 @@
-"""Only what our own scheduler wrote continues the state."""
+"""Which files become the pool's state when the members' files differ."""
 
 import os
 import shutil
@@ -25,15 +25,15 @@ from tests.waiting import wait_until
 
 
 def adopt(host: Host) -> str:
-    """Also on a daemon that is just starting. Returns the answer."""
     return run_hadelect(host, "state", "adopt", "--reason", "these are the right files")
 
 
 @pytest.mark.ci
 @proves("standby_damaged")
 @pytest.mark.both_modes
-def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
-    """The pool is stopped, and a standby has damaged job scripts. It leads next, on whole ones."""
+def test_a_standby_that_was_damaged_in_a_stopped_pool_leads_on_a_repaired_copy(
+    keyed: Replicated, mode: str
+) -> None:
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=10)
     damaged, other = pool.lab.peers(leader)
@@ -48,13 +48,13 @@ def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
     (copy,) = pool.saved(damaged)
     assert scripts_in(copy.files) == 8
     listed = [str(kept["version"]) for kept in pool.listed(damaged)["versions"]]
-    assert len(set(listed)) == len(listed), "the repaired version is listed once"
+    assert len(set(listed)) == len(listed), "the repaired version is listed twice"
     wait_for_warning(other, damaged.name, f"state forget {copy.name}")
     pool.lab.assert_no_overlap()
 
 
 def empty_scripts(state: Path, numbers: range) -> None:
-    """As ext4 leaves files that were not synced: with name and time, without content."""
+    """Empty the files but keep their times, as ext4 leaves unsynced files after a power cut."""
     for number in numbers:
         script = state / "scripts" / str(number)
         before = script.stat()
@@ -84,9 +84,10 @@ def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mod
 
 
 @proves("power_cut_old_version", mode="majority")
-def test_the_files_win_over_an_old_version(keyed: Replicated) -> None:
-    """The leader's replication daemon was stopped long before the power cut. The scheduler goes on
-    with its own files, the emptied ones are filled again, and the old version is saved.
+def test_after_a_power_cut_the_live_files_win_over_an_old_version(keyed: Replicated) -> None:
+    """The replication daemon had stopped long before.
+
+    The emptied files are filled again, and the old version is saved.
     """
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=30)
@@ -124,7 +125,9 @@ def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
 
 
 @proves("state_disk_missing")
-def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode: str) -> None:
+def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
+    keyed: Replicated, mode: str
+) -> None:
     """Both directories get the newest version. The old files of the disk are saved."""
     pool = keyed(mode)
     host, disk = without_its_disk(pool)
@@ -136,7 +139,7 @@ def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode:
     pool.wait_for_current_copies()
     pool.assert_lost_nothing()
     pool.wait_for_scripts(20)
-    (copy,) = pool.alarms()  # Nothing proves what is on a disk that was away.
+    (copy,) = pool.alarms()  # hadelect cannot know who wrote to a disk that was away.
     assert (copy.host, scripts_in(copy.files)) == (host, 10)
     run_hadelect(host, *command_in(wait_for_warning(host, copy.name), "state forget"))
     wait_for_all_checks_ok(pool.lab.hosts)
@@ -145,8 +148,9 @@ def test_a_disk_that_is_mounted_again_takes_nobody_back(keyed: Replicated, mode:
 
 @proves("state_disk_missing", mode="majority")
 @pytest.mark.parametrize("writes", [False, True])
-def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) -> None:
-    """Its old files reach no other member until the scheduler writes there."""
+def test_old_files_mounted_under_the_scheduler_are_copied_only_once_it_writes_there(
+    keyed: Replicated, writes: bool
+) -> None:
     pool = keyed("majority")
     host, disk = without_its_disk(pool)
     with pool.scheduler_frozen():
@@ -168,8 +172,7 @@ def test_a_disk_is_mounted_under_the_scheduler(keyed: Replicated, writes: bool) 
 
 
 @proves("state_disk_missing", mode="majority")
-def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
-    """By the command that the warning names; it holds after a restart, too."""
+def test_accept_directory_ends_the_warning_even_after_a_restart(keyed: Replicated) -> None:
     pool = keyed("majority")
     host, _ = without_its_disk(pool)
     run_hadelect(
@@ -186,10 +189,10 @@ def test_another_directory_is_accepted_for_good(keyed: Replicated) -> None:
 
 @proves("state_adopted")
 @needs_rsync
-def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
-    """Not while a scheduler runs. In a stopped pool it becomes the state of all members, what it
-    replaces is saved on each, and nobody is alarmed.
-    """
+def test_a_backup_adopted_on_a_standby_of_a_stopped_pool_becomes_the_state_of_all(
+    keyed: Replicated, mode: str
+) -> None:
+    """Each member saves the replaced state, without an alarm."""
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=10)
     standby = pool.lab.peers(leader)[1]
@@ -217,8 +220,9 @@ def test_a_backup_is_adopted_on_a_standby(keyed: Replicated, mode: str) -> None:
 
 
 @proves("first_start")
-def test_files_are_adopted_before_the_first_start(keyed: Replicated, mode: str) -> None:
-    """The members have different files. Those of the last in HAD_LIST are adopted: no alarm."""
+def test_files_adopted_before_the_first_start_win_without_an_alarm(
+    keyed: Replicated, mode: str
+) -> None:
     pool = keyed(mode)
     first, _, last = pool.lab.hosts
     write_scripts(pool.state(first), 5)
@@ -236,9 +240,7 @@ def test_files_are_adopted_before_the_first_start(keyed: Replicated, mode: str) 
 
 @proves("first_start", mode="majority")
 def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Replicated) -> None:
-    """The first leader's files win. The member that had others says so, and can bring them back;
-    the member that had the same says nothing.
-    """
+    """The first leader's files win. The member that had other files can restore them."""
     pool = keyed("majority", manner="plain")
     first, second, last = pool.lab.hosts
     write_scripts(pool.state(first), 5)
@@ -294,7 +296,7 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
 @proves("state_cold_start")
 @pytest.mark.both_modes
 def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tmp_path) -> None:
-    """The replication daemons remember a leadership without a start; no HAD does."""
+    """The replication daemons remember a term in which no scheduler started, but no HAD does."""
     veto = tmp_path / "veto"
     pool = keyed(mode, HAD_PRE_START=f"/usr/bin/test ! -e {veto}", HAD_UNFIT_COOLDOWN=1)
     pool.start_all()

@@ -15,8 +15,9 @@ from tests.e2e.replicas import Replicated, scripts_in, write_scripts
 
 @proves("state_shared")
 def test_a_shared_directory_is_left_alone(keyed: Replicated, mode: str) -> None:
-    """All members have one STATE_FILE. The pool is not OK, but each scheduler starts on all jobs:
-    the first, one after a failover, and one after a forced handover.
+    """All members have the same STATE_FILE.
+
+    The pool is not OK, but each scheduler finds all jobs.
     """
     pool = keyed(mode)
     for host in pool.lab.hosts:
@@ -49,9 +50,7 @@ def assert_mount_point_is_refused(host: Host) -> None:
 
 @proves("state_mount_below", mode="majority")
 def test_a_mount_below_the_state_is_not_emptied(keyed: Replicated) -> None:
-    """The standby with the mount installs nothing and says why. The others go on, and it catches
-    up when the mount is gone.
-    """
+    """The standby installs no version and says why. It catches up when the mount is gone."""
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=10)
     standby, other = pool.lab.peers(leader)

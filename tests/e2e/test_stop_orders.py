@@ -47,7 +47,7 @@ class StoppablePool:
                 host.start()
 
     def roles(self) -> tuple[Host, Host]:
-        """The leader, and the first standby."""
+        """Return the leader, and the first standby."""
         leader = self.lab.wait_for_leader()
         return leader, next(head for head in self.heads if head is not leader)
 
@@ -64,7 +64,7 @@ class StoppablePool:
         wait_until(healthy, self.lab.spec.settle_timeout, lambda: leader.cli("status").stdout)
 
     def start_all_and_assert_no_loss(self) -> None:
-        """With all daemons started again, every line is there once, and nothing alarms."""
+        """Assert that the log has every line once, and that the pool is healthy again."""
         self.start(*self.lab.hosts)
         self.wait_until_healthy()
         assert not self.log.lost()
@@ -87,7 +87,7 @@ class StoppablePool:
 
 
 def has_stored_its_lag(host: Host) -> bool:
-    """Until then, which is a second after its first copy, a restart makes the lag unknown."""
+    """The lag is stored a second after the first copy. An earlier restart makes it unknown."""
     note = host.home / "state/replication.note"
     return note.exists() and json.loads(note.read_text())["age_ms"] < UNKNOWN_MS
 
@@ -97,7 +97,7 @@ def replicates(host: Host) -> bool:
 
 
 def stand_ins(host: Host) -> list[int]:
-    """The pids of the replication daemons that its HAD has started."""
+    """Return the pids of the replication daemons that its HAD has started."""
     wanted = {"hadelect.replication", "--member"}
     return [pid for pid in lan.pids_in(host.namespace) if wanted <= set(command_of(pid))]
 
@@ -117,7 +117,7 @@ def wait_for_end(host: Host) -> None:
     assert host.had.wait(2 * STOP_TIMEOUT) == 0, host.tail()
 
 
-def test_replication_is_stopped_long_before_had(build: Build) -> None:
+def test_nothing_is_lost_if_replication_is_stopped_long_before_had(build: Build) -> None:
     site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
@@ -133,7 +133,7 @@ def test_replication_is_stopped_long_before_had(build: Build) -> None:
 
 @pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
 @pytest.mark.parametrize("witnesses", [1, 0], ids=["two heads", "three heads"])
-def test_both_are_stopped_with_one_command(
+def test_nothing_is_lost_if_both_daemons_are_stopped_with_one_command(
     build: Build, units: tuple[str, str], witnesses: int
 ) -> None:
     """The old leader stays away until another member leads, as in a reboot."""
@@ -147,7 +147,9 @@ def test_both_are_stopped_with_one_command(
 
 
 @pytest.mark.parametrize("units", [("replication", "had"), ("had", "replication")], ids=" ".join)
-def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str, str]) -> None:
+def test_nothing_is_lost_if_both_daemons_restart_on_all_head_nodes_at_once(
+    build: Build, units: tuple[str, str]
+) -> None:
     site = StoppablePool(build)
 
     def restart(host: Host) -> None:
@@ -159,8 +161,7 @@ def test_both_are_restarted_on_all_heads_at_once(build: Build, units: tuple[str,
     site.start_all_and_assert_no_loss()
 
 
-def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> None:
-    """It finishes the copy first."""
+def test_a_replication_daemon_finishes_the_last_copy_before_it_stops(build: Build) -> None:
     site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
@@ -180,7 +181,9 @@ def test_replication_is_stopped_in_the_middle_of_the_last_copy(build: Build) -> 
 
 
 @pytest.mark.parametrize("then", ["stays away", "is started again"])
-def test_replication_is_killed_in_the_middle_of_the_last_copy(build: Build, then: str) -> None:
+def test_a_stand_in_finishes_the_last_copy_of_a_killed_replication_daemon(
+    build: Build, then: str
+) -> None:
     """A real daemon that is started beside the stand-in waits for it, and then takes over."""
     site = StoppablePool(build)
     leader, standby = site.roles()
@@ -199,11 +202,13 @@ def test_replication_is_killed_in_the_middle_of_the_last_copy(build: Build, then
     site.start_all_and_assert_no_loss()
 
 
-def test_the_successors_daemon_is_restarted_in_the_middle_of_the_last_copy(build: Build) -> None:
+def test_nothing_is_lost_if_the_successors_daemon_restarts_during_the_last_copy(
+    build: Build,
+) -> None:
     site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
-    time.sleep(4)  # The story: the copy has already lasted longer than a silent daemon is trusted.
+    time.sleep(4)  # This is longer than a silent daemon is trusted.
     assert standby.replication is not None
     standby.replication.kill()
     standby.replication.wait(STOP_TIMEOUT)
@@ -254,7 +259,7 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
 
 
 def test_the_stand_in_dies_with_had(build: Build) -> None:
-    """Even if it is frozen. It has served before, so it is past its own start."""
+    """The stand-in is frozen after it has connected, so it cannot end by itself."""
     site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
@@ -272,8 +277,10 @@ def test_the_stand_in_dies_with_had(build: Build) -> None:
 
 
 @pytest.mark.parametrize("command", ["handover", "drain"])
-def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str) -> None:
-    """It is refused. With --force a stand-in makes the last copy, and ends by itself."""
+def test_a_move_without_the_leaders_replication_daemon_needs_force_and_loses_nothing(
+    build: Build, command: str
+) -> None:
+    """A stand-in makes the last copy, and ends by itself."""
     site = StoppablePool(build)
     leader, standby = site.roles()
     stop(leader, "replication")
@@ -303,8 +310,9 @@ def test_a_restart_of_replication_alone_moves_nothing(build: Build) -> None:
 
 
 @pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])
-def test_the_whole_pool_is_stopped_and_started_again(build: Build, order: str) -> None:
-    """The scheduler is stopped in order, not killed at the end of its lease."""
+def test_a_stop_of_the_whole_pool_lets_the_scheduler_save_and_loses_nothing(
+    build: Build, order: str
+) -> None:
     site = StoppablePool(build)
     leader, standby = site.roles()
     hosts, saves = [leader, standby, *site.witnesses], site.log.saves()
@@ -330,13 +338,12 @@ def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> No
     site.start_all_and_assert_no_loss()
 
 
-def test_the_last_leader_is_started_last(build: Build) -> None:
-    """All machines are rebooted at once, and the one with the last writes needs longest."""
+def test_nothing_is_lost_if_the_last_leader_boots_last(build: Build) -> None:
     site = StoppablePool(build)
     leader, standby = site.roles()
     for host in (standby, leader, *site.witnesses):
         stop(host, "had", "replication")
     site.start(standby, *site.witnesses)
     wait_until(lambda: (standby.status() or {}).get("leader"), STOP_TIMEOUT, standby.tail)
-    time.sleep(8)  # The story: its boot takes so much longer.
+    time.sleep(8)  # The last leader's boot takes this much longer.
     site.start_all_and_assert_no_loss()

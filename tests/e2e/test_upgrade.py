@@ -30,12 +30,11 @@ class UpgradablePool:
         self.log = Log(lab)
 
     def start(self, host: Host) -> None:
-        """As systemd does after a boot."""
         host.start_replication()
         host.start()
 
     def wait_for_current_copies(self) -> Host:
-        """Wait until all follow one leader and every copy is fresh: the leader."""
+        """Wait until all follow one leader and every copy is fresh. Return the leader."""
         leader = self.lab.wait_for_leader()
         backups = self.lab.peers(leader)
 
@@ -46,7 +45,7 @@ class UpgradablePool:
         return leader
 
     def install(self, host: Host, release: Path) -> None:
-        """The steps of docs/admin/upgrade.md."""
+        """Follow the steps of docs/admin/upgrade.md."""
         assert host.end() == 0, host.tail()
         assert host.replication is not None
         host.replication.terminate()
@@ -75,10 +74,7 @@ class UpgradablePool:
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     build: Callable[[PoolSpec], Lab], tmp_path: Path, way: str, release: str
 ) -> None:
-    """From an earlier release to this one, or back, standbys first: the scheduler moves once, when
-    the leader is stopped, and no line of its state is missing or given twice. What either release
-    stored is read, and nothing looks like an accident: no copy is saved.
-    """
+    """The scheduler moves once, no line of its state is lost, and no copy is saved."""
     releases = [unpacked(release, tmp_path / "released"), ROOT]
     before, after = releases if way == "upgraded" else reversed(releases)
     site = UpgradablePool(build(PoolSpec("majority")))
@@ -109,10 +105,10 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 @pytest.mark.release
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)
-def test_a_second_upgrade_follows_a_way_back(
+def test_an_upgrade_after_a_downgrade_loses_nothing_and_raises_no_alarm(
     build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
 ) -> None:
-    """The records on the disks are out of date then, for the earlier release has led since."""
+    """The new release's records are out of date, because the earlier release has led since."""
     earlier = unpacked(release, tmp_path / "released")
     site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:
@@ -155,7 +151,6 @@ def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
 
 
 def restart_with_release(lab: Lab, host: Host, release: Path) -> None:
-    """Stop a member, install another release, start it."""
     assert host.end() == 0, host.tail()
     host.environment["PYTHONPATH"] = str(release)
     host.start()
@@ -163,7 +158,7 @@ def restart_with_release(lab: Lab, host: Host, release: Path) -> None:
 
 
 def assert_member_change_is_refused(lab: Lab, asked: Host, old: list[Host]) -> None:
-    """A change of members is refused while some cannot follow it: one that is old is named."""
+    """The refusal must name a member that runs the old release."""
     gone = next(host for host in lab.hosts if host is not asked)
     done = asked.cli("member", "remove", gone.name, within=90)
     assert done.returncode == 1, done.stdout
@@ -174,10 +169,7 @@ def assert_member_change_is_refused(lab: Lab, asked: Host, old: list[Host]) -> N
 def test_members_of_both_releases_elect_together(
     build: Callable[[PoolSpec], Lab], tmp_path: Path
 ) -> None:
-    """One member after the other is upgraded, and all go back before the members have changed: a
-    leader that is lost meanwhile is followed by a member of either release. The list can be changed
-    once the last one is upgraded.
-    """
+    """The members can be changed only when all of them are upgraded."""
     released = unpacked(RELEASED, tmp_path / "released")
     lab = build(PoolSpec("majority"))
     for host in lab.hosts:

@@ -21,7 +21,7 @@ def pool(build):
 @pytest.mark.all_variants
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("group", CASES)
-def test_the_column_change(pool, group):
+def test_each_variable_takes_effect_as_its_row_in_variables_md_says(pool, group):
     pool.start()
     for story, names in CASES[group].items():
         pool.changed.clear()
@@ -33,7 +33,7 @@ def outcomes(answer):
     return {item["name"]: item["outcome"] for item in answer["variables"]}
 
 
-def test_a_replication_daemon_that_is_frozen_refuses_or_is_down(pool):
+def test_reload_says_not_confirmed_if_replication_is_frozen_refuses_or_is_down(pool):
     pool.start()
     host, before = pool.standby, pool.lab.newest_run()
     pool.write(REPLICATION_KEEP=5, HAD_RESTART_LIMIT=5)
@@ -69,7 +69,7 @@ def test_a_signal_to_either_daemon_reloads_the_replication_daemon(pool):
     assert outcomes(pool.reload(leader)) == {"REPLICATION_SNAPSHOT_COMMAND": "applied"}
 
 
-def test_a_daemon_that_cannot_pass_on_or_confirm_a_reload(pool, tmp_path):
+def test_reload_says_not_confirmed_if_one_daemon_runs_an_old_release(pool, tmp_path):
     old = {"PYTHONPATH": str(releases.unpacked(releases.WITH_TWO_RELOADS, tmp_path / "old"))}
     first, second = pool.hosts
     pool.write()

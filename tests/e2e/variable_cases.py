@@ -61,7 +61,7 @@ def listens(host, address, port):
 
 @case("election", "HAD_LEASE_DURATION HAD_LEASE_MARGIN HAD_CONNECTION_TIMEOUT")
 def lease(pool):
-    """Only the answer: HAD_LEASE_MARGIN and HAD_CONNECTION_TIMEOUT."""
+    """HAD_LEASE_MARGIN and HAD_CONNECTION_TIMEOUT are checked only in the reload's answer."""
     pool.change(HAD_LEASE_DURATION=12, HAD_LEASE_MARGIN=2.5, HAD_CONNECTION_TIMEOUT=4)
     pool.wait_for_effect(lambda: pool.leader.metric(LEASE_REMAINING) > 8)
 
@@ -199,7 +199,7 @@ def advertising(pool):
 @case("logs", "HAD_LOG MAX_HAD_LOG HAD_DEBUG HAD_LOG_FORMAT")
 @case("logs", "REPLICATION_LOG MAX_REPLICATION_LOG REPLICATION_DEBUG")
 def logs(pool):
-    """Only the answer: HAD_DEBUG."""
+    """HAD_DEBUG is checked only in the reload's answer."""
     pool.change(
         HAD_LOG=at_home("first"),
         REPLICATION_LOG=at_home("second"),
@@ -245,7 +245,7 @@ def lost_leader(pool):
 
 @case("replication", "REPLICATION_HTTP_ADDRESS REPLICATION_KEY_FILE REPLICATION_ARGS")
 def replication_daemon(pool):
-    """Only the answer: REPLICATION_ARGS."""
+    """REPLICATION_ARGS is checked only in the reload's answer."""
     before = pool.lab.newest_run()
     pool.change(REPLICATION_HTTP_ADDRESS=f":{REPLICATION_HTTP}", REPLICATION_ARGS="")
     leader, standby = pool.leader, pool.standby
@@ -330,7 +330,7 @@ def slow_transfers(pool):
 @case("restart", "HAD_ARGS HAD_FENCE_TREE HAD_ALLOW_UNFENCED HAD_HTTP_ADDRESS HAD_SERVICE_ADDRESS")
 @case("restart", "MAX_HAD_HISTORY MAX_HAD_FLIGHT_RECORDER")
 def had(pool):
-    """Only the answer: HAD_ARGS, HAD_ALLOW_UNFENCED and MAX_HAD_FLIGHT_RECORDER."""
+    """HAD_ARGS, HAD_ALLOW_UNFENCED and MAX_HAD_FLIGHT_RECORDER are checked only in the answer."""
     address = pool.lab.net.address(100)
     pool.change(
         HAD_ARGS=f"-p {PORT}",
@@ -377,7 +377,7 @@ def own_files(pool):
 
 @case("restart", "HAD_MEMBER HAD_SCHEDULER")
 def both_daemons(pool):
-    """Only the answers. A module would need its real scheduler."""
+    """Only the reload's answers are checked, because a module would need its real scheduler."""
     pool.change(HAD_MEMBER=lambda host: host.name)
     pool.propose(HAD_SCHEDULER="htcondor")
     pool.undo("HAD_SCHEDULER")
@@ -386,7 +386,7 @@ def both_daemons(pool):
 @case("restart", "NEGOTIATOR_START NEGOTIATOR_STOP NEGOTIATOR_STATUS NEGOTIATOR_STATUS_INTERVAL")
 @case("restart", "NEGOTIATOR_STATUS_TIMEOUT NEGOTIATOR_KILL NEGOTIATOR_KILL_TIMEOUT")
 def other_manager(pool):
-    """Only the answer: the three times."""
+    """The interval and the two timeouts are checked only in the reload's answer."""
     flag = f'{pool.home}/running-"$1"'
     commands = {
         "START": f"touch {flag}",
@@ -411,7 +411,7 @@ def other_manager(pool):
 
 @case("restart", "NEGOTIATOR_UNIT")
 def unit(pool):
-    """Only the answer."""
+    """Only the reload's answer is checked."""
     needs.CGROUP.require()
     pool.propose(NEGOTIATOR_UNIT=fence.cgroup_path("never-made"))
 
@@ -421,7 +421,7 @@ def unit(pool):
 
 @case("stopped", "HAD_TLS_CERT HAD_TLS_KEY HAD_TLS_CA HAD_ALLOW_INSECURE")
 def tls(pool):
-    """Only the answer: HAD_ALLOW_INSECURE."""
+    """HAD_ALLOW_INSECURE is checked only in the reload's answer."""
 
     def files(days):
         home = pool.home / f"tls{days}"

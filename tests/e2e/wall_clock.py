@@ -27,6 +27,7 @@ def with_clock(lab: Lab, host: Host, clock: Path) -> None:
 
 
 def set_clock(clock: Path, ahead: int) -> None:
-    fresh = clock.with_suffix(".new")  # Exchanged at once: it is read all the time.
+    # libfaketime reads the file all the time, so replace it atomically.
+    fresh = clock.with_suffix(".new")
     fresh.write_text(f"{ahead:+d}\n")
     fresh.replace(clock)

@@ -1,6 +1,6 @@
-"""A network in bad weather: hosts as in lan.py, joined by a relay (relay.py) in place of a bridge.
+"""A network with packet loss and jitter, in which relay.py takes the place of the bridge.
 
-The relay starts and ends with the network. There are no cables here: nothing to cut or mend.
+Its links cannot be cut.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
 @dataclass(frozen=True, slots=True)
 class Weather:
-    loss: float  # Of one frame.
+    loss: float  # The probability that a frame is lost.
     jitter: float  # Seconds; each frame takes between 0 and this long.
     seed: int = 51450
 
@@ -32,7 +32,6 @@ BAD = Weather(loss=0.05, jitter=0.05)
 
 @contextlib.contextmanager
 def all_cores_busy() -> Iterator[None]:
-    """Every core has a process that never waits."""
     spin = [sys.executable, "-I", "-S", "-c", "while True: pass"]
     busy = [subprocess.Popen(spin) for _ in range(os.cpu_count() or 1)]
     try:
@@ -50,7 +49,7 @@ class LossyLan(Lan):
         super().__init__(size)
 
     def stop_relay(self) -> dict[str, float]:
-        """End the relay: what it says of the frames."""
+        """Stop the relay, and return its counts of frames."""
         assert self._relay is not None
         self._relay.terminate()
         said, _ = self._relay.communicate(timeout=10)

@@ -28,9 +28,7 @@ KEEPER = (
         "if spec and spec.address:",
         "if spec and not spec:",
         "the next leader starts at once, and two machines have the address",
-        test(
-            "e2e/test_service_address.py::test_it_is_gone_before_the_next_one_starts[daemon killed]"
-        ),
+        test("e2e/test_service_address.py::test_the_address_is_never_on_two_hosts[daemon killed]"),
     ),
     Mutant(
         "the tree outlives its daemon",
@@ -392,7 +390,9 @@ MEMORY = (
         "        self._foreign.look()\n",
         "        self._foreign.look()\n        self.config.state_dir.stat()\n",
         "a stalled disk stops the heartbeat",
-        test("e2e/test_disks.py::test_no_daemon_uses_a_file_or_a_name_where_that_would_stop_it"),
+        test(
+            "e2e/test_disks.py::test_hads_event_loop_makes_no_file_access_or_name_lookup_that_could_block"
+        ),
     ),
 )
 
