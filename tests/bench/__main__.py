@@ -219,7 +219,7 @@ def _measure(given: Sequence[str], asked: argparse.Namespace, effort: Effort) ->
             timed(part, effort, found)
             if asked.json is not None:  # Write after every part, because a run is long.
                 results.write(_results(given, start_line, found), asked.json)
-    print(told(_results(given, start_line, found)))
+    print(terminal_report(_results(given, start_line, found)))
     return 1 if found.failed or any(r.met is False for r in found.rows) else 0
 
 
@@ -227,7 +227,7 @@ def _results(given: Sequence[str], since: tuple[Load, float], found: Found) -> R
     """`since` holds the load average and the time at the start of the run."""
     return Results(
         machine=results.this_machine(),
-        arguments=told_apart(given),
+        arguments=without_json_option(given),
         load_before=since[0],
         load_after=os.getloadavg(),
         seconds=time.monotonic() - since[1],
@@ -253,7 +253,7 @@ def _parsed(given: Sequence[str]) -> argparse.Namespace:
     return parser.parse_args(given)
 
 
-def told_apart(given: Sequence[str]) -> tuple[str, ...]:
+def without_json_option(given: Sequence[str]) -> tuple[str, ...]:
     asked = [word for word in given if not word.startswith("--json=")]
     where = asked.index("--json") if "--json" in asked else len(asked)
     return (*asked[:where], *asked[where + 2 :])
@@ -279,7 +279,7 @@ def timed(part: Part, effort: Effort, found: Found) -> None:
     print(f"{part.__name__}: {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
 
 
-def told(result: Results) -> str:
+def terminal_report(result: Results) -> str:
     names = dict.fromkeys(t.system for t in result.trials if _compares(t))
     peers = sorted(names, key=lambda name: name != FLOOR)
     head = (*HEAD, *(f"x {peer}" for peer in peers), "")

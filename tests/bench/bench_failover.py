@@ -31,7 +31,7 @@ def overlap_goal(system: str, blow: Blow) -> Goal:
     return ZERO if system.startswith("hadelect") and not split else NOTHING
 
 
-def judged(trial: Trial) -> float:
+def compared_ms(trial: Trial) -> float:
     return trial.gap if trial.blow in PLANNED else trial.failover
 
 
@@ -50,7 +50,7 @@ def main_goals(trials: Sequence[Trial]) -> Iterator[Row]:
     """Yield the ratios for which both sides were measured."""
 
     def times(system: str, blow: Blow) -> list[float]:
-        return [judged(it) for it in trials if (it.system, it.blow) == (system, blow)]
+        return [compared_ms(it) for it in trials if (it.system, it.blow) == (system, blow)]
 
     def against(what: str, ours: list[float], base: list[float], limit: Goal) -> Iterator[Row]:
         if ours and base:
@@ -69,7 +69,7 @@ def _rows(system: str, blow: Blow, ours: Sequence[Trial]) -> Iterator[Row]:
     yield Row(
         f"{name}, time without a scheduler" if blow in PLANNED else name,
         "ms",
-        tuple(map(judged, ours)),
+        tuple(map(compared_ms, ours)),
         goal(system, blow),
         blow=blow.name if system.startswith("hadelect") else "",
         floored=blow not in REVERSIBLE,
@@ -88,7 +88,7 @@ def bases(trials: Sequence[Trial], blow: str) -> Mapping[str, float]:
         if trial.system == FLOOR or (
             trial.blow.name == blow and not trial.system.startswith("hadelect")
         ):
-            found.setdefault(trial.system, []).append(judged(trial))
+            found.setdefault(trial.system, []).append(compared_ms(trial))
     return {system: statistics.median(values) for system, values in found.items()}
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.bench.bench_idle import peace
+from tests.bench.bench_idle import idle_costs
 from tests.bench.blows import Blow
 from tests.bench.contest import trial
 from tests.bench.quiet import Quiet
@@ -54,7 +54,7 @@ def _size(members: int, seconds: float, trials: int) -> Size:
     ):
         system.settle()
         leader = system.lab.wait_for_leader()
-        costs = dict(zip(system.lab.hosts, peace(system.lab.hosts, seconds), strict=True))
+        costs = dict(zip(system.lab.hosts, idle_costs(system.lab.hosts, seconds), strict=True))
         led = costs.pop(leader)
         quiet = Quiet(Path(home))
         found = [trial(system, Blow.DAEMON, quiet) for _ in range(trials)]

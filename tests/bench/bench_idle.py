@@ -69,7 +69,7 @@ def _packets(pid: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Peace:
+class IdleCost:
     """What one member cost over some seconds in which nothing happened."""
 
     cpu: float  # Per cent of one core.
@@ -77,12 +77,12 @@ class Peace:
     after: Usage
 
 
-def peace(hosts: Sequence[Host], seconds: float) -> list[Peace]:
+def idle_costs(hosts: Sequence[Host], seconds: float) -> list[IdleCost]:
     """Measure all hosts during the same seconds."""
     before = [usage(host) for host in hosts]
     time.sleep(seconds)
     return [
-        Peace(
+        IdleCost(
             cpu=100 * (now.cpu_seconds - then.cpu_seconds) / seconds,
             packets=(now.packets - then.packets) / seconds,
             after=now,
@@ -97,7 +97,7 @@ def idle(mode: str, seconds: float) -> list[Row]:
         leader = lab.wait_for_leader()
         time.sleep(5)
         before = _cpu(pid)
-        found = dict(zip(lab.hosts, peace(lab.hosts, seconds), strict=True))
+        found = dict(zip(lab.hosts, idle_costs(lab.hosts, seconds), strict=True))
         bare_cpu, bare_mb = 100 * (_cpu(pid) - before) / seconds, _memory(pid, "Rss")
     cpu, memory = found[leader].cpu / bare_cpu, found[leader].after.alone_mb / bare_mb
     rows = [

@@ -96,9 +96,9 @@ def _costs(lab: Lab, numbers: Iterator[int], jobs: int, changes: int) -> list[fl
         if number % AT_ONCE:
             submit(state_of(leader), number)
         else:  # No Slurm takes jobs as fast as this loop does.
-            _arrives(leader, standby, number)
-    _arrives(leader, standby, next(numbers))
-    _at_rest(lab)
+            _submit_and_wait(leader, standby, number)
+    _submit_and_wait(leader, standby, next(numbers))
+    _wait_until_idle(lab)
     return [_cpu_of_change(leader, standby, next(numbers)) for _ in range(changes)]
 
 
@@ -117,7 +117,7 @@ def cpu_ms_of(pid: int) -> float:
     return time.clock_gettime_ns(~pid << 3 | 2) / 1e6
 
 
-def _at_rest(lab: Lab) -> None:
+def _wait_until_idle(lab: Lab) -> None:
     """Wait until both daemons are idle, and have made their comparison 10 s after a start."""
 
     def is_idle() -> bool:
@@ -129,14 +129,14 @@ def _at_rest(lab: Lab) -> None:
     wait_until(is_idle, PATIENCE, lambda: "the daemons do not come to rest")
 
 
-def _arrives(leader: Host, standby: Host, number: int) -> None:
+def _submit_and_wait(leader: Host, standby: Host, number: int) -> None:
     submit(state_of(leader), number)
     wait_until(job_script(state_of(standby), number).exists, PATIENCE, standby.tail)
 
 
 def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:
     before = cpu_ms(standby)
-    _arrives(leader, standby, number)
+    _submit_and_wait(leader, standby, number)
     time.sleep(0.2)  # Its second copy catches up.
     return cpu_ms(standby) - before
 
@@ -159,13 +159,13 @@ def _stream(leader: Host, standby: Host, numbers: Iterator[int], seconds: int) -
 def _move(lab: Lab, jobs: int) -> float:
     """Hand over, and return the milliseconds without a scheduler."""
     leader, standby = _heads(lab)
-    _at_rest(lab)
+    _wait_until_idle(lab)
     written = os.urandom(jobs * JOB_STATE_BYTES // 8) * 8
     (leader.home / "job_state").write_bytes(written)
     with Schedulers([host.namespace for host in lab.hosts]) as schedulers:
         before, asked = lab.newest_run(), time.monotonic_ns()
         leader.cli("handover", "--reason", "bench", within=60).check_returncode()
-        heir = schedulers.heir(asked, PATIENCE)
+        heir = schedulers.wait_for_next(asked, PATIENCE)
     assert heir is not None
     assert (state_of(standby) / "job_state").read_bytes() == written
     ended = next(run.last for run in lab.journal.runs() if run.pid == before.pid)

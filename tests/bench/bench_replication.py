@@ -115,10 +115,10 @@ def _replicate(lab: Lab, amount: Amount, found: Found) -> None:
     wait_until(lambda: _version(leader), PATIENCE, leader.tail)
     standby.start_replication()
     lab.start(standby)
-    _await(state_of(standby) / "first", amount.size // SMALLER * MIB)
+    _wait_for_size(state_of(standby) / "first", amount.size // SMALLER * MIB)
     lab.wait_for_leader(within=SETTLING)
     found.small_memory += [peak_mb(host) for host in (leader, standby)]
-    warmth = Warmth(2 * amount.size)
+    warmth = ReservedMemory(2 * amount.size)
     warmth.give()
     (leader.home / "spool" / "made" / "large").rename(state_of(leader) / "large")
     _first_copy(standby, Path("large"), found)
@@ -154,7 +154,7 @@ def _large(path: Path, size: int) -> None:
             file.write(os.urandom(MIB))
 
 
-class Warmth:
+class ReservedMemory:
     """Memory for a copy of so many MiB, given back when it begins.
 
     A guest gives free memory back to its host within seconds; to get it again costs more than the
@@ -177,12 +177,12 @@ def _first_copy(standby: Host, name: Path, found: Found) -> None:
     shadow, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
     wait_until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
     came = time.monotonic()
-    _await(live, found.size * MIB)
+    _wait_for_size(live, found.size * MIB)
     ended = time.monotonic()
     found.first, found.travelled = ended - began, ended - came
 
 
-def _await(live: Path, size: int) -> None:
+def _wait_for_size(live: Path, size: int) -> None:
     deadline = time.monotonic() + PATIENCE
     while not live.exists() or live.stat().st_size != size:
         assert time.monotonic() < deadline, f"{live} is not what it should be"
@@ -196,7 +196,7 @@ def _append(leader: Host, standby: Host, found: Found) -> None:
     with path.open("ab") as file:
         file.write(os.urandom(MIB))
     written = time.monotonic()
-    _await(state_of(standby) / "large", path.stat().st_size)
+    _wait_for_size(state_of(standby) / "large", path.stat().st_size)
     found.appended.append((time.monotonic() - written) * 1e3 - SETTLE_MS)
     time.sleep(1.5)  # Its HAD hears every second what its daemon counted.
     after = standby.metric("hadelect_replica_bytes_total", direction="in")
@@ -214,7 +214,9 @@ def _many(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
     made.rename(state_of(leader) / "small")
     began = time.monotonic()
     last = amount.files - 1
-    _await(state_of(standby) / "small" / str(last // 1000) / str(last), len(f"job {last}\n"))
+    _wait_for_size(
+        state_of(standby) / "small" / str(last // 1000) / str(last), len(f"job {last}\n")
+    )
     found.many = time.monotonic() - began
 
 
@@ -227,7 +229,7 @@ def _copy_on(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
             made = leader.home / "spool" / "made" / "again"
             _large(made, size + number % 2)
             made.rename(state_of(leader) / "again")
-            _await(state_of(standby) / "again", (size + number % 2) * MIB)
+            _wait_for_size(state_of(standby) / "again", (size + number % 2) * MIB)
             if time.monotonic() >= until_:
                 break
         ended = time.time_ns()
@@ -239,7 +241,7 @@ def _busy(leader: Host, standby: Host, amount: Amount, found: Found) -> None:
     """Measure the lag of new jobs in a large spool, while a log grows beside them."""
     for number in range(amount.jobs):
         submit(state_of(leader), number)
-    _await(job_script(state_of(standby), amount.jobs - 1), len(JOB))
+    _wait_for_size(job_script(state_of(standby), amount.jobs - 1), len(JOB))
     due = time.monotonic()
     with (state_of(leader) / "log").open("ab", buffering=0) as log:
         waiting: dict[int, float] = {}
@@ -315,9 +317,9 @@ def _compare(leader: Host, standby: Host, found: Found) -> None:
         os.sync()
 
     os.sync()
-    Warmth(found.size).give()
+    ReservedMemory(found.size).give()
     found.by_rsync.append(_timed(lambda: rsync("large")))
-    Warmth(found.size).give()
+    ReservedMemory(found.size).give()
     found.by_cp.append(_timed(lambda: cp("large")))
     with (state_of(leader) / "large").open("ab") as file:
         file.write(os.urandom(MIB))

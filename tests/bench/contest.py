@@ -179,12 +179,12 @@ def trial(system: System, blow: Blow, quiet: Quiet) -> Trial:
         strike = system.aim(blow)
         struck = time.monotonic_ns()
         strike()
-        heir = system.schedulers.heir(struck, system.patience)
+        heir = system.schedulers.wait_for_next(struck, system.patience)
     time.sleep(CALM)
-    outlived = not system.schedulers.alone(HOLD) and heir is not None
+    outlived = not system.schedulers.wait_for_one(HOLD) and heir is not None
     system.relieve()
     if blow in REVERSIBLE:
-        system.schedulers.alone(HOLD)
+        system.schedulers.wait_for_one(HOLD)
     with quiet.busy():
         system.repair()
         system.settle()

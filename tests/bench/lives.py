@@ -70,7 +70,7 @@ class Schedulers:
             everybody = [*self._past, *self._lives.values()]
         return [life for life in everybody if life.until(instant) >= instant]
 
-    def heir(self, after: int, within: float) -> Life | None:
+    def wait_for_next(self, after: int, within: float) -> Life | None:
         """Wait for the first scheduler that begins after `after`. Return None at the timeout."""
         deadline = time.monotonic() + within
         with self._news:
@@ -81,7 +81,7 @@ class Schedulers:
                     return min(born, key=lambda life: life.began, default=None)
                 self._news.wait(left)
 
-    def alone(self, within: float) -> bool:
+    def wait_for_one(self, within: float) -> bool:
         """Return whether exactly one scheduler runs before the timeout."""
         with self._news:
             return self._news.wait_for(lambda: len(self._lives) == 1, within)

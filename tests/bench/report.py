@@ -45,7 +45,7 @@ def _of(trials: Sequence[Trial], system: str, blow: Blow) -> list[Trial]:
 
 
 def _median(trials: Sequence[Trial]) -> float:
-    return statistics.median(map(bench_failover.judged, trials))
+    return statistics.median(map(bench_failover.compared_ms, trials))
 
 
 def _peers(trials: Sequence[Trial]) -> Iterator[str]:

@@ -20,7 +20,7 @@ Load = tuple[float, float, float]  # Averages of 1, 5 and 15 minutes.
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class MachineFacts:
     """The machine of the run, without anything that identifies it."""
 
     cores: int
@@ -32,7 +32,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    machine: Machine
+    machine: MachineFacts
     arguments: tuple[str, ...]  # Of `python -m tests.bench`.
     load_before: Load
     load_after: Load
@@ -43,7 +43,7 @@ class Results:
     failed: tuple[str, ...]  # Trials that could not be judged, one line each.
 
 
-def this_machine() -> Machine:
+def this_machine() -> MachineFacts:
     numbers = re.match(r"[\d.]+\d", platform.release())
     said = ""
     try:
@@ -53,7 +53,7 @@ def this_machine() -> Machine:
     except OSError:
         said = ""
     version = re.search(r"v([\d.]+)", said)
-    return Machine(
+    return MachineFacts(
         cores=os.cpu_count() or 1,
         memory_gb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30,
         kernel=numbers[0] if numbers else "",
@@ -71,7 +71,7 @@ def read(path: Path) -> Results:
     """Raises OSError, ValueError."""
     values = json.loads(path.read_text())
     return Results(
-        machine=Machine(**values["machine"]),
+        machine=MachineFacts(**values["machine"]),
         arguments=tuple(values["arguments"]),
         load_before=tuple(values["load_before"]),
         load_after=tuple(values["load_after"]),

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.bench import bench_replication, report, results, table
-from tests.bench.__main__ import Effort, Found, timed, told, told_apart
+from tests.bench.__main__ import Effort, Found, terminal_report, timed, without_json_option
 from tests.bench.bench_failover import bases, main_goals, ratios, rows
 from tests.bench.bench_growth import Size
 from tests.bench.blows import Blow, Trial
 from tests.bench.contest import FLOOR, plan
-from tests.bench.results import Machine, Results
+from tests.bench.results import MachineFacts, Results
 from tests.bench.table import Goal, Row, row
 
 OURS, PEER = "hadelect majority", "keepalived 1 s"
@@ -39,7 +39,7 @@ SIZE = Size(3, (0.5,), (0.3, 0.4), (12.0,), (6.0, 6.0), (11.0, math.inf), (0.0, 
 @pytest.fixture
 def found() -> Results:
     return Results(
-        machine=Machine(2, 8.0, "6.1", "3.11.7", "2.2.7"),
+        machine=MachineFacts(2, 8.0, "6.1", "3.11.7", "2.2.7"),
         arguments=("--quick",),
         load_before=(0.1, 0.1, 0.1),
         load_after=(1.0, 0.5, 0.2),
@@ -87,7 +87,7 @@ def section(page: str, title: str) -> list[str]:
 
 def printed(found: Results, *given: Row) -> list[str]:
     """Return the bench's line for each of these rows, with single blanks."""
-    lines = told(replace(found, rows=given)).splitlines()[1 : 1 + len(given)]
+    lines = terminal_report(replace(found, rows=given)).splitlines()[1 : 1 + len(given)]
     return [" ".join(line.split()) for line in lines]
 
 
@@ -142,7 +142,7 @@ def test_two_at_once_is_a_missed_goal(found: Results) -> None:
 def test_a_failed_trial_is_reported_on_the_page_and_in_the_terminal(found: Results) -> None:
     failed = replace(found, failed=("hadelect none, link cut: did not settle",))
     assert f"    {failed.failed[0]}" in section(report.page(failed), "Method")
-    assert "FAILED: hadelect none" in told(failed)
+    assert "FAILED: hadelect none" in terminal_report(failed)
 
 
 def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
@@ -153,7 +153,7 @@ def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
     assert ratios(crash, trials) == {PEER: 12 / 3000, FLOOR: 3.0, same: 0.75}
     both = replace(found, trials=trials)
     lines = printed(both, *rows(trials))
-    assert f"x {same}" in told(both)
+    assert f"x {same}" in terminal_report(both)
     assert lines[0] == f"{OURS}: daemon killed - ms 12.0 14.0 10.0 3 3.0 0.004 0.75"
     assert any(line.startswith(f"{same}: daemon killed - ms 16.0") for line in lines)
     assert report.page(both) == report.page(found)
@@ -178,7 +178,9 @@ def test_every_picture_of_the_page_is_written_beside_it(found: Results, tmp_path
 
 
 def test_the_terminal_names_ratios_and_misses(found: Results) -> None:
-    text = told(replace(found, rows=(*found.rows, row("slow", "ms", [3], Goal(median=2)))))
+    text = terminal_report(
+        replace(found, rows=(*found.rows, row("slow", "ms", [3], Goal(median=2))))
+    )
     assert next(it for it in text.splitlines() if it.startswith("slow")).endswith("MISSED")
     line = next(line for line in text.splitlines() if line.startswith(f"{OURS}: SIGTERM"))
     assert line.split()[-2:] == ["5.0", "0.033"]
@@ -197,8 +199,12 @@ def test_a_failed_part_is_reported_and_earlier_results_are_kept() -> None:
 
 def test_the_recorded_command_omits_the_json_file() -> None:
     """The file's path would reveal the machine's directories."""
-    assert told_apart(["--quick", "--json", "/a/b", "--long", "2"]) == ("--quick", "--long", "2")
-    assert told_apart(["--json=/a/b", "--only", "idle"]) == ("--only", "idle")
+    assert without_json_option(["--quick", "--json", "/a/b", "--long", "2"]) == (
+        "--quick",
+        "--long",
+        "2",
+    )
+    assert without_json_option(["--json=/a/b", "--only", "idle"]) == ("--only", "idle")
 
 
 def test_the_plan_has_fewer_long_trials_and_no_cut_link_for_a_lock_file() -> None:
