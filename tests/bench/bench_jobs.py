@@ -92,6 +92,7 @@ def _await_rest(heads: tuple[Host, Host]) -> None:
 
 
 def _await(is_done: Callable[[], bool], host: Host) -> None:
+    """Poll at a fixed interval, because the pauses of wait_until would blur the measured time."""
     deadline = time.monotonic() + PATIENCE
     while not is_done():
         assert time.monotonic() < deadline, host.tail()

@@ -183,6 +183,7 @@ def _first_copy(standby: Host, name: Path, found: Found) -> None:
 
 
 def _wait_for_size(live: Path, size: int) -> None:
+    """Poll at a fixed interval, because the pauses of wait_until would blur the measured time."""
     deadline = time.monotonic() + PATIENCE
     while not live.exists() or live.stat().st_size != size:
         assert time.monotonic() < deadline, f"{live} is not what it should be"

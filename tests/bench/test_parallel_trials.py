@@ -49,6 +49,7 @@ def test_a_fast_system_waits_for_the_slowest_one(tmp_path: Path) -> None:
     pace.wait("tortoise")
     hare = threading.Thread(target=pace.wait, args=("hare",))
     hare.start()
+    hare.join(0.05)
     assert hare.is_alive()
     pace.reached("tortoise", 0.49)
     hare.join(10)

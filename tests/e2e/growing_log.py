@@ -73,4 +73,4 @@ def lag(host: Host) -> float:
 def assert_log_is_complete(log: Log, host: Host) -> None:
     """Assert that the host's copy has each number from 1 on, once and in order."""
     numbers = log.numbers(host)
-    assert numbers == list(range(1, len(numbers) + 1))
+    assert numbers == list(range(1, len(numbers) + 1)), f"{host}: lines are missing or repeated"

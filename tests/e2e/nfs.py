@@ -10,10 +10,11 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
+from tests import needs
 from tests.e2e.host import Host
+from tests.waiting import wait_until
 
 CLIENT = Path(__file__).with_name("nfs_mount.py")
 CONFIG = """
@@ -24,17 +25,14 @@ EXPORT {{
     SecType = sys; Protocols = 4; Transports = TCP; FSAL {{ Name = VFS; }}
 }}
 """
-
-
-def unavailable() -> str:
-    """Why no NFS server can be had here; empty when it can."""
-    if (
+INSTALLED = needs.Need(
+    "NFS in user space (Debian: nfs-ganesha-vfs, libnfs13, libfuse2, fuse3)",
+    lambda: (
         shutil.which("ganesha.nfsd")
         and ctypes.util.find_library("nfs")
         and Path("/dev/fuse").exists()
-    ):
-        return ""
-    return "no NFS in user space (Debian: nfs-ganesha-vfs, libnfs13, libfuse2, fuse3)"
+    ),
+)
 
 
 class Nfs:
@@ -78,10 +76,7 @@ class Nfs:
         self._mounts.append(place)
         command = sys.executable, "-P", str(CLIENT), self._server.address, "/export", str(place)
         host.service(*command)
-        deadline = time.monotonic() + 30
-        while not os.path.ismount(place):
-            assert time.monotonic() < deadline, host.log.read_text()
-            time.sleep(0.02)
+        wait_until(lambda: os.path.ismount(place), 30, host.log.read_text)
         return place
 
     def _unmount(self, place: Path) -> None:

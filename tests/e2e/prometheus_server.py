@@ -11,8 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
-
+from tests import needs
 from tests.e2e.host import Host, socket_to
 
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
@@ -22,8 +21,7 @@ PORT = 9090
 
 def program(name: str) -> str:
     found = shutil.which(name, path=f"{UNPACKED}:/usr/bin:/usr/local/bin")
-    if found is None:
-        pytest.skip(f"{name} is missing; `make test-all` unpacks Debian's package prometheus")
+    needs.Need(f"{name}, which `make test-all` unpacks", lambda: found).require()
     return found
 
 

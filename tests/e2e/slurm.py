@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests import needs
 from tests.certificates import certify
 from tests.e2e import lan
 from tests.e2e.host import ROOT, Host, environment
@@ -58,15 +59,10 @@ HAD_TLS_KEY = {{tls.key}}
 HAD_TLS_CA = {{tls.ca}}
 """
 HEADER = "PROTOCOL_VERSION"  # The first string in slurmctld's job_state.
-
-
-def unavailable() -> str:
-    """Why no Slurm can run here; empty when it can."""
-    missing = [program for program in PROGRAMS if shutil.which(program, path=_PATH) is None]
-    return f"not installed: {', '.join(missing)} (Debian: {DEBIAN})" if missing else ""
-
-
 _PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+INSTALLED = needs.Need(
+    f"Slurm (Debian: {DEBIAN})", lambda: all(shutil.which(name, path=_PATH) for name in PROGRAMS)
+)
 
 
 class SlurmHost(Host):

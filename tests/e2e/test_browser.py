@@ -1,5 +1,6 @@
 """The web page of a real pool, in a real browser on one of its hosts."""
 
+import importlib
 import os
 import shutil
 from collections.abc import Callable, Iterator
@@ -7,8 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
-
+from tests import needs
 from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab, PoolSpec
@@ -22,9 +22,9 @@ PATIENT = 60_000  # Milliseconds.
 def browser(host: Host, home: Path) -> Iterator[Any]:
     """Yield a page of a browser that runs on this host."""
     chromium = shutil.which("chromium")
-    if chromium is None:
-        pytest.skip("no browser; `make test-all` installs chromium")
-    api = pytest.importorskip("playwright.sync_api", reason="playwright is missing; see `make dev`")
+    needs.Need("chromium, which `make test-all` installs", lambda: chromium).require()
+    needs.module("playwright").require()
+    api = importlib.import_module("playwright.sync_api")
     inside = home / "chromium"
     inside.write_text(f'#!/bin/sh\nexec {" ".join(host.inside())} {chromium} "$@"\n')
     inside.chmod(0o755)

@@ -22,8 +22,7 @@ def shared(build: Callable[[PoolSpec], Lab]) -> Iterator[tuple[Lab, Nfs]]:
 
     The fixture finally asserts that no overlap occurred.
     """
-    if reason := nfs.unavailable():
-        pytest.skip(reason)
+    nfs.INSTALLED.require()
     lab = build(PoolSpec("lock", hosts=2, servers=1, more=(("HAD_RESTART_LIMIT", 1000),)))
     server = Nfs(lab.servers[0])
     try:

@@ -201,8 +201,7 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
 @pytest.mark.timeout(900)
 def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Path, request) -> None:
     program("prometheus")
-    if reason := slurm.unavailable():
-        pytest.skip(reason)
+    slurm.INSTALLED.require()
     with (
         closing(slurm.SlurmLab(tmp_path)) as pool,
         prometheus(tmp_path / "prometheus", pool.node, pool.heads, hurried=False) as seen,

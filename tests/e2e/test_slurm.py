@@ -29,8 +29,7 @@ HELD = ("--hold", "--wrap=true")
 
 @pytest.fixture
 def pool(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[SlurmLab]:
-    if reason := slurm.unavailable():
-        pytest.skip(reason)
+    slurm.INSTALLED.require()
     pool = SlurmLab(tmp_path)
     request.node.stash[FAILURE_REPORT] = pool.failure_report
     yield pool

@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-import pytest
-
+from tests import needs
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab
 
@@ -12,8 +11,7 @@ LIBRARIES = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
 
 
 def with_clock(lab: Lab, host: Host, clock: Path) -> None:
-    if not LIBRARIES:
-        pytest.skip("not installed: libfaketime (Debian: faketime)")
+    needs.Need("libfaketime (Debian: faketime)", lambda: LIBRARIES).require()
     host.configure({**lab.settings(host), "NEGOTIATOR_ENVIRONMENT": "LD_PRELOAD="})
     host.environment = {
         "LD_PRELOAD": str(LIBRARIES[0]),
