@@ -1,13 +1,4 @@
-"""hadelect as a process: how tests start it and look at it.
-
-Whole pools are in other places, one for each kind of test:
-
-- members in one process, with real sockets: had/members.py
-- members on hosts of their own, judged by the schedulers' journal: e2e/lab.py, also for the benches
-- members on loopback: hadelect/demo/pool.py
-- one supervisor with a stand-in for its daemon: supervisor/harness.py
-- answers by hand, for the command line: cli/stand_in_members.py
-"""
+"""Start hadelect as a process, send signals to processes, and inspect them in /proc."""
 
 import contextlib
 import os
@@ -28,12 +19,12 @@ SHEBANG = f"#!{Path(sys.executable).resolve()} -IS"
 
 
 def command_line(*words: str | Path) -> list[str]:
-    """The command line `hadelect WORDS`, of this checkout. It needs `our_environment`."""
+    """Return the command line `hadelect WORDS` of this checkout. It needs `our_environment`."""
     return [sys.executable, "-P", "-m", "hadelect.cli.main", *map(str, words)]
 
 
 def our_environment(**more: str) -> dict[str, str]:
-    """With this checkout on Python's path. What systemd gave to us is not for a member."""
+    """Return our environment with this checkout on Python's path, and without systemd's socket."""
     inherited = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"}
     return {**inherited, "PYTHONPATH": str(ROOT), **more}
 
@@ -41,14 +32,14 @@ def our_environment(**more: str) -> dict[str, str]:
 def typed(
     *words: str | Path, within: float = 60, **more: str
 ) -> "subprocess.CompletedProcess[str]":
-    """`hadelect WORDS` in a process of its own, to its end. `more`: of its environment."""
+    """Run `hadelect WORDS` in a process of its own. `more` adds environment variables."""
     return completed(command_line(*words), within, **more)
 
 
 def completed(
     command: list[str], within: float = 60, **more: str
 ) -> "subprocess.CompletedProcess[str]":
-    """A command that ends by itself, with what it said; this checkout is what it imports."""
+    """Run a command with `our_environment`, and capture its output."""
     return subprocess.run(
         command,
         env=our_environment(**more),
@@ -74,7 +65,7 @@ def script(path: Path, text: str) -> Path:
 
 
 def signal_each(pids: Iterable[int], number: signal.Signals) -> None:
-    """To those of them that are still there."""
+    """Send the signal, and ignore the processes that have ended."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
@@ -82,7 +73,7 @@ def signal_each(pids: Iterable[int], number: signal.Signals) -> None:
 
 @contextlib.contextmanager
 def frozen(*pids: int) -> Iterator[None]:
-    """Stopped until the end of the block. Whoever is killed meanwhile stays dead."""
+    """Stop these processes with SIGSTOP until the end of the block."""
     signal_each(pids, signal.SIGSTOP)
     try:
         yield
@@ -102,19 +93,19 @@ def stat(pid: int) -> list[str]:
 
 
 def is_alive(pid: int) -> bool:
-    """Zombies are not, unless only the first of several threads has ended."""
+    """A zombie counts as dead, unless it has other threads that still run."""
     fields = stat(pid)
     return bool(fields) and (fields[0] not in "ZX" or int(fields[17]) > 1)
 
 
 def started(pid: int) -> int:
-    """In clock ticks since boot; 0 if there is no such process."""
+    """Return the start time in clock ticks since boot, or 0 if there is no such process."""
     fields = stat(pid)
     return int(fields[19]) if fields else 0
 
 
 def command_of(pid: int) -> list[str]:
-    """Its command line; empty of a zombie, or if it has ended."""
+    """Return the command line, which is empty if the process has ended."""
     try:
         words = Path(f"/proc/{pid}/cmdline").read_text(errors="replace")
     except (FileNotFoundError, ProcessLookupError):
@@ -123,7 +114,7 @@ def command_of(pid: int) -> list[str]:
 
 
 def children(pid: int) -> list[int]:
-    """In the order of their birth."""
+    """Return the pids of the children, oldest first."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
@@ -132,7 +123,7 @@ def name_of(pid: int) -> str:
 
 
 def processes(file: str) -> Iterator[tuple[int, list[bytes]]]:
-    """Host pids with the words of that file of theirs; any of them may end while we look."""
+    """Yield each pid with the NUL-separated words of its /proc/PID/FILE."""
     for path in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
             yield int(path.name), (path / file).read_bytes().split(b"\0")
