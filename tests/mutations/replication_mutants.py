@@ -2,7 +2,9 @@
 
 from tests.mutations.mutant import Mutant, story, test, tried
 
-POWER_CUT = "replication/test_store_crashes.py::test_what_is_said_to_be_there_survives_a_power_cut"
+POWER_CUT = (
+    "replication/test_store_crashes.py::test_all_writes_are_synced_before_the_catalog_commits"
+)
 
 REPLICATION = (
     Mutant(
@@ -125,7 +127,9 @@ REPLICATION = (
         "        if self.early_copies is not None:\n            self.early_copies.drop(entry)\n",
         "        if self.early_copies is not None:\n",
         "a version whose shadow is not what its digests say",
-        test("replication/test_early_copies.py::test_it_changes_meanwhile"),
+        test(
+            "replication/test_early_copies.py::test_an_early_copy_is_not_used_if_the_file_changes_afterwards"
+        ),
     ),
     Mutant(
         "a line that lost is not saved",
@@ -269,7 +273,9 @@ REPLICATION = (
         "            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)\n",
         "            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)\n",
         "the state is exchanged under a running controllee",
-        test("replication/test_store.py::test_nothing_is_installed_under_a_controllee"),
+        test(
+            "replication/test_store.py::test_a_received_version_is_not_installed_while_a_scheduler_runs"
+        ),
     ),
     Mutant(
         "what an older version needs is not synced",
@@ -609,7 +615,9 @@ REPLICATION = (
         "if self.is_suspect or self.is_rewritten or",
         "if self.is_rewritten or",
         "an edit in the middle of the file reaches no standby",
-        test("replication/test_journals.py::test_another_program_changes_the_middle"),
+        test(
+            "replication/test_journals.py::test_an_edit_by_another_program_is_copied_with_a_warning"
+        ),
     ),
     Mutant(
         "a journal is trusted although it changed without growing",
@@ -618,7 +626,7 @@ REPLICATION = (
         "",
         "an overwritten byte reaches no standby",
         test(
-            "replication/test_journals.py::test_the_writer_changes_the_middle_and_appends_nothing"
+            "replication/test_journals.py::test_an_overwrite_in_the_middle_without_an_append_is_copied"
         ),
     ),
     Mutant(
@@ -627,7 +635,9 @@ REPLICATION = (
         " or row.digest != self.digest",
         "",
         "after a failed snapshot, the old middle gets a new end",
-        test("replication/test_journals.py::test_a_snapshot_that_fails_forgets_no_suspicion"),
+        test(
+            "replication/test_journals.py::test_a_change_in_the_middle_is_copied_after_a_failed_snapshot"
+        ),
     ),
     Mutant(
         "another file passes for the journal",
@@ -635,7 +645,9 @@ REPLICATION = (
         "if old is None or old.watch != watch:",
         "if old is None:",
         "after a compaction, the standby has the old middle",
-        test("replication/test_journals.py::test_another_file_with_the_same_ends_takes_its_name"),
+        test(
+            "replication/test_journals.py::test_a_replacement_with_the_same_ends_is_copied_without_a_warning"
+        ),
     ),
     Mutant(
         "the ends of a journal are not compared",
@@ -643,7 +655,9 @@ REPLICATION = (
         "return end if self._may_skip_middle(fd, stat, old) else None",
         "return end",
         "a file that was truncated and has grown again keeps its old middle",
-        test("replication/test_journals.py::test_it_is_truncated_and_grows_again"),
+        test(
+            "replication/test_journals.py::test_a_truncated_journal_is_copied_with_a_warning_even_if_it_grew_again"
+        ),
     ),
     Mutant(
         "a journal gets a signature although its middle was skipped",
@@ -651,7 +665,9 @@ REPLICATION = (
         "found, size), (self.side, None))",
         "found, size), sign)",
         "a new daemon believes that it knows the content",
-        test("replication/test_journals.py::test_a_new_daemon_finds_it"),
+        test(
+            "replication/test_journals.py::test_a_restarted_daemon_finds_a_hidden_change_without_a_further_write"
+        ),
     ),
     Mutant(
         "the last copy skips the middle of a journal",
@@ -659,7 +675,9 @@ REPLICATION = (
         ", *watches.journals.suspect_all()]",
         "]",
         "a planned move loses a write",
-        test("replication/test_journals.py::test_the_last_copy_has_it_even_if_the_file_stays_open"),
+        test(
+            "replication/test_journals.py::test_the_last_snapshot_finds_a_hidden_change_although_the_file_stays_open"
+        ),
     ),
     Mutant(
         "the periodic comparison leaves out a journal that grows",
@@ -667,7 +685,9 @@ REPLICATION = (
         "return is_same or self._journals.is_declared(entry)",
         "return is_same",
         "a standby keeps a wrong file until the next move",
-        test("replication/test_journals.py::test_the_periodic_comparison_finds_it_and_warns"),
+        test(
+            "replication/test_journals.py::test_the_periodic_comparison_finds_a_hidden_change_and_warns"
+        ),
     ),
     Mutant(
         "the comparison runs in the background whatever the role",

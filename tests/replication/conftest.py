@@ -10,7 +10,7 @@ from tests.replication.stores import Member, write_sample_state
 
 @pytest.fixture
 def place(tmp_path: Path) -> Iterator[Path]:
-    """In memory if possible: these tests kill processes, not machines, so they need no disk."""
+    """A directory in memory if possible, because killing a process needs no real disk."""
     if not needs.MEMORY_DISK.is_met:
         yield tmp_path
         return

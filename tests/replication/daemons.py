@@ -66,16 +66,16 @@ class RunningDaemon:
     def __init__(self, daemon: Daemon, store: AlterableStore, root: Path) -> None:
         self.daemon, self.store, self.root = daemon, store, root
         self.task: asyncio.Task[int] | None = None
-        self.written = daemon.config  # What a reload finds.
+        self.written = daemon.config  # The configuration that a reload reads.
 
     def content(self) -> dict[str, bytes]:
-        """What the live files hold now."""
+        """Return the content of each live file, by its relative path."""
         files = [path for path in self.root.rglob("*") if path.is_file()]
         return {str(path.relative_to(self.root)): path.read_bytes() for path in files}
 
     @contextmanager
     def scheduler_lock(self) -> Iterator[None]:
-        """The lock of a scheduler that runs."""
+        """Hold the lock on the state, as a running scheduler does."""
         with (self.daemon.config.state_dir / LOCK).open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH)
             yield
@@ -144,7 +144,7 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
 async def pool(
     home: Path, count: int = 2, tls: TlsSpec | None = None, **settings: Any
 ) -> AsyncIterator[list[RunningDaemon]]:
-    """`settings` of the ReplicationSpec."""
+    """Run connected daemons, with `settings` as fields of their ReplicationSpec."""
     members, daemons = addresses(count), addresses(count)
     async with _all(
         [

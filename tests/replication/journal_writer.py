@@ -31,7 +31,7 @@ class Writer:
         flip(self.fd, at)
 
     def compact(self, content: bytes) -> None:
-        """As condor_schedd does it: the old journal stays under another name."""
+        """Replace the journal as condor_schedd does, and keep the old one under another name."""
         new, old = (self.path.with_name(f"{self.path.name}.{end}") for end in ("tmp", "1"))
         new.write_bytes(content)
         old.unlink(missing_ok=True)

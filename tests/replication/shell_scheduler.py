@@ -1,4 +1,4 @@
-"""A shell that plays the scheduler, below an init that is on record as the supervisor's is."""
+"""A shell that plays the scheduler, below a process that is recorded as the supervisor's init."""
 
 import os
 import signal
@@ -32,7 +32,7 @@ class Shell:
 
 @contextmanager
 def scheduler(state_dir: Path, directory: Path) -> Iterator[Shell]:
-    """It starts with this working directory."""
+    """Start the shell with `directory` as its working directory."""
     with subprocess.Popen(
         ["bash", "-c", "bash; :"],
         stdin=subprocess.PIPE,

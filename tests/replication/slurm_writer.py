@@ -5,7 +5,7 @@ import os
 import shutil
 from pathlib import Path
 
-RECORD_BYTES = 1000  # A job takes about so much of job_state.
+RECORD_BYTES = 1000  # The rough size of one job in job_state.
 
 
 class SlurmWriter:

@@ -26,7 +26,7 @@ DISK = 32 * MIB
 
 
 def run_in_mount_namespace(story: Callable[[], None]) -> None:
-    """Run it in a child, whose mounts end with it."""
+    """Run `story` in a child with private mounts, and assert that it raises nothing."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -36,7 +36,7 @@ def run_in_mount_namespace(story: Callable[[], None]) -> None:
             assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
             story()
             code = 0
-        except BaseException:  # noqa: BLE001 - it is a child: its traceback is its answer.
+        except BaseException:  # noqa: BLE001 - the child must print its own traceback.
             traceback.print_exc()
         finally:
             os._exit(code)
@@ -60,7 +60,7 @@ def free_bytes(member: Member) -> int:
 
 
 def leave_free(member: Member, size: int) -> None:
-    """Somebody else takes the rest of the disk."""
+    """Fill the disk with an unrelated file, until only `size` bytes are free."""
     others = member.path / "others"
     others.unlink(missing_ok=True)
     with others.open("wb") as file:
@@ -68,7 +68,7 @@ def leave_free(member: Member, size: int) -> None:
 
 
 def with_versions_and_copies(place: Path) -> tuple[Member, Member]:
-    """The small member has an old version, a copy with an alarm and one without, of 1 MiB each."""
+    """Return a leader, and a member on a small disk with three versions and two saved copies."""
     leader, small = Member(place / "leader"), on_a_small_disk(place)
     rewrite_queue(leader)
     snap_and_replicate(leader, small)

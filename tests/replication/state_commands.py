@@ -9,7 +9,7 @@ from tests.replication.daemons import RunningDaemon
 
 
 async def run_state_command(one: RunningDaemon, *words: str) -> Result:
-    """`hadelect state WORDS` on that daemon's machine."""
+    """Run `hadelect state WORDS` with this daemon's configuration."""
     config = one.daemon.config
     sets = (
         *("--set", f"HAD_LIST={', '.join(member.name for member in config.members)}"),

@@ -1,4 +1,4 @@
-"""Machines with a state and a store, without any network."""
+"""Members with a state and a store, which replicate by function calls instead of a network."""
 
 import contextlib
 import fcntl
@@ -24,7 +24,7 @@ LEFTOVER = Save("a failover", Concern.LEFTOVER)
 
 
 class Member:
-    """One machine: its state (a file and a directory), and its store."""
+    """A head node's state (one file and one directory), and its store."""
 
     def __init__(
         self,
@@ -33,7 +33,7 @@ class Member:
         journals: tuple[str, ...] = (),
         habits: Habits | None = None,
     ) -> None:
-        """`state`: where its files are, if not in its directory."""
+        """The state is in the directory `state`, or by default in `path`."""
         self.path, self.habits = path, habits or Habits(append_only=journals)
         path.mkdir(exist_ok=True)
         self.queue, self.spool = (state or path) / "job_queue", (state or path) / "spool"
@@ -59,7 +59,7 @@ class Member:
 
 
 def read_tree(path: Path) -> dict[bytes, tuple[object, ...]]:
-    """All replicated properties of its files."""
+    """Return all replicated properties of each entry at or below `path`."""
     found: dict[bytes, tuple[object, ...]] = {}
     if not os.path.lexists(path):
         return found
@@ -113,14 +113,14 @@ def replicate(source: Member, target: Member) -> int:
 
 
 def snap_and_replicate(source: Member, target: Member) -> None:
-    """Take a version and install it; then the target's shadow has it, too."""
+    """Take a version, install it on the target, and update the target's shadow (second copy)."""
     source.snap()
     replicate(source, target)
     finish_catch_up(target)
 
 
 def run_comparison(member: Member, *, is_written: bool) -> bool:
-    """The periodic comparison; return whether it has reported a live file."""
+    """Run the periodic comparison, and return whether it found a changed live file."""
     member.store.begin_comparison(is_written=is_written)
     has_found = False
     while True:
@@ -169,7 +169,7 @@ def write_sample_state(member: Member) -> None:
 
 
 def rewrite_queue(member: Member, size: int = MIB) -> None:
-    """As HTCondor writes its job_queue.log anew."""
+    """Replace the queue with a new file, as HTCondor does with job_queue.log."""
     (member.path / "new").write_bytes(os.urandom(size))
     (member.path / "new").replace(member.queue)
 

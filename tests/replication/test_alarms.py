@@ -27,7 +27,7 @@ from tests.waiting import async_wait_until
 
 
 def put_copy_with_alarm(one: RunningDaemon, copy: str, content: bytes) -> None:
-    """A saved copy without why.json, which has an alarm for that reason."""
+    """Make a saved copy that has an alarm because it lacks why.json."""
     saved_copy_root(one, copy).mkdir(parents=True)
     (saved_copy_root(one, copy) / "job").write_bytes(content)
     os.utime(saved_copy_root(one, copy) / "job", (1, 1))

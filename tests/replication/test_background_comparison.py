@@ -1,4 +1,4 @@
-"""The comparison in pieces finds what no event has reported, while versions come and go."""
+"""The background comparison finds changes that inotify missed, while replication goes on."""
 
 import os
 import shutil
@@ -39,7 +39,7 @@ CHANGES: dict[str, Callable[[Path], object]] = {
 
 @pytest.fixture
 def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
-    """The state counts as large, no file counts as recent, and inotify reports nothing."""
+    """A leader and a standby with a large state, no recent files, and no inotify events."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)
     leader, standby = (Member(place / name, journals=(NAME,)) for name in ("leader", "standby"))
@@ -64,7 +64,7 @@ def shadow_of(member: Member) -> Path:
 
 
 def rot(member: Member, path: Path) -> None:
-    """Change a byte, and let the catalog have the file's new signature."""
+    """Change a byte as a failing disk does: the catalog's signature still matches the file."""
     before = path.stat()
     with path.open("r+b") as file:
         flip(file.fileno(), 3)
@@ -87,7 +87,7 @@ def test_nothing_is_reported_while_versions_are_installed(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_the_leader_takes_what_it_finds(pair: Pair, change: str) -> None:
+def test_the_leader_replicates_a_change_that_the_comparison_finds(pair: Pair, change: str) -> None:
     leader, standby = pair
     CHANGES[change](leader.spool)
     assert leader.snap() is None
@@ -121,7 +121,7 @@ def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None
 @pytest.mark.parametrize("name", [NAME, "deep/er/file"])
 @pytest.mark.parametrize("is_live", [True, False])
 def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: bool) -> None:
-    """The sides change places during the comparison."""
+    """Each installation during the comparison exchanges the live files and the shadow."""
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"x" * 2 * BLOCK)
     append_and_replicate(leader, standby)
@@ -143,7 +143,9 @@ def send_new_version(leader: Member, standby: Member) -> Lineage:
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_finding_outlives_an_installation(pair: Pair, change: str) -> None:
+def test_a_change_that_was_found_just_before_an_installation_is_still_repaired(
+    pair: Pair, change: str
+) -> None:
     leader, standby = pair
     version = send_new_version(leader, standby)
     CHANGES[change](standby.spool)
@@ -190,7 +192,7 @@ def test_holes_are_not_read(pair: Pair) -> None:
     assert sum(lengths) < 4 << 20
 
 
-def test_it_waits_while_a_version_is_received(pair: Pair) -> None:
+def test_the_comparison_waits_while_a_version_is_received(pair: Pair) -> None:
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"new")
     version = leader.store.snapshot(leader.lineage_of(1), exact=True)
@@ -202,8 +204,7 @@ def test_it_waits_while_a_version_is_received(pair: Pair) -> None:
     assert standby.store.continue_comparison(999).is_done
 
 
-def test_after_it_a_planned_move_reads_little(pair: Pair) -> None:
-    """As after a full snapshot, although the watches began later than the files."""
+def test_a_planned_move_reads_little_after_a_comparison(pair: Pair) -> None:
     leader, _ = pair
     run_comparison(leader, is_written=True)
     with counted_reads() as lengths:

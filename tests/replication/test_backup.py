@@ -90,7 +90,7 @@ async def assert_backup_refused(daemon: RunningDaemon, file: Path, code: int = 1
 
 @pytest.mark.ci
 async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) -> None:
-    """With other paths, and with all that a version has. What it replaces is saved."""
+    """The new pool has other paths. The files that the restore replaces are saved."""
     old, new = tmp_path / "old", tmp_path / "new"
     async with running(with_two_roots(old), policy) as first:
         write_unusual_files(first.root)
@@ -189,7 +189,7 @@ async def test_a_bad_file_changes_nothing(one: RunningDaemon, file: Path) -> Non
     assert not list(one.root.parents[1].rglob("out"))
 
 
-async def test_an_id_needs_a_leader(one: RunningDaemon, file: Path) -> None:
+async def test_a_restore_with_next_job_id_needs_a_leader(one: RunningDaemon, file: Path) -> None:
     file.write_bytes(backup_of(ITEMS))
     answer = await run_state_command(
         one, "restore", str(file), "--next-job-id", "99", "--reason", "a test"
@@ -239,7 +239,7 @@ def test_a_machine_without_a_copy_says_why(file: Path, setting: str, code: int, 
 async def test_a_pool_without_a_state_gives_no_backup(
     tmp_path: Path, file: Path, monkeypatch: pytest.MonkeyPatch, has_nameless_files: bool
 ) -> None:
-    """Also on a file system such as NFS, where the new file has a name from the beginning."""
+    """On a file system without O_TMPFILE, such as NFS, the temporary file must be removed."""
     if not has_nameless_files:
         monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # As a kernel that lacks the flag.
     async with running(one_member_config(tmp_path), policy) as daemon:
@@ -277,8 +277,10 @@ async def test_a_deleted_state_gives_no_backup(one: RunningDaemon, file: Path) -
 
 
 @pytest.mark.full
-async def test_a_leader_that_takes_no_versions_is_stale(tmp_path: Path, file: Path) -> None:
-    """Its lag is 0 all the same."""
+async def test_a_backup_is_refused_as_stale_if_the_leader_takes_no_versions(
+    tmp_path: Path, file: Path
+) -> None:
+    """The leader's lag stays 0, so the lag cannot be the measure."""
     settings = with_spec(
         one_member_config(tmp_path), max_lag=0.5, snapshot_command=("/bin/sleep", "50")
     )
@@ -294,8 +296,10 @@ async def test_a_leader_that_takes_no_versions_is_stale(tmp_path: Path, file: Pa
 
 
 @pytest.mark.full
-async def test_a_standby_is_stale_once_it_has_lost_the_leader(tmp_path: Path, file: Path) -> None:
-    """Its lag stands still then, although the leader may only be cut off."""
+async def test_a_backup_is_refused_as_stale_if_the_standby_has_lost_the_leader(
+    tmp_path: Path, file: Path
+) -> None:
+    """The standby's lag stops growing then, although the leader may only be cut off."""
     members, daemons = addresses(2), addresses(2)
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with (
@@ -363,7 +367,9 @@ async def test_a_slow_backup_has_one_version_while_the_state_goes_on(tmp_path: P
         assert [name for name in names if files[name].read() != first[name]] == []
 
 
-async def test_a_command_that_goes_away_leaves_nothing(one: RunningDaemon, file: Path) -> None:
+async def test_a_cancelled_upload_of_a_backup_leaves_nothing_behind(
+    one: RunningDaemon, file: Path
+) -> None:
     async with grpc.aio.insecure_channel(f"unix:{one.daemon.config.replication_socket}") as channel:
         call = StateStub(channel).LoadBackup()
         await call.read()

@@ -26,7 +26,7 @@ def read(data: bytes) -> list[Item]:
 
 
 def without_times(items: list[Item]) -> list[Item]:
-    """Only a file has a time."""
+    """Clear the times of directories and links, which are not replicated."""
     return [
         item
         if isinstance(item, bytes) or item.kind is EntryKind.FILE
@@ -52,7 +52,7 @@ def test_the_stored_sample_opens_whole() -> None:
     assert without_times(read(backup_of(ITEMS))) == ITEMS
 
 
-def test_tar_unpacks_it(tmp_path: Path) -> None:
+def test_tar_unpacks_a_backup(tmp_path: Path) -> None:
     command = ["tar", "-x", "--warning=no-timestamp", "--warning=no-unknown-keyword"]
     subprocess.run(command, input=backup_of(ITEMS), cwd=tmp_path, check=True)
     assert (tmp_path / "0.slurmctld/job").read_bytes() == b"abc"
@@ -85,8 +85,7 @@ def test_a_later_format_is_named() -> None:
 
 
 @pytest.mark.parametrize("name", ["/etc/passwd", "../job", "2.other/job"])
-def test_a_member_outside_the_state_is_refused(name: str) -> None:
-    """Even with the right checksum."""
+def test_a_tar_entry_outside_the_state_is_refused_even_with_the_right_checksum(name: str) -> None:
     data = backup_of(ITEMS)
     with tarfile.open(fileobj=io.BytesIO(data)) as tar:
         job, last = tar.getmember("0.slurmctld/job"), tar.getmember(CHECKSUM)

@@ -30,7 +30,8 @@ from tests.replication.stores import (
 )
 from tests.waiting import async_wait_until
 
-# Logs, then a file that is written over: at every instant `first` is at most one line ahead.
+# Appends to two logs, and then overwrites a third file. At every instant, `first` is at most one
+# line ahead.
 LOGS_THEN_FILE = """
 import os, sys, time
 os.chdir(sys.argv[1])
@@ -44,7 +45,7 @@ for number in range(1 << 40):
     time.sleep(0.002)
 """
 
-# A directory for each job, as Slurm has it; the oldest ones end.
+# Makes a directory for each job, as Slurm does, and deletes the oldest ones.
 JOBS = """
 import os, shutil, sys, time
 os.chdir(sys.argv[1])
@@ -121,12 +122,11 @@ def test_the_order_of_writes_is_kept(source: Member) -> None:
 
 
 @pytest.mark.full
-def test_a_busy_spool(source: Member, place: Path) -> None:
-    """Jobs come and go all the while: each version is taken, and whole; the last one has all."""
+def test_versions_of_a_busy_spool_have_whole_jobs(source: Member, place: Path) -> None:
     target = Member(place / "target")
     with writing(JOBS, source.spool) as writer:
         for _ in range(15):
-            if snap_beside(writer, source) is None:  # It was quicker than the next job.
+            if snap_beside(writer, source) is None:  # The snapshot was quicker than the next job.
                 continue
             replicate(source, target)
             jobs = sorted(target.spool.glob("hash.*/job.*"), key=lambda path: int(path.name[4:]))
@@ -139,10 +139,9 @@ def test_a_busy_spool(source: Member, place: Path) -> None:
     target.store.close()
 
 
-def test_only_what_was_written_is_looked_at(
+def test_snapshots_of_a_large_state_follow_new_moved_and_replaced_directories(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Names that come, go and move, directories and all that is in them."""
     (source.spool / "deep" / "new" / "er").mkdir(parents=True)
     (source.spool / "deep" / "new" / "er" / "file").write_bytes(b"1")
     source.snap()
@@ -170,8 +169,10 @@ def test_only_what_was_written_is_looked_at(
 
 
 @pytest.mark.full
-def test_what_inotify_cannot_tell(source: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A file that was written to under another name, a queue that ran over, no watches at all."""
+def test_a_snapshot_finds_changes_that_inotify_cannot_report(
+    source: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The cases are a write through a hard link, an overflow of events, and a lack of watches."""
     (source.spool / "linked").hardlink_to(source.queue)
     source.snap()
     with source.queue.open("r+b") as file:
@@ -192,7 +193,7 @@ def test_what_inotify_cannot_tell(source: Member, monkeypatch: pytest.MonkeyPatc
 
 
 def replicate_versions(source: Member, target: Member, versions: int) -> None:
-    """Each with another content of `new`; the second copy has caught up with the last one."""
+    """Replicate so many versions, each with another content of the file `new`."""
     for number in range(versions):
         (source.spool / "new").write_bytes(b"%d" % number)
         source.snap()
@@ -251,10 +252,9 @@ def test_a_write_through_a_hard_link_is_noticed(
 
 
 @pytest.mark.ci
-def test_a_large_copy_is_not_looked_at_all_over(
+def test_a_standby_scans_only_the_written_paths_of_a_large_copy(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Only the written paths are scanned for each version."""
     target = Member(place / "target")
     looked: list[bytes] = []
     at = file_tree.TreeScan.at
@@ -282,8 +282,9 @@ def refuse(_: int) -> int:
     raise OSError(28, "no space left on device")
 
 
-def test_a_failed_snapshot_forgets_nothing(source: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The writes that were reported to it are in the next snapshot."""
+def test_the_writes_that_a_failed_snapshot_missed_are_in_the_next_one(
+    source: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     def fail(step: str) -> None:
         if step == "commit":
@@ -298,10 +299,9 @@ def test_a_failed_snapshot_forgets_nothing(source: Member, monkeypatch: pytest.M
     assert (source.path / ".spool.hadelect" / "told").exists()
 
 
-def test_what_grew_after_the_instant_is_in_the_next_version(
+def test_bytes_appended_during_a_snapshot_are_in_the_next_version(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Although nobody writes to it any more."""
     log, taken = source.spool / "log", source.path / ".spool.hadelect" / "log"
     log.write_bytes(b"0")
     asked, lines = Watches.poll, iter((b"1", b"2", b"3"))
@@ -318,10 +318,9 @@ def test_what_grew_after_the_instant_is_in_the_next_version(
     assert taken.read_bytes() == b"0123"
 
 
-async def test_small_versions_follow_a_large_one(
+async def test_the_pause_after_a_slow_snapshot_is_limited(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The pause after a snapshot is limited, however long that one took."""
     monkeypatch.setattr(file_watcher, "MAX_PAUSE", 0.1)
     told: list[Changed] = []
     seen = file_watcher.SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)

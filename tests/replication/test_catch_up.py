@@ -53,9 +53,7 @@ def held(member: Member) -> Lineage:
 
 
 def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> None:
-    """A leader's first act is a mark; whatever its scheduler then writes over, the version that
-    was fetched, and the one before it, come back.
-    """
+    """The standby becomes the leader, and its scheduler overwrites the fetched files."""
     second, before = held(fetched), read_tree(fetched.queue)
     first = fetched.store.versions()[1].lineage
     fetched.store.mark(fetched.lineage_of(2))
@@ -69,10 +67,7 @@ def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> Non
     assert (fetched.spool / "a\nname").read_bytes() == b""
 
 
-def test_it_catches_up_in_pieces(fetched: Member) -> None:
-    """However short the pieces are, and whatever is looked at between them, the shadow is the live
-    files at the end.
-    """
+def test_the_shadow_catches_up_in_small_pieces(fetched: Member) -> None:
     turns = 0
     while fetched.store.catch_up(0):
         assert not fetched.store.look().dirty
@@ -84,8 +79,9 @@ def test_it_catches_up_in_pieces(fetched: Member) -> None:
 
 
 @pytest.mark.ci
-def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: Path) -> None:
-    """The next version costs what differs; begun half way, it arrives as well."""
+def test_a_version_can_be_received_at_any_stage_of_the_catch_up(
+    fetched: Member, place: Path
+) -> None:
     source = Member(place / "source")
     for pieces in (0, 2, 99):
         for _ in range(pieces):
@@ -103,8 +99,9 @@ def test_a_copy_is_received_by_a_shadow_that_caught_up(fetched: Member, place: P
     source.store.close()
 
 
-def test_a_controllee_was_quicker(fetched: Member) -> None:
-    """If a scheduler overwrote a block, the catch-up ends and the next snapshot is complete."""
+def test_the_next_snapshot_is_complete_if_the_scheduler_wrote_before_the_catch_up(
+    fetched: Member,
+) -> None:
     overwrite(fetched, b"third")
     second = held(fetched)
     catch_up_in_pieces(fetched)
@@ -118,8 +115,9 @@ def test_a_controllee_was_quicker(fetched: Member) -> None:
 
 
 @pytest.mark.ci
-def test_what_is_not_whole_here_any_more_is_received_again(fetched: Member, place: Path) -> None:
-    """Somebody wrote over a copy before its shadow had caught up: another member mends it."""
+def test_a_copy_that_was_overwritten_before_the_catch_up_is_fetched_again(
+    fetched: Member, place: Path
+) -> None:
     source, lineage = Member(place / "source"), held(fetched)
     overwrite(fetched, b"stranger")
     with pytest.raises(GoneError):

@@ -1,4 +1,4 @@
-"""A download uses the connection of the one before it only if that has just worked."""
+"""A download reuses the previous download's connection only if that connection just worked."""
 
 import contextlib
 
@@ -14,7 +14,9 @@ async def dial(_):
 
 
 @pytest.mark.parametrize("between", ["nothing", "a failure", "a restart", "a long pause"])
-async def test_a_channel_is_used_again(between, monkeypatch):
+async def test_a_channel_is_reused_except_after_a_failure_a_restart_or_a_long_pause(
+    between, monkeypatch
+):
     monkeypatch.setattr(channels, "REUSE_SECONDS", -1 if between == "a long pause" else 3600)
     lender = channels.Channels(dial)
     with contextlib.suppress(TimeoutError):

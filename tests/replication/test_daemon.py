@@ -1,4 +1,4 @@
-"""Replication daemons that talk by real sockets; policy and store are small ones of the tests."""
+"""Replication daemons with real sockets and stores, and with the policy of small_policy.py."""
 
 import asyncio
 import os
@@ -36,8 +36,7 @@ def content(one: RunningDaemon) -> dict[str, bytes]:
 
 
 @pytest.mark.full
-async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
-    """A directory is replicated when HAD names the leader, and then after every settled write."""
+async def test_the_leaders_writes_reach_the_standby(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "spool").mkdir()
         (leader.root / "spool/job.1").write_bytes(os.urandom(3 * MIB + 17))
@@ -51,8 +50,7 @@ async def test_what_the_leader_writes_is_on_the_other(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_each_way_of_packing_carries_the_same(tmp_path: Path) -> None:
-    """REPLICATION_COMPRESSION = zstd: what can be packed costs fewer bytes and arrives whole."""
+async def test_zstd_sends_fewer_bytes_and_the_same_content(tmp_path: Path) -> None:
     async with (
         pool(tmp_path, compression="zstd") as (leader, standby),
         ScriptedHad(leader.daemon) as had,
@@ -62,12 +60,11 @@ async def test_each_way_of_packing_carries_the_same(tmp_path: Path) -> None:
         await had.report_leading(7)
         await async_wait_until(lambda: content(standby) == content(leader) != {})
         assert standby.daemon.metrics.bytes_in < 2 * MIB
-        now = b"hadelect_replica_lag_seconds 1.234\n"  # By the small policy, not as reported.
+        now = b"hadelect_replica_lag_seconds 1.234\n"  # The value of small_policy.lag_at.
         await async_wait_until(lambda: now in standby.daemon._metrics_text())
 
 
-async def test_a_block_that_is_not_what_it_should_be_is_refused(tmp_path: Path) -> None:
-    """An altered block ends the transfer; nothing of it is installed, and it is counted."""
+async def test_an_altered_block_is_refused_and_counted(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         leader.store.altered = lambda piece: b"\0" + piece[1:]
         (leader.root / "job").write_bytes(b"\1" * MIB)
@@ -88,7 +85,6 @@ async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
 
 
 async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
-    """No block is requested of a version that was sealed with another key."""
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         forged = Forged("test")
         leader.daemon.peers._local.seal = forged
@@ -101,8 +97,9 @@ async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_it_is_fetched_from_another_holder(tmp_path: Path) -> None:
-    """One copy of the leader's arrives altered: it is refused, and another holder's is taken."""
+async def test_after_an_altered_transfer_the_version_is_fetched_from_another_member(
+    tmp_path: Path,
+) -> None:
     async with pool(tmp_path, 3) as (leader, one, other), ScriptedHad(leader.daemon) as had:
         nonsense = iter([b"nonsense"])
         leader.store.altered = lambda piece: next(nonsense, piece)
@@ -112,8 +109,7 @@ async def test_it_is_fetched_from_another_holder(tmp_path: Path) -> None:
         assert len(one.state.failures + other.state.failures) == 1
 
 
-async def test_nothing_is_installed_under_a_controllee(tmp_path: Path) -> None:
-    """While the lock is held the live files stay what they are, and the policy is told LOCKED."""
+async def test_nothing_is_installed_while_a_scheduler_runs(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x")
         with standby.scheduler_lock():
@@ -123,8 +119,7 @@ async def test_nothing_is_installed_under_a_controllee(tmp_path: Path) -> None:
         assert content(standby) == {}
 
 
-async def test_another_key_is_no_member(tmp_path: Path) -> None:
-    """A daemon with another REPLICATION_KEY_FILE gets no stream, and both say why."""
+async def test_daemons_with_different_keys_do_not_connect_and_both_say_why(tmp_path: Path) -> None:
     key = tmp_path / "key"
     key.write_bytes(b"0123456789abcdef")
     async with pool(tmp_path, 2) as (one, other):
@@ -139,7 +134,7 @@ async def test_another_key_is_no_member(tmp_path: Path) -> None:
             daemon = running.daemon
             peer = daemon.driver.rules.peers[0]
             await async_wait_until(lambda d=daemon, p=peer: "another key" in d.peers.trouble(p))  # type: ignore[misc]
-            # HAD must hear of it, too: nothing can be handed over between these two.
+            # The policy must learn the reason, too, because no handover can work between these two.
             await async_wait_until(lambda r=running: "another key" in r.state.no_stream)  # type: ignore[misc]
 
 
@@ -160,7 +155,6 @@ async def test_a_refusal_is_logged_once_until_a_peer_connects(tmp_path: Path, mo
 
 
 async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
-    """Junk that no gRPC client would send: the daemons go on replicating."""
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         place = leader.daemon.spec.me
         for _ in range(20):
@@ -172,15 +166,14 @@ async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_had_hears_something_every_second(tmp_path: Path) -> None:
-    """Also when nothing happens: three seconds of silence would mean that the daemon is dead."""
+async def test_an_idle_daemon_keeps_sending_messages_to_had(tmp_path: Path) -> None:
+    """HAD regards a daemon as dead after three seconds of silence."""
     async with pool(tmp_path) as (one, _), ScriptedHad(one.daemon) as had:
         await async_wait_until(lambda: sum(word.HasField("counts") for word in had.heard) >= 2)
 
 
 @pytest.mark.full
-async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path) -> None:
-    """A copy that changes all the time leaves no pause; HAD's metrics go on."""
+async def test_a_busy_daemon_still_sends_its_counters_to_had(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, _), ScriptedHad(one.daemon) as had:
 
         def while_busy() -> bool:
@@ -190,18 +183,15 @@ async def test_counts_are_said_however_much_else_there_is_to_say(tmp_path: Path)
         await async_wait_until(while_busy)
 
 
-async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
-    """The newer of two streams counts; the daemon survives the end of either."""
+async def test_the_stream_of_a_restarted_had_replaces_the_old_stream(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby):
         async with ScriptedHad(leader.daemon) as first:
             await first.report_leading(7)
             await async_wait_until(lambda: leader.daemon.local.update.leads)
             async with ScriptedHad(leader.daemon) as second:
-                await async_wait_until(
-                    lambda: leader.daemon.local.update == LeaderUpdate(None)
-                )  # The first is gone.
+                await async_wait_until(lambda: leader.daemon.local.update == LeaderUpdate(None))
                 await second.report_leading(71)
-                # Else a slow snapshot of term 7 could take the file.
+                # Otherwise a slow snapshot of term 7 could include the file.
                 await async_wait_until(
                     lambda: leader.state.leads == 71 and not leader.state.working
                 )
@@ -212,7 +202,6 @@ async def test_a_had_that_was_restarted_is_the_had(tmp_path: Path) -> None:
 
 
 async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
-    """The HAD of another member is refused with the reason, and ours stays connected."""
     async with pool(tmp_path) as (one, other), ScriptedHad(one.daemon) as had:
         had._daemon = other.daemon
         await had.report_leading(7)
@@ -222,7 +211,6 @@ async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: Path) -> None:
-    """After an installation, without being asked, the shadow becomes what the live files are."""
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
         await had.report_leading(7)
@@ -234,8 +222,7 @@ async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: P
 
 
 @pytest.mark.ci
-async def test_rot_is_reported(tmp_path: Path) -> None:
-    """What a failing disk altered is mended, counted and named in the log."""
+async def test_rot_is_counted_in_the_metrics(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         standby.store._parts.rot_check._rotten.append((0, b"job"))
         await had.report_leading(7)
@@ -244,10 +231,10 @@ async def test_rot_is_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
-    """HADs are stopped for a restore; its reason is in the history of the next one all the same,
-    though the daemon was restarted meanwhile. It is said once.
-    """
+async def test_a_message_for_the_history_is_delivered_once_even_after_a_restart(
+    tmp_path: Path,
+) -> None:
+    """A restore may happen while HAD is stopped, and its reason must still reach the history."""
     alone = config(addresses(1), 0, addresses(1), tmp_path)
     kept = alone.state_dir / "replication.unsaid"
     async with running(alone) as one:
@@ -256,7 +243,7 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
     async with running(alone) as one:
         async with ScriptedHad(one.daemon) as had:
             await had._call.write(pb.FromHad(protocol=99).SerializeToString())
-            await async_wait_until(had._reader.done)  # Refused: it is told nothing.
+            await async_wait_until(had._reader.done)  # This HAD is refused, so it gets no message.
         async with ScriptedHad(one.daemon) as had:
             await had.report_leading(7)
             word = await had.wait_for_message(lambda word: word.HasField("said"))
@@ -269,10 +256,10 @@ async def test_what_people_must_know_waits_for_a_had(tmp_path: Path) -> None:
             assert not any(word.HasField("said") for word in had.heard)
 
 
-async def test_a_clean_stop_among_too_many_processes(
+async def test_the_daemon_stops_cleanly_when_it_cannot_start_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The daemon stops cleanly even if it cannot start a thread (systemd's TasksMax)."""
+    """This happens when the service has reached systemd's TasksMax."""
 
     def start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
@@ -286,7 +273,7 @@ async def test_a_clean_stop_among_too_many_processes(
 
 
 def member_list(*daemons: RunningDaemon) -> pb.Daemons:
-    """As HAD says it."""
+    """Return the message with which HAD names the members."""
     return pb.Daemons(
         daemons=[
             pb.Daemon(
@@ -343,7 +330,6 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
     ],
 )
 def test_an_invalid_member_list_is_refused(one: pb.Daemon, other: pb.Daemon) -> None:
-    """No address, one seat or one name for two, a seat beyond all."""
     with pytest.raises(ProtocolError):
         take_daemons(pb.Daemons(daemons=[one, other]))
 

@@ -25,14 +25,14 @@ HOUR = 3600
 
 
 def break_cause(lineage: Lineage | None) -> BreakCause | None:
-    """If this version is a break."""
+    """Return the cause if this very version is a break in the lineage, and otherwise None."""
     assert lineage is not None
     last = lineage.last_break
     return last.cause if last and last.place == lineage.version.place else None
 
 
 def submit(member: Member, jobs: int = 200, script: bytes = b"script") -> None:
-    """As Slurm keeps them."""
+    """Write the files of so many jobs, in Slurm's layout."""
     member.queue.write_bytes(b"queue")
     for job in range(jobs):
         directory = member.spool / f"hash.{job % 10}" / f"job.{job}"
@@ -47,7 +47,7 @@ def remove(member: Member, hashes: range = range(10)) -> None:
 
 
 def shift_mtime(path: Path, seconds: float) -> None:
-    """As if it had been written so much later than now."""
+    """Set the file's time to `seconds` from now."""
     os.utime(path, (time.time() + seconds,) * 2)
 
 
@@ -57,7 +57,7 @@ def shift_mtime(path: Path, seconds: float) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("at_once", [10, 5, 1])
 def test_a_deleted_queue_is_saved_whole(target: Member, at_once: int) -> None:
-    """However many snapshots the deletion takes; it is one break."""
+    """The deletion makes one break, however many snapshots are taken during it."""
     submit(target)
     target.snap()
     before, causes = files_of(target), []
@@ -72,7 +72,7 @@ def test_a_deleted_queue_is_saved_whole(target: Member, at_once: int) -> None:
 def test_a_snapshot_that_comes_late_still_sees_the_deletion(
     target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """For example after attempts that had no room to save."""
+    """A snapshot can be late because earlier attempts had no room for the saved copy."""
     submit(target, 40)
     target.snap()
     remove(target, range(7))
@@ -111,7 +111,7 @@ def test_new_empty_files_and_one_that_is_emptied_again_and_again_alarm_nobody(
 
 
 def test_a_queue_that_drains_is_saved_once_without_an_alarm(target: Member) -> None:
-    """It looks just like `rm -rf hash.*/*`."""
+    """The store cannot tell a draining queue from `rm -rf hash.*/*`."""
     submit(target, 50)
     target.snap()
     before = files_of(target)
@@ -142,8 +142,8 @@ def test_each_accident_is_saved_although_alarms_stand(target: Member) -> None:
 
 
 @pytest.mark.full
-def test_a_habit_is_saved_each_time_in_bounded_room(target: Member, monkeypatch) -> None:
-    """The alarms stay. Later copies have none, and the oldest of those make way."""
+def test_repeated_deletions_are_each_saved_in_bounded_room(target: Member, monkeypatch) -> None:
+    """The first copies keep their alarms. Later ones have none, and the oldest are deleted."""
     monkeypatch.setattr(accidents, "HABIT", 2)
     monkeypatch.setattr(room, "PRECAUTIONS_BYTES", 3 * room.LEAST_BYTES)
     for turn in range(7):
@@ -153,7 +153,7 @@ def test_a_habit_is_saved_each_time_in_bounded_room(target: Member, monkeypatch)
 
 
 @pytest.mark.parametrize("change", ["nothing", "a new job", "the copy is forgotten"])
-def test_a_deletion_goes_on_without_a_new_alarm_only_if_the_first_has_it_all(
+def test_a_continued_deletion_needs_no_new_alarm_if_the_first_copy_has_all_files(
     target: Member, change: str
 ) -> None:
     submit(target, 12)
@@ -189,7 +189,7 @@ def keep_a_journal(member: Member) -> object:
 
 @pytest.mark.parametrize("then", ["it stays empty", "the scheduler appends"])
 def test_an_emptied_journal_alarms(target: Member, then: str) -> None:
-    """An empty one makes a version only if another file has content."""
+    """An empty journal gives a version only if another file has content."""
     if then == "it stays empty":
         target.spool.write_bytes(b"a small file")
     before = keep_a_journal(target)
@@ -311,7 +311,7 @@ def test_a_version_that_was_only_received_is_not_rolled_back(
 
 
 def test_emptied_files_get_their_content_back(source: Member) -> None:
-    """With mode and time. Other files stay as the cut has left them, and the version is saved."""
+    """Modes and times return, too. The other files stay as the power cut has left them."""
     nested = source.spool / "deep/er/file"
     nested.chmod(0o400)
     nested.parent.chmod(0o500)
@@ -351,7 +351,6 @@ def test_a_file_is_refilled_whole_or_not_at_all(source: Member) -> None:
 def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
     target: Member, tmp_path: Path
 ) -> None:
-    """The first copy that it names is the whole one."""
     standby = Member(tmp_path / "standby")
     submit(target)
     before = files_of(target)
@@ -371,7 +370,7 @@ def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
 def test_a_deletion_that_empties_the_state_saves_the_version_before_it(
     target: Member, monkeypatch: pytest.MonkeyPatch, seconds_later: int, whole: str
 ) -> None:
-    """The held version is from its middle. Jobs that ended a minute before are no part of it."""
+    """A snapshot falls into the deletion. Jobs that vanished a minute earlier are not saved."""
     submit(target, 40)
     target.snap()
     before = files_of(target)

@@ -24,7 +24,7 @@ BEFORE = {"journal": "old\n", "jobs/1": "one\n"}
 
 
 class WatchedScheduler:
-    """A head node: its state is `spool/state`, and its scheduler starts in `spool`."""
+    """A scheduler that starts in `spool`, and the search for files detached from `spool/state`."""
 
     def __init__(self, home: Path, shell: Shell) -> None:
         self.home, self.shell = home, shell
@@ -82,10 +82,10 @@ def head(tmp_path: Path) -> Iterator[WatchedScheduler]:
     ],
 )
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_an_open_file_that_is_replaced(
+def test_an_open_file_that_is_replaced_is_found_and_saved(
     head: WatchedScheduler, accident: str, is_restarted: bool
 ) -> None:
-    """The copy has the live files too, and what was written after the last look."""
+    """The saved copy also has the live files, and the writes after the last search."""
     head.shell.run("exec 7>>state/journal")
     assert not head.detached()
     head.admin(accident)
@@ -97,7 +97,7 @@ def test_an_open_file_that_is_replaced(
 
 
 @pytest.mark.parametrize("accident", [COPY_BACK, "sed -i s/x/y/ state/journal"])
-def test_a_file_that_is_opened_and_replaced_between_two_looks(
+def test_a_file_that_is_opened_and_replaced_between_two_searches_is_found(
     head: WatchedScheduler, accident: str
 ) -> None:
     assert not head.detached()
@@ -106,8 +106,7 @@ def test_a_file_that_is_opened_and_replaced_between_two_looks(
     assert head.detached() == {"state/journal"}
 
 
-def test_a_working_directory_that_is_replaced(head: WatchedScheduler) -> None:
-    """New, renamed and deleted files count, and so do writes by the absolute path."""
+def test_a_working_directory_that_is_replaced_is_found_and_saved(head: WatchedScheduler) -> None:
     head.shell.run("cd state")
     assert not head.detached()
     head.admin(COPY_BACK)
@@ -150,7 +149,7 @@ def test_what_schedulers_and_logrotate_do_is_no_fault(
     assert not head.detached()
 
 
-def test_another_process_does_not_count(head: WatchedScheduler) -> None:
+def test_files_of_other_processes_are_ignored(head: WatchedScheduler) -> None:
     """An administrator's shell may well stay in the old directory."""
     with (head.root / "journal").open("a"):
         assert not head.detached()
@@ -159,7 +158,9 @@ def test_another_process_does_not_count(head: WatchedScheduler) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"format": 2}'])
-def test_what_cannot_be_read_is_no_fault(head: WatchedScheduler, text: str) -> None:
+def test_unreadable_records_and_vanished_processes_are_ignored(
+    head: WatchedScheduler, text: str
+) -> None:
     (head.home / FILE).write_text(text)
     head.restart_daemon()
     assert head.search.find([2**30]) == []
@@ -167,7 +168,9 @@ def test_what_cannot_be_read_is_no_fault(head: WatchedScheduler, text: str) -> N
     assert current_run(head.home) is None
 
 
-def test_the_processes_of_a_unit(tmp_path: Path, head: WatchedScheduler) -> None:
+def test_the_processes_of_a_unit_include_its_child_cgroups(
+    tmp_path: Path, head: WatchedScheduler
+) -> None:
     (tmp_path / "unit/below").mkdir(parents=True)
     (tmp_path / "unit/cgroup.procs").write_text("5\n6\n")
     (tmp_path / "unit/below/cgroup.procs").write_text("7\n")
@@ -177,7 +180,9 @@ def test_the_processes_of_a_unit(tmp_path: Path, head: WatchedScheduler) -> None
 # --- Mounts ---
 
 
-def test_a_mount_of_the_second_copy_in_the_schedulers_namespace(head: WatchedScheduler) -> None:
+def test_a_mount_of_the_second_copy_in_the_schedulers_namespace_is_found(
+    head: WatchedScheduler,
+) -> None:
     """The scheduler keeps no file open there."""
     head.shell.unshare_mounts()
     head.shell.run("mount --bind .state.hadelect ../jail")
@@ -187,7 +192,7 @@ def test_a_mount_of_the_second_copy_in_the_schedulers_namespace(head: WatchedSch
 
 
 @pytest.mark.parametrize(("source", "state"), [("state", "../jail"), (".", "../jail/state")])
-def test_a_file_that_was_opened_through_a_mount(
+def test_a_replaced_file_that_was_opened_through_a_mount_is_found(
     head: WatchedScheduler, source: str, state: str
 ) -> None:
     head.shell.unshare_mounts()
@@ -197,7 +202,7 @@ def test_a_file_that_was_opened_through_a_mount(
     assert head.detached() == {"state/journal"}
 
 
-def test_a_mounted_directory_that_is_replaced(head: WatchedScheduler) -> None:
+def test_a_mounted_directory_that_is_replaced_is_found(head: WatchedScheduler) -> None:
     head.shell.unshare_mounts()
     head.shell.run("mount --bind state ../jail")
     assert not head.detached()
@@ -205,8 +210,8 @@ def test_a_mounted_directory_that_is_replaced(head: WatchedScheduler) -> None:
     assert head.detached() == {"state"}
 
 
-def test_other_files_at_the_same_path(head: WatchedScheduler) -> None:
-    """An empty directory there is how a sandbox hides the state."""
+def test_a_mount_over_the_state_is_found_once_it_has_files(head: WatchedScheduler) -> None:
+    """An empty mount is no fault, because a sandbox hides the state in that way."""
     head.shell.unshare_mounts()
     head.shell.run("mount -t tmpfs x state")
     assert not head.detached()
@@ -218,7 +223,9 @@ def test_other_files_at_the_same_path(head: WatchedScheduler) -> None:
 
 
 @pytest.mark.parametrize(("source", "detached"), [("state", set()), (".state.hadelect", {"state"})])
-def test_a_chroot(head: WatchedScheduler, source: str, detached: set[str]) -> None:
+def test_detached_files_are_found_in_a_chroot(
+    head: WatchedScheduler, source: str, detached: set[str]
+) -> None:
     head.shell.unshare_mounts()
     head.shell.run(
         f"mkdir ../jail/data; mount --bind {source} ../jail/data; for d in usr bin lib lib64; do"
@@ -241,10 +248,9 @@ def test_a_chroot(head: WatchedScheduler, source: str, detached: set[str]) -> No
         ("--bind . ../jail", []),
     ],
 )
-def test_bind_mounts_of_a_container(
+def test_writable_bind_mounts_of_the_state_in_a_container_are_faults(
     head: WatchedScheduler, mount: str, shows_second_copy: list[bool]
 ) -> None:
-    """A mount of the directory above, and a mount that is read-only, are no fault."""
     head.shell.unshare_mounts()
     head.shell.run(f"mount {mount}")
     assert not bind_mounts([head.root])
@@ -253,8 +259,8 @@ def test_bind_mounts_of_a_container(
     assert all("in the mount namespace of process" in one.fault for one in found)
 
 
-def test_a_mount_that_we_hold_can_be_unmounted(head: WatchedScheduler) -> None:
-    """That is the remedy which `status` names."""
+def test_the_search_does_not_keep_a_mount_busy(head: WatchedScheduler) -> None:
+    """`status` advises the operator to unmount it."""
     jail = head.home / "jail"
     with bound(head.root.with_name(".state.hadelect"), jail):
         assert head.detached() == {"state"}

@@ -27,7 +27,7 @@ CONTENT = os.urandom(9 * BLOCK) + bytes(5 * BLOCK)  # It ends with a hole.
 def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Member, Member]]:
     """The leader has a large new file in a new directory."""
     monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", BLOCK)
-    monkeypatch.setattr(snapshot, "recent", lambda _: False)  # As after REPLICATION_SETTLE.
+    monkeypatch.setattr(snapshot, "recent", lambda _: False)  # As if REPLICATION_SETTLE had passed.
     made = Member(tmp_path / "leader"), Member(tmp_path / "other")
     (made[0].spool / "deep").mkdir(parents=True)
     (made[0].spool / "deep" / "large").write_bytes(CONTENT)
@@ -40,8 +40,9 @@ def shadow(member: Member) -> bytes:
     return (member.path / ".spool.hadelect" / "deep" / "large").read_bytes()
 
 
-def test_it_is_read_once(pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch) -> None:
-    """What was read is what the shadow has, and what others get."""
+def test_a_large_new_file_is_read_only_once(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     def again(*_: object) -> Never:
         pytest.fail("it was read for the copy")
@@ -54,8 +55,9 @@ def test_it_is_read_once(pair: tuple[Member, Member], monkeypatch: pytest.Monkey
     assert have_same_files(leader, other)
 
 
-def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch) -> None:
-    """The copy of what was there before is not used."""
+def test_an_early_copy_is_not_used_if_the_file_changes_afterwards(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
     leader, other = pair
     looked = SnapshotTaker.collect
 
@@ -76,10 +78,9 @@ def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("what", ["create_nameless", "fill", "link"])
-def test_a_disk_that_does_not_take_it(
+def test_the_file_is_copied_later_if_the_early_copy_fails(
     pair: tuple[Member, Member], what: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No such files, no room, another file system below: it is copied later."""
     works = getattr(disk, what)
 
     def fails(*arguments: object) -> object:
@@ -88,17 +89,16 @@ def test_a_disk_that_does_not_take_it(
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr(disk, what, fails)
-    monkeypatch.setattr(blocks, "PIECE", BLOCK)  # Each is read by a thread.
+    monkeypatch.setattr(blocks, "PIECE", BLOCK)  # So the reader threads copy the file.
     leader, _ = pair
     leader.snap()
     assert shadow(leader) == CONTENT
 
 
 @pytest.mark.parametrize("why", ["no room", "too many", "it is there", "it changes"])
-def test_when_it_is_copied_later(
+def test_no_early_copy_is_used_if_it_is_too_costly_needless_or_outdated(
     pair: tuple[Member, Member], why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No early copy is used if space is short, it is needless, or the file has changed."""
     leader, _ = pair
     large = leader.spool / "deep" / "large"
     begin = EarlyCopies.begin
@@ -127,10 +127,9 @@ def test_when_it_is_copied_later(
     assert shadow(leader) == large.read_bytes()
 
 
-def test_a_look_copies_nothing(
+def test_only_a_snapshot_makes_early_copies_and_it_closes_them(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Copies are made for versions only, and none of them stays open."""
     leader, _ = pair
     made: list[int] = []
     create = disk.create_nameless
@@ -153,7 +152,7 @@ def _open_files() -> Iterator[str]:
             yield str(fd.readlink())
 
 
-def test_a_small_file_that_takes_its_name_does_not_get_its_content(pair, monkeypatch):
+def test_a_small_file_that_replaces_a_large_one_does_not_get_its_early_copy(pair, monkeypatch):
     leader, _ = pair
     large, poll = leader.spool / "deep" / "large", Watches.poll
     deeds = [lambda: large.write_bytes(b"small"), large.unlink, lambda: None]

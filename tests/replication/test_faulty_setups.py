@@ -51,7 +51,7 @@ def with_root(found: Config, root: Path) -> Config:
     ("ours", "theirs"), [("s", "s"), ("s", "link/s"), ("s", "s/a/b"), ("s/a", "s")]
 )
 async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: str) -> None:
-    """Both policies learn it before the peer is up, and the standby's store receives nothing."""
+    """Both policies learn of the sharing before PeerUp, and the standby receives nothing."""
     (tmp_path / "link").symlink_to(".")
     first, second = map(with_root, pair(tmp_path), (tmp_path / ours, tmp_path / theirs))
     async with (
@@ -70,8 +70,9 @@ async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: st
         assert not leader.daemon.setup.why_unsafe(replaces=True)
 
 
-async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None:
-    """The inner member sees nothing of the outer one's root but a directory below it."""
+async def test_a_root_that_is_inside_the_other_through_a_mount_is_found_to_be_shared(
+    tmp_path: Path,
+) -> None:
     for directory in ("s/a", "mnt"):
         (tmp_path / directory).mkdir(parents=True)
     with bound(tmp_path / "s/a", tmp_path / "mnt"):
@@ -85,15 +86,15 @@ async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None
 
 
 async def test_roots_side_by_side_are_not_shared(tmp_path: Path) -> None:
-    """No marker stays, and nothing is stored."""
     async with pool(tmp_path) as both:
         await async_wait_until(lambda: not list(tmp_path.glob(".hadelect-*")))
         assert [warnings(one) for one in both] == ["", ""]
         assert not list(tmp_path.rglob(SHARED_FILE))
 
 
-async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
-    """The peer is down at our next start, and comes back with a directory of its own."""
+async def test_shared_files_are_remembered_until_the_peer_has_its_own_directory(
+    tmp_path: Path,
+) -> None:
     first, apart = pair(tmp_path)
     peer = Name(apart.me.name)
     async with running(first) as one, running(with_root(apart, one.root)):
@@ -101,7 +102,8 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
     async with running(first) as one:
         assert one.state.setup == (SharesFiles((peer,)),)
         assert one.daemon.setup.why_unsafe(replaces=True)
-        await one.daemon.setup.compare_files(peer, b"", None)  # An earlier release proves nothing.
+        # A peer of an earlier release sends no marker, so the warning stays.
+        await one.daemon.setup.compare_files(peer, b"", None)
         assert "uses, too" in warnings(one)
         async with running(replace(apart, state_dir=tmp_path)):
             await async_wait_until(lambda: is_connected_to_all(one))
@@ -109,8 +111,9 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
             assert not warnings(one)
 
 
-async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
-    """The standby keeps its version and the mounted files. The warning goes with the mount."""
+async def test_a_new_mount_in_a_standbys_state_stops_installations_with_a_warning(
+    tmp_path: Path,
+) -> None:
     (tmp_path / "server").mkdir()
     (tmp_path / "server/log").write_text("precious")
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
@@ -129,7 +132,7 @@ async def test_a_mount_that_appears_later(tmp_path: Path) -> None:
 
 
 async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path: Path) -> None:
-    """There a version would overwrite the mounted files."""
+    """In the second copy, a snapshot would overwrite the mounted files."""
     (tmp_path / "server").mkdir()
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "mnt").mkdir()
@@ -146,7 +149,7 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
 
 
 def test_an_unsafe_setup_stops_all_that_replaces_the_live_files(tmp_path: Path) -> None:
-    """Also a version that was received before. A new leader can still mark its version."""
+    """A new leader can still open its term with mark(), which replaces nothing."""
     source, target = Member(tmp_path / "a"), Member(tmp_path / "b")
     write_sample_state(source)
     source.snap()
@@ -167,8 +170,9 @@ def test_an_unsafe_setup_stops_all_that_replaces_the_live_files(tmp_path: Path) 
     store.close()
 
 
-async def test_an_account_with_another_number(tmp_path: Path) -> None:
-    """Both numbers are named, until the peer has mended it. Unknown names are no fault."""
+async def test_a_user_with_another_uid_on_a_peer_gives_a_warning_until_it_is_corrected(
+    tmp_path: Path,
+) -> None:
     try:
         name, uid = pwd.getpwuid(os.getuid()).pw_name, os.getuid()
     except KeyError:

@@ -1,4 +1,4 @@
-"""A daemon finds the copy of a name on any member, fetches it, and believes only its digest."""
+"""A daemon finds a named copy on any member, fetches it, and verifies its digest."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -43,7 +43,7 @@ def modes_and_contents(top: Path) -> dict[Path, object]:
 
 
 async def take_version(one: RunningDaemon, *, saved: bool = False) -> str:
-    """Gives the name of a version of the live files, or of a saved copy of it."""
+    """Take a version, and return its name, or with `saved` the name of a saved copy of it."""
 
     def take() -> str:
         lineage = one.store.adopt(lambda digest: continued(None, Term(1), digest, one.store.number))
@@ -142,8 +142,9 @@ INVALID: dict[str, list[Item]] = {
 
 @pytest.mark.full
 @pytest.mark.parametrize("stream", INVALID.values(), ids=INVALID)
-async def test_an_invalid_stream_leaves_nothing(pair: Pair, stream: list[Item]) -> None:
-    """Although it has the digest that was promised."""
+async def test_an_invalid_stream_leaves_nothing_even_with_the_right_digest(
+    pair: Pair, stream: list[Item]
+) -> None:
     ours, tally = pair[0], Tally()
     for item in stream:
         tally.add(item)

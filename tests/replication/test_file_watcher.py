@@ -1,4 +1,4 @@
-"""Writes to the live files are noticed in time, and Checked comes only when all were."""
+"""Writes to the live files are noticed in time, and are reported before the next Checked."""
 
 import asyncio
 import contextlib
@@ -19,8 +19,8 @@ from tests.replication.stores import Member, finish_catch_up, replicate
 from tests.waiting import async_wait_until
 
 
-async def test_the_first_write_after_a_snapshot_began_is_told_at_once(source: Member) -> None:
-    """Even during the pause after a costly snapshot: from now on a crash loses something."""
+async def test_the_first_write_after_a_snapshot_began_is_reported_at_once(source: Member) -> None:
+    """The pause after a slow snapshot must not delay this, because the lag begins here."""
     told: list[Changed] = []
     trigger = SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)
     await trigger.start()
@@ -52,7 +52,7 @@ class Leader:
         self.trigger = SnapshotTrigger(watched, lambda: 999, self.told.append, lambda _: None)
 
     async def has_changed(self) -> bool:
-        """Whether Changed has come before the next Checked. If so, a snapshot is taken."""
+        """Run a check, and return whether it reported a change. If so, take a snapshot."""
         await self.trigger.check()
         assert isinstance(self.told[-1], Checked)
         changed = Changed(settled=False) in self.told
@@ -69,7 +69,7 @@ class Leader:
 
 @pytest.fixture
 async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
-    """Its state counts as large, and no file as so recent that it is read anyway."""
+    """A leader with a large state, in which no file is read just because it is recent."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)
     leader = Leader(tmp_path / "leader")
@@ -106,7 +106,7 @@ def no_watches(_: int) -> int:
 
 
 async def test_an_idle_state_is_checked_and_never_changed(leader: Leader) -> None:
-    """Neither the start counts as a write, nor our own reading, nor a file beside the state."""
+    """The start, the store's own reads and a file beside the state are not taken for writes."""
     await leader.trigger.start()
     for _ in range(3):
         leader.member.store.snapshot(leader.member.lineage_of(1), exact=True)
@@ -114,7 +114,7 @@ async def test_an_idle_state_is_checked_and_never_changed(leader: Leader) -> Non
         assert not await leader.has_changed()
 
 
-async def test_a_standby_hears_of_writes_and_of_no_check(leader: Leader) -> None:
+async def test_a_standby_reports_writes_but_no_checks(leader: Leader) -> None:
     leader.may_run = False
     await leader.trigger.start()
     leader.member.queue.write_bytes(b"1")
@@ -135,8 +135,7 @@ async def test_a_write_is_reported_before_a_check_that_ends_at_once(
     assert await leader.has_changed()
 
 
-async def test_names_that_are_not_utf8(leader: Leader) -> None:
-    """Such a file is seen, and so is one in such a new directory."""
+async def test_writes_under_names_that_are_not_utf8_are_noticed(leader: Leader) -> None:
     await leader.trigger.start()
     directory = leader.spool / os.fsdecode(b"\xfe")
     directory.mkdir()
@@ -147,7 +146,7 @@ async def test_names_that_are_not_utf8(leader: Leader) -> None:
 
 
 async def test_watches_follow_directories(leader: Leader) -> None:
-    """Both of two exchanged ones are watched; one that has left the state is not."""
+    """Two exchanged directories stay watched. A directory that left the state is not watched."""
     (leader.spool / "e").mkdir()
     await leader.trigger.start()
     fd = os.open(leader.spool, os.O_RDONLY)
@@ -168,7 +167,7 @@ async def test_watches_follow_directories(leader: Leader) -> None:
 async def test_every_write_to_mapped_memory_is_copied(
     leader: Leader, monkeypatch: pytest.MonkeyPatch, has_watches: bool
 ) -> None:
-    """Only the first one changes the file's time. A mapping that is not written to is idle."""
+    """Only the first write to a mapping changes the file's time."""
     if not has_watches:
         monkeypatch.setattr(inotify, "_checked", no_watches)
         leader.member.store.watches.restart()
@@ -188,7 +187,9 @@ async def test_every_write_to_mapped_memory_is_copied(
 
 @pytest.mark.ci
 @pytest.mark.parametrize("then", ["pass", "os.close(fd)"])
-async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
+async def test_a_write_to_a_mapping_that_lasts_only_between_two_checks_is_copied(
+    leader: Leader, then: str
+) -> None:
     await leader.trigger.start()
     await leader.snap_until_idle()
     with scheduler(leader.spool / "d" / "db") as run:
@@ -199,7 +200,7 @@ async def test_a_mapping_between_two_checks(leader: Leader, then: str) -> None:
 
 @pytest.mark.ci
 async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> None:
-    """As a lock file is. Its last write is from before the last few checks."""
+    """Schedulers open lock files in this way."""
     await leader.trigger.start()
     with scheduler(leader.member.queue):
         for _ in range(3):
@@ -232,10 +233,9 @@ async def test_a_write_through_a_hard_link_elsewhere_is_copied(
         await leader.snap_until_idle()
 
 
-async def test_without_watches_it_polls_and_warns(
+async def test_without_watches_the_watcher_polls_and_warns_until_they_return(
     leader: Leader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The warning ends when there are watches again."""
     monkeypatch.setattr(watches, "RETRY_SECONDS", 0.0)
     with monkeypatch.context() as patch:
         patch.setattr(inotify, "_checked", no_watches)

@@ -60,7 +60,7 @@ def _full(source: Member, disk: Path) -> None:
 
 
 def _full_at_a_start(source: Member, disk: Path) -> None:
-    """With a version that was broken off, which is to go first."""
+    """The catalog has an incomplete version, which the store must delete when it opens."""
     target = Member(disk / "target")
     source.snap()
     replicate(source, target)
@@ -81,7 +81,7 @@ def _full_at_a_start(source: Member, disk: Path) -> None:
 
 
 def _read_only(source: Member, disk: Path) -> None:
-    """The files of STATE_FILE; the catalog is elsewhere."""
+    """Only the disk of the state becomes read-only. The catalog is on another disk."""
     state = disk.parent / "state"
     target = Member(state, disk)
     source.snap()
@@ -115,10 +115,9 @@ def _read_only(source: Member, disk: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("story", [_full, _full_at_a_start, _read_only])
-def test_a_disk_that_takes_nothing(story: Callable[[Member, Path], None], tmp_path: Path) -> None:
-    """A real ENOSPC, a real EROFS: the live files stay what they were, and once there is room, or
-    it is mounted read-write, the next version is installed.
-    """
+def test_a_full_or_read_only_disk_keeps_its_version_and_recovers(
+    story: Callable[[Member, Path], None], tmp_path: Path
+) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
     source = Member(tmp_path / "source")
@@ -130,7 +129,7 @@ def test_a_disk_that_takes_nothing(story: Callable[[Member, Path], None], tmp_pa
             _in_a_namespace(disk)
             story(source, disk)
             code = 0
-        except BaseException:  # noqa: BLE001 - it is a child: its traceback is its answer.
+        except BaseException:  # noqa: BLE001 - the child must print its own traceback.
             import traceback  # noqa: PLC0415
 
             traceback.print_exc()

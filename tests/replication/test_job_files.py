@@ -66,7 +66,7 @@ def test_only_a_module_lets_a_snapshot_end_under_endless_submissions(place, monk
 
 
 def steps_of(slurm, dice, purged):
-    """Yield after each deed. `purged` gets the job_state that was on disk at each job's purge."""
+    """Yield between random actions. `purged` gets the last save's number for each purged job."""
     for _ in range(40):
         deed = dice.random()
         if deed < 0.5:
@@ -192,7 +192,7 @@ def test_jobs_that_vanish_during_a_long_copy_cost_one_version(leader, slurm, tar
 
 
 @pytest.mark.full
-def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(leader, slurm, target):
+def test_cached_digest_buckets_stay_right_after_a_failed_snapshot(leader, slurm, target):
     dice = random.Random(1)
     for _ in range(6):
         for _ in range(100):
@@ -208,7 +208,7 @@ def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(lead
 
 
 def submit_many(slurm):
-    """Enough for the shortcuts of a large update."""
+    """Submit enough jobs that the store uses its shortcuts for large updates."""
     return [slurm.submit() for _ in range(shadow.FEW // 2)]
 
 
@@ -237,7 +237,7 @@ def test_a_peer_gets_the_jobs_that_the_leader_no_longer_remembers(
 def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
     leader, target, monkeypatch
 ):
-    """That directory had no watch, and neither may it lack one among the live files."""
+    """The second copy's directories have no watches, and must get them when they become live."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(shadow, "FILES", 0)  # The search for rot would find the loss by chance.
     leader.spool.mkdir()

@@ -1,4 +1,4 @@
-"""Of a journal only the end is read, unless anything suggests that more has changed."""
+"""Only the end of a journal is read, unless anything suggests that more has changed."""
 
 import errno
 import mmap
@@ -33,7 +33,7 @@ from tests.waiting import async_wait_until
 
 SIZE = 40 * BLOCK + 1
 MIDDLE = 20 * BLOCK
-END = 8 * BLOCK  # So many bytes are read for a line at most, on both members together.
+END = 8 * BLOCK  # The most that both members together may read for one line.
 
 
 class Pair:
@@ -82,7 +82,9 @@ def pair(place: Path, request: pytest.FixtureRequest, monkeypatch) -> Iterator[P
 # --- What is read ---
 
 
-def test_there_are_journals_only_with_the_line_that_names_their_module(tmp_path: Path) -> None:
+def test_journals_are_known_only_if_the_configuration_names_a_scheduler_module(
+    tmp_path: Path,
+) -> None:
     members = addresses(1)
     without = config(members, 0, addresses(1), tmp_path)
     assert not habits_of(without).append_only
@@ -95,7 +97,7 @@ def test_there_are_journals_only_with_the_line_that_names_their_module(tmp_path:
 
 @pytest.mark.ci
 def test_a_line_reads_only_the_end_on_both_members(pair: Pair, monkeypatch) -> None:
-    """That also holds beside the previous journal, once that counts as unchanged."""
+    """The previous journal stays after a compaction, and must not be read again either."""
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     pair.writer.compact(pair.path.read_bytes()[::-1])
     assert pair.line() > SIZE
@@ -106,7 +108,7 @@ def test_a_line_reads_only_the_end_on_both_members(pair: Pair, monkeypatch) -> N
 
 
 @pytest.mark.full
-def test_lines_across_the_end_of_a_chunk(pair: Pair) -> None:
+def test_appends_across_a_chunk_boundary_read_only_the_end(pair: Pair) -> None:
     pair.line((CHUNK - 1) * BLOCK - SIZE)
     for length in (BLOCK - 1, 1, 1, BLOCK, BLOCK):
         assert pair.line(length) < 3 * END
@@ -114,7 +116,7 @@ def test_lines_across_the_end_of_a_chunk(pair: Pair) -> None:
 
 
 @pytest.mark.full
-def test_a_standby_that_missed_versions_hears_of_each_changed_chunk(pair: Pair) -> None:
+def test_a_standby_that_missed_versions_gets_each_changed_chunk(pair: Pair) -> None:
     chunk = CHUNK * BLOCK
     os.ftruncate(pair.writer.fd, 2 * chunk)
     pair.line()
@@ -175,7 +177,7 @@ def test_without_a_watch_the_file_is_read_whole(pair: Pair, monkeypatch) -> None
 
 
 @pytest.mark.parametrize("name", [f"spool/{NAME}", "link"])
-def test_another_program_changes_the_middle(pair: Pair, name: str) -> None:
+def test_an_edit_by_another_program_is_copied_with_a_warning(pair: Pair, name: str) -> None:
     path = pair.leader.path / name
     if name == "link":
         path.hardlink_to(pair.path)
@@ -189,7 +191,7 @@ def test_another_program_changes_the_middle(pair: Pair, name: str) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("at", [0, BLOCK - 1, SIZE - 1 - BLOCK, SIZE - 1])
-def test_the_writer_changes_the_beginning_or_the_end(pair: Pair, at: int) -> None:
+def test_an_overwrite_at_the_beginning_or_the_end_is_copied(pair: Pair, at: int) -> None:
     pair.writer.overwrite(at)
     pair.line()
     assert pair.is_exact
@@ -197,13 +199,14 @@ def test_the_writer_changes_the_beginning_or_the_end(pair: Pair, at: int) -> Non
 
 def test_a_mapped_journal_is_read_whole(pair: Pair) -> None:
     with mmap.mmap(pair.writer.fd, 0) as memory:
-        pair.leader.store.watches.unseen.mapped = frozenset({(1, NAME.encode())})  # By a check.
+        # A check would note the mapping in this way.
+        pair.leader.store.watches.unseen.mapped = frozenset({(1, NAME.encode())})
         memory[MIDDLE] ^= 1
         pair.line()
         assert pair.is_exact
 
 
-def test_the_writer_changes_the_middle_and_appends_nothing(pair: Pair) -> None:
+def test_an_overwrite_in_the_middle_without_an_append_is_copied(pair: Pair) -> None:
     before = pair.path.stat().st_ctime_ns
     while pair.path.stat().st_ctime_ns == before:  # The kernel's clock may tick slowly.
         pair.writer.overwrite(MIDDLE)
@@ -213,7 +216,9 @@ def test_the_writer_changes_the_middle_and_appends_nothing(pair: Pair) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("grown", [0, SIZE - MIDDLE, SIZE])
-def test_it_is_truncated_and_grows_again(pair: Pair, grown: int) -> None:
+def test_a_truncated_journal_is_copied_with_a_warning_even_if_it_grew_again(
+    pair: Pair, grown: int
+) -> None:
     os.ftruncate(pair.writer.fd, MIDDLE)
     pair.line(grown)
     assert pair.is_exact
@@ -226,15 +231,14 @@ def replace_by_a_similar_file(pair: Pair) -> None:
     pair.writer.compact(bytes(content))
 
 
-def test_another_file_with_the_same_ends_takes_its_name(pair: Pair) -> None:
+def test_a_replacement_with_the_same_ends_is_copied_without_a_warning(pair: Pair) -> None:
     replace_by_a_similar_file(pair)
     pair.line()
     assert pair.is_exact
     assert not pair.warns
 
 
-def test_it_is_rewritten_while_its_end_is_read(pair: Pair, monkeypatch) -> None:
-    """No version has the old middle and the new end."""
+def test_an_edit_while_the_end_is_read_is_copied(pair: Pair, monkeypatch) -> None:
     pieces = snapshot.pieces
 
     def after_an_edit(*arguments):
@@ -256,7 +260,9 @@ def fail_a_snapshot(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("is_replaced", [True, False])
-def test_a_snapshot_that_fails_forgets_no_suspicion(pair: Pair, is_replaced: bool) -> None:
+def test_a_change_in_the_middle_is_copied_after_a_failed_snapshot(
+    pair: Pair, is_replaced: bool
+) -> None:
     replace_by_a_similar_file(pair) if is_replaced else edit(pair.path, MIDDLE)
     pair.writer.append()
     fail_a_snapshot(pair)
@@ -264,7 +270,7 @@ def test_a_snapshot_that_fails_forgets_no_suspicion(pair: Pair, is_replaced: boo
     assert pair.is_exact
 
 
-# --- The one change that a line does not show ---
+# --- A hidden change: the writer overwrites the middle, and then appends ---
 
 
 def hide_a_change(pair: Pair) -> None:
@@ -273,7 +279,7 @@ def hide_a_change(pair: Pair) -> None:
     assert not pair.is_exact
 
 
-def test_the_periodic_comparison_finds_it_and_warns(pair: Pair) -> None:
+def test_the_periodic_comparison_finds_a_hidden_change_and_warns(pair: Pair) -> None:
     """From then on the file is read whole, until another one takes its place."""
     hide_a_change(pair)
     assert run_comparison(pair.leader, is_written=True)
@@ -298,15 +304,16 @@ def test_a_snapshot_that_has_failed_does_not_take_the_warning_away(pair: Pair) -
     assert pair.warns
 
 
-def test_a_full_snapshot_finds_it(pair: Pair) -> None:
+def test_a_full_snapshot_finds_a_hidden_change(pair: Pair) -> None:
     hide_a_change(pair)
     pair.leader.store.snapshot(pair.leader.lineage_of(1), exact=True)
     replicate(pair.leader, pair.standby)
     assert have_same_files(pair.leader, pair.standby)
 
 
-def test_a_new_daemon_finds_it(pair: Pair, monkeypatch) -> None:
-    """It needs no further write, however old the last one is."""
+def test_a_restarted_daemon_finds_a_hidden_change_without_a_further_write(
+    pair: Pair, monkeypatch
+) -> None:
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     hide_a_change(pair)
     pair.leader.reopen()
@@ -314,7 +321,7 @@ def test_a_new_daemon_finds_it(pair: Pair, monkeypatch) -> None:
     assert pair.is_exact
 
 
-def test_the_last_copy_has_it_even_if_the_file_stays_open(pair: Pair) -> None:
+def test_the_last_snapshot_finds_a_hidden_change_although_the_file_stays_open(pair: Pair) -> None:
     pair.leader.store.snapshot(pair.leader.lineage_of(1), exact=True)
     pair.leader.store.compare_early()
     hide_a_change(pair)

@@ -17,7 +17,7 @@ from tests.replication.stores import Member, read_tree, replicate
 
 @pytest.fixture
 def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
-    """Its state counts as large, and no file as so recent that it is read anyway."""
+    """A leader with a large state, in which no file is read just because it is recent."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(file_tree, "RECENT_NS", 0)
     member = Member(tmp_path / "leader")
@@ -36,7 +36,7 @@ def last_snapshot_is_exact(leader: Member) -> bool:
 
 
 def mapped(path: Path) -> mmap.mmap:
-    """Its page is dirty already, so no further write changes the file's time."""
+    """Map the file and dirty its page, so that further writes leave its time unchanged."""
     with path.open("r+b") as file:
         memory = mmap.mmap(file.fileno(), 0)
     memory[:] = b"1"
@@ -59,7 +59,7 @@ def test_only_what_was_written_is_read(leader: Member, monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("name", ["spool/db", "other name"])
-def test_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
+def test_the_last_snapshot_has_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
     if name == "other name":
         (leader.path / name).hardlink_to(leader.spool / "db")
     with mapped(leader.path / name) as memory:
@@ -70,7 +70,9 @@ def test_a_last_write_to_mapped_memory(leader: Member, name: str) -> None:
 
 
 @pytest.mark.parametrize("early", [True, False])
-def test_a_write_through_a_link_that_is_gone(leader: Member, early: bool) -> None:
+def test_the_last_snapshot_has_a_write_through_a_deleted_hard_link(
+    leader: Member, early: bool
+) -> None:
     other = leader.path / "other name"
     other.hardlink_to(leader.spool / "db")
     other.write_bytes(b"11")
@@ -90,7 +92,7 @@ def test_after_lost_events_all_files_are_read(leader: Member) -> None:
 
 
 def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> None:
-    """The move does not have that write. It is saved when the files are replaced."""
+    """The last snapshot misses that write, so it must be saved when the files are replaced."""
     successor = Member(leader.path.with_name("successor"))
     leader.store.compare_early()
     os.link(leader.spool / "db", leader.path / "other name")

@@ -74,7 +74,7 @@ WORK = [install, save_and_install, repair, restore]
 
 @pytest.fixture(autouse=True, params=["scanned", "watched"])
 def _in_step(request, source: Member, target: Member, monkeypatch) -> None:
-    """Both copies of the target are whole. After a few versions it watches them."""
+    """Bring both copies of the target up to date. It watches them only after a few versions."""
     watched = request.param == "watched"
     monkeypatch.setattr(watches, "FEW", 0 if watched else 1000)
     for number in range(4 if watched else 1):
@@ -107,7 +107,9 @@ def with_late_write(member: Member):
 @pytest.mark.parametrize(
     "write", [new_file, new_directory, changed_again, changed_root, replaced_directory]
 )
-def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, work, write) -> None:
+def test_a_late_write_is_saved_with_an_alarm(
+    source: Member, target: Member, monkeypatch, work, write
+) -> None:
     just_before_the_switch(monkeypatch, lambda: write(target))
     work(source, target)
     assert have_same_files(source, target)
@@ -118,7 +120,9 @@ def test_it_is_saved_and_alarms(source: Member, target: Member, monkeypatch, wor
 
 @pytest.mark.full
 @pytest.mark.parametrize("work", WORK)
-def test_without_it_nothing_more_is_saved(source: Member, target: Member, work) -> None:
+def test_without_a_late_write_no_further_copy_is_saved(
+    source: Member, target: Member, work
+) -> None:
     work(source, target)
     assert len(target.store.saved_copies()) == (0 if work is install else 1)
     assert not target.store.just_lost

@@ -12,8 +12,7 @@ FILES = 100_000
 @pytest.mark.full
 @pytest.mark.release
 @pytest.mark.timeout(600)
-def test_a_hundred_thousand_files(place: Path) -> None:
-    """All of them arrive, and the next one costs no look at the others."""
+def test_a_hundred_thousand_files_are_copied_and_one_more_is_a_single_change(place: Path) -> None:
     leader, other = Member(place / "leader"), Member(place / "other")
     for number in range(FILES):
         directory = leader.spool / str(number // 1000)

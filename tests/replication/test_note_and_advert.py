@@ -1,4 +1,4 @@
-"""A restart never makes a copy look younger than it is."""
+"""The daemon's stored note and its adverts. A restart never makes a copy look younger."""
 
 import asyncio
 import json
@@ -31,14 +31,14 @@ def read(directory: Path) -> tuple[Note, list[str]]:
 
 
 def backdate_note(directory: Path, length_ms: int) -> None:
-    """The note was written so long ago, before the last boot."""
+    """Make the note look as if it was written `length_ms` ago, in an earlier boot."""
     said = json.loads((directory / NOTE_FILE).read_text())
     (directory / NOTE_FILE).write_text(
         json.dumps({**said, "at_ms": wall_ms() - length_ms, "boot": ""})
     )
 
 
-def test_a_note_ages_while_nobody_runs(tmp_path: Path) -> None:
+def test_a_note_ages_while_the_daemon_is_stopped(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65))))
     backdate_note(tmp_path, 3_600_000)
     note, troubles = read(tmp_path)
@@ -46,24 +46,23 @@ def test_a_note_ages_while_nobody_runs(tmp_path: Path) -> None:
     assert note.age_ms >= 3_600_500
 
 
-def test_where_time_went_backwards_nobody_knows(tmp_path: Path) -> None:
+def test_the_age_is_unknown_if_the_clock_went_backwards_across_a_reboot(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65))))
     backdate_note(tmp_path, -60_000)
     assert read(tmp_path)[0].age_ms == UNKNOWN_MS
 
 
-def test_a_clock_that_is_set_changes_no_age(tmp_path: Path) -> None:
-    """Within one boot: neither is a good copy refused, nor an old one taken for a young one."""
+def test_setting_the_clock_within_one_boot_changes_no_age(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, {**put_note(Note(KNOWN, Millis(500), Term(65))), "at_ms": 0})
     assert 500 <= read(tmp_path)[0].age_ms < 3_600_000
 
 
-def test_without_a_note_nobody_knows(tmp_path: Path) -> None:
+def test_the_age_is_unknown_without_a_note(tmp_path: Path) -> None:
     assert read(tmp_path) == (Note(None, UNKNOWN_MS), [])
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[]", '{"known": [1], "age_ms": 0, "at_ms": 0}'])
-def test_a_note_that_cannot_be_read_is_told(tmp_path: Path, text: str) -> None:
+def test_an_unreadable_note_gives_a_warning_and_an_unknown_age(tmp_path: Path, text: str) -> None:
     (tmp_path / NOTE_FILE).write_text(text)
     note, (trouble,) = read(tmp_path)
     assert note.age_ms == UNKNOWN_MS
@@ -85,14 +84,13 @@ def test_an_advert_arrives_as_it_was_sent(sent_at: Millis | None) -> None:
     assert wire.take_advert(wire.put_advert(said)) == said
 
 
-def test_a_line_of_an_earlier_release() -> None:
-    """It names no stores."""
+def test_a_lineage_of_an_earlier_release_is_read_without_store_numbers() -> None:
     said = pb.Line(version=put_version(KNOWN), ends=[pb.End(term=1, sequence=3)])
     assert wire.take_lineage(said) == Lineage(KNOWN, (TermEnd(Term(1), 3),))
 
 
 def test_a_break_arrives_as_it_was_sent() -> None:
-    """A cause of a later release is still a break; one after its version is nonsense."""
+    """An unknown cause is still a break. A break that is later than its version is refused."""
     lineage = as_break(Lineage(KNOWN), BreakCause.VANISHED)
     advert = Advert(lineage=lineage, clean=True)
     assert wire.take_advert(wire.put_advert(advert)) == advert
@@ -117,7 +115,7 @@ def test_a_note_keeps_what_is_known_of_planned_stops(tmp_path: Path) -> None:
 
 
 def test_the_lag_record_ages_with_the_note(tmp_path: Path) -> None:
-    """What was never confirmed stays so. Where time went backwards, there is no record."""
+    """If the clock went backwards, the record is dropped."""
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500), Term(65), LAG, END)))
     backdate_note(tmp_path, 3_600_000)
     note, troubles = read(tmp_path)
@@ -128,7 +126,7 @@ def test_the_lag_record_ages_with_the_note(tmp_path: Path) -> None:
     assert read(tmp_path)[0].lag is None
 
 
-def test_a_damaged_lag_record_is_told(tmp_path: Path) -> None:
+def test_a_damaged_lag_record_gives_a_warning_and_an_unknown_age(tmp_path: Path) -> None:
     write(tmp_path / NOTE_FILE, put_note(Note(KNOWN, Millis(500))) | {"lag": {"matches": 7}})
     note, (trouble,) = read(tmp_path)
     assert (note.age_ms, note.lag) == (UNKNOWN_MS, None)

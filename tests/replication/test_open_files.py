@@ -9,8 +9,7 @@ from tests import needs
 from tests.ordinary_user import NOBODY, public_directory, users_container
 
 
-def test_a_name_that_looks_like_a_line_of_the_maps(tmp_path: Path) -> None:
-    """With letters in place of its numbers, such a name raised ValueError."""
+def test_a_file_name_cannot_forge_a_line_of_proc_maps(tmp_path: Path) -> None:
     path = tmp_path / "x rw-s 0 0:0 1 " / "journal"
     path.parent.mkdir()
     path.write_text("x")
@@ -19,8 +18,8 @@ def test_a_name_that_looks_like_a_line_of_the_maps(tmp_path: Path) -> None:
 
 
 @needs.PTRACE.mark
-def test_files_that_a_user_has_mounted_over_the_state() -> None:
-    """They are the state if that user owns it, as in a container without root."""
+def test_files_mounted_over_the_state_are_ignored_unless_their_user_owns_the_state() -> None:
+    """The owner may run the scheduler in a container without root."""
     with (
         public_directory() as state,
         users_container(f"mount -t tmpfs x {state}; exec 3>{state}/j"),

@@ -29,14 +29,14 @@ pytestmark = needs.LOOP_DISKS.mark
 
 
 class MemberOnExt4(Member):
-    """Its catalog is on another disk, so that no commit of it syncs the state by the way."""
+    """The catalog is on another disk, so that its commits do not sync the state as well."""
 
     def __init__(self, path: Path, disk: Disk) -> None:
         self.disk = disk
         super().__init__(path, disk.path, (JOURNAL,))
 
     def lose_power(self, *, after_commit: bool) -> None:
-        """`after_commit`: the journal has the names and times of new files, but no content."""
+        """With `after_commit`, ext4 has stored the names of new files, but not their content."""
         if after_commit:
             with (self.disk.path / "other").open("wb", buffering=0) as other:
                 other.write(b"1")
@@ -48,7 +48,7 @@ class MemberOnExt4(Member):
         run("umount", str(self.disk.path))
         image = image_of(self.disk.path)
         content = image.read_bytes()
-        image.unlink()  # Another mount namespace may still have the dead one.
+        image.unlink()  # Another mount namespace may still have the old image mounted.
         image.write_bytes(content)
         run("mount", "-o", "loop", str(image), str(self.disk.path))
         self.store = self.open()
@@ -56,7 +56,7 @@ class MemberOnExt4(Member):
 
 @pytest.fixture
 def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[MemberOnExt4, Member]]:
-    monkeypatch.setattr(file_tree, "RECENT_NS", 0)  # As after REPLICATION_SETTLE.
+    monkeypatch.setattr(file_tree, "RECENT_NS", 0)  # As if REPLICATION_SETTLE had passed.
     disk = Disk()
     machine, other = (
         MemberOnExt4(place / "machine", disk),
@@ -71,7 +71,7 @@ def pair(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[MemberO
 
 
 def submit(member: Member, job: int) -> None:
-    """As Slurm does it: without fsync."""
+    """Write a job's script without fsync, as Slurm does."""
     (member.spool / f"job.{job}").mkdir(exist_ok=True)
     (member.spool / f"job.{job}" / "script").write_bytes(b"script of job %d" % job)
 
@@ -111,7 +111,7 @@ def test_the_held_version_is_synced_when_it_is_installed_again(
 def test_the_shadow_catches_up_whatever_the_scheduler_did_last(
     pair: tuple[MemberOnExt4, Member],
 ) -> None:
-    """What it wrote and removed after the last version is in the files that become the shadow."""
+    """The files that become the shadow have the scheduler's changes after the last version."""
     machine, other = pair
     submit_and_replicate(machine, other, 1, 1)
     shutil.rmtree(machine.spool / "job.1")
@@ -143,7 +143,7 @@ def write_at_random(member: Member, dice: random.Random) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(20), 1))
-def test_power_cuts_as_leader_and_as_standby(
+def test_installed_versions_survive_random_power_cuts_and_role_changes(
     pair: tuple[MemberOnExt4, Member], monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
     machine, other = pair
@@ -184,7 +184,9 @@ def append_lines(leader: Member, standby: Member, term: int, dice: random.Random
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(10), 1))
-def test_a_journal_through_power_cuts(pair: tuple[MemberOnExt4, Member], seed: int) -> None:
+def test_a_journal_is_copied_exactly_through_power_cuts(
+    pair: tuple[MemberOnExt4, Member], seed: int
+) -> None:
     """A leader's journal may lose an end that is in a version already, and then grows again."""
     machine, other = pair
     dice = random.Random(seed)

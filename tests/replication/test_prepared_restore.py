@@ -26,7 +26,7 @@ def write_jobs(member: Member, text: str) -> None:
 
 @pytest.fixture
 def member(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
-    """Its state counts as large. Every job differs between the saved copy 1.1 and version 1.2."""
+    """A member with a large state. Each job differs between saved copy 1.1 and version 1.2."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(prepared_restore, "FEW", 0)
     member = Member(place / "member")

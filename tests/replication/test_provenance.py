@@ -28,7 +28,7 @@ def file_of(member: Member) -> Path:
 
 
 def found_after_restart(member: Member) -> Found:
-    """By the next run."""
+    """Reopen the store, and return what a starting daemon finds on disk."""
     member.reopen()
     with contextlib.closing(NoteFile(member.path, pytest.fail)) as note_file:
         return found_on_disk(member.store, note_file)
@@ -61,7 +61,7 @@ def test_the_next_run_finds_the_record(source: Member) -> None:
 
 @pytest.mark.parametrize("rebooted", [False, True])
 def test_without_a_record_the_note_tells_of_a_reboot(source: Member, rebooted: bool) -> None:
-    """As after an upgrade. The directory is taken for the one of the held version."""
+    """This happens after an upgrade. The present directory is then assumed to be the right one."""
     source.snap()
     file_of(source).unlink()
     write(source.path / NOTE_FILE, put_note(Note(None, Millis(0))))
@@ -75,7 +75,9 @@ def test_without_a_record_the_note_tells_of_a_reboot(source: Member, rebooted: b
 @pytest.mark.parametrize(
     "content", [b"", bytes(SIZE), b"\xff" * 3 * SIZE, b"[]", b'{"term": "x"}', b'{"phase": "x"}']
 )
-def test_a_damaged_record_proves_nothing_and_heals(source: Member, content: bytes) -> None:
+def test_a_damaged_record_is_ignored_and_can_be_written_again(
+    source: Member, content: bytes
+) -> None:
     source.snap()
     file_of(source).write_bytes(content)
     assert found_after_restart(source).provenance is None
@@ -110,7 +112,9 @@ def test_the_longest_record_fits_one_sector(source: Member) -> None:
 # --- The directory ---
 
 
-def test_exchanges_and_renames_leave_it_the_same(source: Member, target: Member) -> None:
+def test_exchanges_and_renames_of_a_root_do_not_make_it_another_directory(
+    source: Member, target: Member
+) -> None:
     for turn in range(3):
         source.queue.write_bytes(b"%d" % turn)
         snap_and_replicate(source, target)
@@ -122,8 +126,10 @@ def test_exchanges_and_renames_leave_it_the_same(source: Member, target: Member)
 
 
 @pytest.mark.parametrize("ends_by", ["the first is back", "accept", "adopt"])
-def test_another_directory(source: Member, place: Path, ends_by: str) -> None:
-    """It gets the newest version. Then the first one, when it is back, has stale files."""
+def test_another_directory_is_reported_until_it_is_accepted_or_the_first_is_back(
+    source: Member, place: Path, ends_by: str
+) -> None:
+    """The other directory gets the newest version, so the first one returns with stale files."""
     state, first = place / "state", place / "first"
     state.mkdir()
     member = Member(place / "member", state)

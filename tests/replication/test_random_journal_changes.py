@@ -35,7 +35,7 @@ MEMORY = "/dev/shm" if needs.MEMORY_DISK.is_met else None
 
 
 class Journals(RuleBasedStateMachine):
-    """Each change may be followed by a line and a copy, because that is when reading is saved."""
+    """A change may be followed by an append and a copy, because only an append skips reads."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -105,7 +105,7 @@ class Journals(RuleBasedStateMachine):
         edit(link if by_link else self.writer.path, self.at(place))
         link.unlink()
         self.hidden = set()
-        if by_link:  # No directory of the state hears of it. The daemon sees it by stat().
+        if by_link:  # inotify does not report this write. The daemon finds it with stat().
             self.leader.store.watches.unseen.add([(1, NAME.encode())])
         self.then(copies)
 
@@ -141,7 +141,7 @@ class Journals(RuleBasedStateMachine):
 
     @rule(step=st.integers(0, 14), on_leader=st.booleans())
     def the_disk_fails(self, step: int, on_leader: bool) -> None:
-        """Before this step of the work."""
+        """Raise an I/O error before the disk operation with the number `step`."""
         self.writer.append()
         if not on_leader:
             self.leader.store.snapshot(self.leader.lineage_of(self.term))
@@ -157,7 +157,7 @@ class Journals(RuleBasedStateMachine):
                 self.leader.store.snapshot(self.leader.lineage_of(self.term))
             else:
                 replicate(self.leader, self.standby)
-        self.standby.store.look()  # It ends an interrupted switch.
+        self.standby.store.look()  # This completes an interrupted switch.
 
     @rule(pieces=st.integers(1, 9))
     def catch_up(self, pieces: int) -> None:
@@ -166,7 +166,7 @@ class Journals(RuleBasedStateMachine):
 
     @rule(line_after=st.integers(0, 12))
     def compare(self, line_after: int) -> None:
-        """A version is taken after so many pieces of the comparison."""
+        """Run the comparison, and take a version after `line_after` of its pieces."""
         self.copy()
         self.leader.store.begin_comparison(is_written=True)
         while not self.leader.store.continue_comparison(0).is_done:
@@ -210,7 +210,7 @@ def differences(one: Path, other: Path) -> set[int]:
 @pytest.mark.parametrize(
     "examples", [5, pytest.param(100, marks=[pytest.mark.full, pytest.mark.release])]
 )
-def test_any_journal(examples: int) -> None:
+def test_a_standby_gets_the_right_journal_after_random_changes(examples: int) -> None:
     checks = [HealthCheck.too_slow]
     chosen = settings(max_examples=examples, stateful_step_count=20, suppress_health_check=checks)
     run_state_machine_as_test(Journals, settings=chosen)

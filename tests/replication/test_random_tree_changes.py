@@ -33,7 +33,7 @@ MEMORY = "/dev/shm" if needs.MEMORY_DISK.is_met else None
 
 
 class Trees(RuleBasedStateMachine):
-    """Two members; the one that leads changes, the other one follows."""
+    """The leader's files change at random, and a standby copies them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -44,7 +44,7 @@ class Trees(RuleBasedStateMachine):
 
     @initialize(few=st.sampled_from([0, watches.FEW]))
     def begin(self, few: int) -> None:
-        """`few`: too large to be looked at all over with every version, or not."""
+        """With `few` = 0, the state is treated as too large for full scans."""
         self.few = watches.FEW
         watches.FEW = few
         write_sample_state(self.leader)
@@ -62,7 +62,7 @@ class Trees(RuleBasedStateMachine):
         return self.leader.spool / os.fsdecode(name)
 
     def room(self, name: bytes) -> Path:
-        """For something new; what is in the way goes."""
+        """Remove whatever is in the way of a new entry, and return the entry's path."""
         path = self.at(name)
         self.leader.spool.mkdir(exist_ok=True)
         for above in reversed(path.relative_to(self.leader.spool).parents):
@@ -171,7 +171,7 @@ class Trees(RuleBasedStateMachine):
 
     @rule(back=st.integers(0, 2))
     def restore(self, back: int) -> None:
-        """The last ones that this member snapped itself; those that it fetched if it caught up."""
+        """Restore a recent version, if this leader took all kept versions itself."""
         self.snap()
         versions = self.leader.store.versions()
         old = versions[min(back, len(versions) - 1)].lineage

@@ -31,17 +31,14 @@ def disk(request: pytest.FixtureRequest) -> Iterator[Path]:
 
 
 def used(path: Path) -> int:
-    """Bytes, once all is written."""
+    """Sync, and return the used bytes of the file system."""
     os.sync()
     found = os.statvfs(path)
     return (found.f_blocks - found.f_bfree) * found.f_frsize
 
 
 @pytest.mark.full
-def test_a_shadow_takes_no_room(disk: Path) -> None:
-    """Neither of what was snapped, nor of what was fetched and installed, nor a copy kept aside;
-    and what is written over afterwards is written over in the live file alone.
-    """
+def test_shadows_and_saved_copies_share_their_blocks_with_the_live_files(disk: Path) -> None:
     source, target = Member(disk / "source"), Member(disk / "target")
     source.spool.mkdir()
     source.queue.write_bytes(os.urandom(40 * MIB + 77))

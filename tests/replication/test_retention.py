@@ -1,4 +1,4 @@
-"""Old versions: ever farther apart, whole, and not many times the disk."""
+"""Old versions are kept at growing intervals, stay complete, and take limited room."""
 
 import time
 from itertools import pairwise
@@ -36,8 +36,9 @@ def test_a_mistake_of_the_last_day_can_be_undone(keep: int, cost: int, each: int
 
 
 @pytest.mark.parametrize(("keep", "kept"), [(0, set()), (1, {9}), (2, {9, 0}), (3, {9, 1, 0})])
-def test_few(keep: int, kept: set[int]) -> None:
-    """Of ten versions of the last seconds. A clock that was set back does no harm."""
+def test_a_small_limit_keeps_the_newest_and_the_oldest_versions_whatever_the_clock_says(
+    keep: int, kept: set[int]
+) -> None:
     taken = [(number, float(number)) for number in reversed(range(10))]
     assert retained(taken, keep, 10.0) == kept
     assert retained(taken, keep, -99.0) == kept
@@ -47,9 +48,7 @@ def test_few(keep: int, kept: set[int]) -> None:
 def test_old_versions_are_whole_and_the_disk_is_bounded(
     place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A scheduler writes over a file for two days; each version that is kept comes back, and what
-    was between them takes no room.
-    """
+    """A scheduler overwrites parts of a file for two simulated days."""
     clock = [0.0]
     monkeypatch.setattr(time, "time", lambda: clock[0])
     monkeypatch.setattr(blocks, "MAX_WASTE", 20 * BLOCK)
@@ -80,7 +79,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
 
 
 def test_a_version_that_was_held_a_moment_ago_stays(source: Member, monkeypatch) -> None:
-    """However old it is. Otherwise an older one is saved as the last before an accident."""
+    """Otherwise an older version would be saved as the last one before an accident."""
     source.store.keep = 1
     quiet = source.snap()
     later = time.time() + 3600

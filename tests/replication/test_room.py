@@ -126,8 +126,7 @@ def test_a_restore_does_not_delete_its_source_for_room(place: Path, source: str)
 
 @pytest.mark.ci
 @needs.NAMESPACES.mark
-def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
-    """One that fits only without the old versions is installed."""
+def test_old_versions_are_deleted_only_for_a_version_that_then_fits(place: Path) -> None:
 
     def story() -> None:
         leader, small = with_versions_and_copies(place)
@@ -152,7 +151,7 @@ def test_a_version_that_cannot_fit_costs_nothing(place: Path) -> None:
 
 @needs.NAMESPACES.mark
 def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Path) -> None:
-    """So its scheduler can move to another member. A precaution does not hold it up."""
+    """Otherwise its scheduler could not move. The precautionary copy is skipped."""
 
     def story() -> None:
         small, standby = on_a_small_disk(place), Member(place / "standby")

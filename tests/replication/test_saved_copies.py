@@ -61,8 +61,7 @@ def add_odd_files(member: Member) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("name", ["1.1", "1.1-files"])
-def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
-    """Names, contents, modes, owners, times, links and holes; and so is the restored state."""
+def test_a_saved_copy_and_its_restore_are_exact(source: Member, target: Member, name: str) -> None:
     add_odd_files(source)
     snap_and_replicate(source, target)
     held = files_of(target)
@@ -82,7 +81,7 @@ def test_a_copy_is_exact(source: Member, target: Member, name: str) -> None:
 
 
 def test_the_copies_of_three_drills_are_kept(source: Member) -> None:
-    """Each is the version, not what the scheduler has written since."""
+    """Each copy has the version, without the scheduler's later writes."""
     for number in range(4):
         write(source, b"%d" % number)
         wanted = files_of(source)
@@ -132,7 +131,7 @@ def test_a_version_is_saved_without_the_live_files(
 
 
 def test_a_lost_version_gets_no_copy_of_its_name(source: Member, target: Member) -> None:
-    """The live files were its only copy here. What is left of them is saved."""
+    """Only the live files had this version. They are saved as they are now."""
     source.snap()
     replicate(source, target)
     target.queue.write_bytes(b"a stranger's")
@@ -155,7 +154,7 @@ def test_holes_need_no_room(source: Member) -> None:
 
 
 def test_the_same_files_are_saved_once(source: Member, target: Member) -> None:
-    """But once more if they alarm now, and other files of the same size get their own copy."""
+    """They are saved again if they now need an alarm. Other content gets its own copy."""
     snap_and_replicate(source, target)
     for content, how, name in (
         (b"one", KEPT, "1.1-files"),
@@ -169,10 +168,9 @@ def test_the_same_files_are_saved_once(source: Member, target: Member) -> None:
 
 
 @pytest.mark.parametrize("change", ["moved out", "edited"])
-def test_a_copy_that_was_changed_does_not_count(
+def test_a_version_is_saved_again_if_its_saved_copy_was_changed(
     source: Member, target: Member, change: str
 ) -> None:
-    """The version is saved again, and its name means the version."""
     snap_and_replicate(source, target)
     assert replace_files(source, target, held=KEPT) == ["1.1"]
     assert replace_files(source, target, held=KEPT) == ["1.1"]
@@ -189,7 +187,7 @@ def test_a_copy_that_was_changed_does_not_count(
 def test_leftovers_do_not_pile_up(
     source: Member, target: Member, step: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The one that was just saved stays, and so do all other copies."""
+    """Only old leftovers are deleted, never the one that was just saved."""
     snap_and_replicate(source, target)
     began = time.time()
     for turn, how in enumerate([KEPT, ALARM, *[LEFTOVER] * 6]):
@@ -202,7 +200,7 @@ def test_leftovers_do_not_pile_up(
 
 
 @pytest.mark.parametrize(("parted_ms", "concern"), [(0, "leftover"), (3_600_000, "alarm")])
-def test_a_leftover_of_a_long_time_alarms(
+def test_a_leftover_with_an_hour_of_writes_has_an_alarm(
     source: Member, target: Member, parted_ms: int, concern: str
 ) -> None:
     snap_and_replicate(source, target)
@@ -212,7 +210,7 @@ def test_a_leftover_of_a_long_time_alarms(
 
 
 @pytest.mark.parametrize("why", ["", "[]", '{"because": "", "taken_at": 1, "concern": "new"}'])
-def test_a_copy_that_does_not_say_what_it_is_alarms(
+def test_a_copy_with_an_invalid_why_json_has_an_alarm(
     source: Member, target: Member, why: str
 ) -> None:
     snap_and_replicate(source, target)
@@ -237,7 +235,6 @@ def test_a_copy_stays_until_it_is_forgotten(source: Member, target: Member) -> N
 
 @pytest.mark.parametrize("live", ["clean", "changed", "emptied"])
 def test_a_restore_can_be_undone(source: Member, live: str) -> None:
-    """By the first of the copies that it has saved."""
     first, old = write(source, b"first"), files_of(source)
     write(source, b"second")
     if live == "emptied":
@@ -253,10 +250,9 @@ def test_a_restore_can_be_undone(source: Member, live: str) -> None:
     assert set(concerns(source).values()) == {"kept"}
 
 
-def test_trying_one_version_removes_no_other(
+def test_a_restore_keeps_all_listed_versions_until_the_next_day(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nor the replaced one, nor in a second session of the day. Later they are dropped."""
     clock = [0.0]
     monkeypatch.setattr(time, "time", lambda: clock[0])
     contents = {}
@@ -302,7 +298,7 @@ def test_a_restore_that_cannot_work_changes_nothing(source: Member) -> None:
 
 @pytest.mark.parametrize("had", ["no version", "the same", "another"])
 def test_adopted_files_are_a_break(source: Member, target: Member, had: str) -> None:
-    """The version before is saved, if there was another one."""
+    """The previous version is saved if its content differs."""
     if had != "no version":
         source.snap()
     held = files_of(source)
@@ -318,7 +314,7 @@ def test_adopted_files_are_a_break(source: Member, target: Member, had: str) -> 
     assert files_of(source) == files_of(target) == before
 
 
-def test_nothing_is_not_adopted(target: Member) -> None:
+def test_an_empty_state_cannot_be_adopted(target: Member) -> None:
     target.queue.touch()
     with pytest.raises(EmptyStateError, match="nothing to adopt"):
         target.store.adopt(target.lineage_of(1))

@@ -50,7 +50,7 @@ def burst(slurm, each_round):
 
 @pytest.mark.full
 def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
-    """The second copy returns with the room, and only whole versions are offered meanwhile."""
+    """The leader deletes its second copy, and makes it again when there is room."""
 
     def story():
         leader, standby = with_few_inodes(place), Member(place / "standby")
@@ -76,7 +76,7 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
 
 
 @pytest.mark.full
-def test_a_standby_stops_and_keeps_its_newest_version(place):
+def test_a_standby_without_inodes_refuses_versions_and_keeps_its_newest_one(place):
     def story():
         leader, standby, refusals = Member(place / "leader"), with_few_inodes(place), []
 

@@ -83,7 +83,7 @@ def test_without_room_nothing_is_replaced_until_it_is_waived(
 
 
 def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
-    """The daemon is not root. It neither replaces that file unsaved, nor restores without it."""
+    """Without root, the store refuses to replace such a file, or to restore a copy without it."""
 
     def story() -> None:
         home = mount(place / "home")
@@ -145,7 +145,7 @@ def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
 
 
 def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) -> None:
-    """After it got a version, the stale files of the first one do not pass for the state."""
+    """Otherwise the first directory's stale files would be taken for the state on its return."""
 
     def story() -> None:
         source, state = filled(place / "source"), place / "state"

@@ -37,7 +37,6 @@ MIB = 1 << 20
 
 
 async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
-    """The same for people and for programs: what is held here and there, and what is wrong."""
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x" * 2048)
         await had.report_leading(7)
@@ -61,7 +60,6 @@ async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
 
 @pytest.mark.full
 async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
-    """While it runs: which version, from whom, how much of how much."""
     async with (
         pool(tmp_path, rate_limit=MIB) as (leader, standby),
         ScriptedHad(leader.daemon) as had,
@@ -82,8 +80,9 @@ async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
         assert 0 < progress["bytes"] < progress["of_bytes"] == 16 * MIB
 
 
-async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
-    """A version that is not kept is refused, and those that are kept are named."""
+async def test_show_lists_the_entries_of_a_version_and_refuses_an_unknown_one(
+    tmp_path: Path,
+) -> None:
     async with pool(tmp_path) as (leader, _), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(b"x")
         await had.report_leading(7)
@@ -96,8 +95,7 @@ async def test_show_names_what_a_version_holds(tmp_path: Path) -> None:
         assert "9.9 is not stored here; stored versions: 7.1" in refused.stderr
 
 
-async def test_orders_are_answered(tmp_path: Path) -> None:
-    """A refusal by the policy gives exit code 1 and its message."""
+async def test_a_refusal_by_the_policy_exits_with_1_and_its_message(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, _):
         answer = await run_state_command(
             one, "accept", "--accept-loss", "--reason", "the disk burnt"
@@ -106,24 +104,23 @@ async def test_orders_are_answered(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("order", [("restore", "7.1"), ("adopt",), ("accept", "--accept-loss")])
-async def test_what_cannot_be_undone_wants_a_reason(tmp_path: Path, order: list[str]) -> None:
-    """An empty reason is refused, because the history needs one."""
+async def test_restore_adopt_and_accept_refuse_an_empty_reason(
+    tmp_path: Path, order: list[str]
+) -> None:
     async with pool(tmp_path) as (one, _):
         answer = await run_state_command(one, *order, "--reason", " ")
         assert answer.exit_code == 1
         assert "a reason with --reason" in answer.stderr
 
 
-async def test_accept_wants_one_consent(tmp_path: Path) -> None:
-    """Neither or both is a mistake on the command line, 64 and not an answer's code."""
+async def test_accept_without_a_consent_option_is_a_usage_error(tmp_path: Path) -> None:
     async with pool(tmp_path) as (one, _):
         answer = await run_state_command(one, "accept", "--reason", "x")
-        assert answer.exit_code == 2  # click's own; main() makes it 64.
+        assert answer.exit_code == 2  # This is click's code, which main() turns into 64.
         assert "give exactly one of --accept-loss, " in answer.output
 
 
-def test_no_daemon(tmp_path: Path) -> None:
-    """Nobody behind the socket: exit 3 and the remedy."""
+def test_without_a_daemon_list_exits_with_3_and_the_remedy(tmp_path: Path) -> None:
     sets = ("--set", "HAD_LIST=localhost:1", "--set", f"HAD_STATE_DIR={tmp_path}")
     answer = CliRunner().invoke(cli, ["state", "list", "--config", "/dev/null", *sets])
     assert answer.exit_code == 3
@@ -134,8 +131,7 @@ def test_no_daemon(tmp_path: Path) -> None:
     ("number", "words"),
     [(0, "0 B"), (1023, "1023 B"), (1024, "1.0 KiB"), (3 << 30, "3.0 GiB"), (5 << 40, "5.0 TiB")],
 )
-def test_sizes(number: int, words: str) -> None:
-    """As short as a column wants it."""
+def test_sizes_are_shown_in_binary_units(number: int, words: str) -> None:
     assert size(number) == words
 
 
@@ -153,7 +149,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         assert (refused.exit_code, "nothing to adopt" in refused.stderr) == (1, True)
         (one.root / "job").write_bytes(b"first")
         await assert_command_succeeds(one, "adopt")
-        (one.root / "job").write_bytes(b"second")  # An edit on the last leader is taken.
+        (one.root / "job").write_bytes(b"second")  # An edit on the last leader becomes a version.
         await async_wait_until(lambda: one.daemon.state_view.asides)
         name = (await state_list(one))["asides"][0]["name"]
         for content in (b"first", b"second"):
@@ -182,7 +178,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
 
 
 async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
-    """Of another directory, and of a saved copy that alarms."""
+    """One warning is about another directory, and one is about a saved copy with an alarm."""
     (tmp_path / "disk").mkdir()
     settings = one_member_config(tmp_path)
     root = tmp_path / "disk/spool"
@@ -206,8 +202,9 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-async def test_a_restore_says_that_it_gives_up_a_state_out_of_reach(tmp_path: Path) -> None:
-    """No warning advises that restore."""
+async def test_a_restore_warns_that_an_unreachable_member_may_have_a_newer_state(
+    tmp_path: Path,
+) -> None:
     settings = config(addresses(2), 1, addresses(2), tmp_path)
     (tmp_path / "live1/job").write_bytes(b"job")
     with closing(Store.open(*options_of(settings))) as store:

@@ -39,8 +39,9 @@ from tests.replication.stores import (
 )
 
 
-def test_replicates_exactly(source: Member, target: Member) -> None:
-    """What was snapped is installed elsewhere: names, contents, modes, owners, times, links."""
+def test_a_version_is_replicated_with_names_contents_modes_owners_and_times(
+    source: Member, target: Member
+) -> None:
     assert source.snap() is not None
     assert source.snap() is None
     assert not source.store.look().dirty
@@ -50,8 +51,7 @@ def test_replicates_exactly(source: Member, target: Member) -> None:
     assert not target.store.look().dirty
 
 
-def test_only_what_differs_goes_over(source: Member, target: Member) -> None:
-    """An append sends the blocks that it touches, an empty change of a mode sends none."""
+def test_only_changed_blocks_are_sent(source: Member, target: Member) -> None:
     source.snap()
     replicate(source, target)
     with source.queue.open("ab") as file:
@@ -71,8 +71,9 @@ def remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def test_nothing_is_installed_under_a_controllee(source: Member, target: Member) -> None:
-    """While the lock is held, the version waits on disk, and the live files stay."""
+def test_a_received_version_is_not_installed_while_a_scheduler_runs(
+    source: Member, target: Member
+) -> None:
     source.snap()
     send(source, target)
     with target.lock.open("w") as held:
@@ -88,10 +89,9 @@ def test_nothing_is_installed_under_a_controllee(source: Member, target: Member)
 
 
 @pytest.mark.ci
-def test_old_versions_come_back(
+def test_a_kept_version_can_be_restored_and_a_dropped_one_cannot(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A version that is kept can be made live again, as a new one; one that is not kept is gone."""
     monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
     lines, trees = [], []
     for turn in range(5):
@@ -113,8 +113,9 @@ def test_old_versions_come_back(
         source.store.restore(lines[2].version, source.lineage_of(3))
 
 
-def test_what_is_expected_at_a_start(source: Member, target: Member) -> None:
-    """All roots of the held version are expected, from the first version on; mark() checks them."""
+def test_a_missing_root_is_reported_from_the_first_version_on(
+    source: Member, target: Member
+) -> None:
     assert source.store.expected_files.missing() == ""
     source.queue.rename(source.queue.with_name("elsewhere"))
     assert source.store.expected_files.missing() == ""
@@ -132,7 +133,7 @@ def test_what_is_expected_at_a_start(source: Member, target: Member) -> None:
 def test_a_file_that_a_power_cut_left_empty_is_brought_back(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A scheduler may empty it while the machine runs; what a new boot finds empty is a loss."""
+    """A running scheduler may empty a file. A file that is empty after a reboot is a loss."""
     source.snap()
     kept = source.queue.read_bytes()
     source.queue.write_bytes(b"")
@@ -150,10 +151,9 @@ def test_a_file_that_a_power_cut_left_empty_is_brought_back(
     assert not source.store.look().missing
 
 
-def test_what_was_expected_is_lost_in_the_power_cut_too(
+def test_an_empty_file_is_a_loss_if_the_power_cut_also_emptied_the_list_of_expected_files(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nobody knows then since when the file is empty."""
     source.snap()
     source.queue.write_bytes(b"")
     Path(state_lock.precheck_path(str(source.lock))).write_bytes(b"")
@@ -162,10 +162,10 @@ def test_what_was_expected_is_lost_in_the_power_cut_too(
     assert "has been empty since" in source.store.look().missing
 
 
-def test_what_was_looked_at_in_this_boot_may_be_emptied(
+def test_a_file_that_was_checked_in_this_boot_may_be_emptied(
     source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By a scheduler that truncates its file at its start."""
+    """Some schedulers truncate a file when they start."""
     source.snap()
     monkeypatch.setattr(state_lock, "boot_id", lambda: "the next boot")
     source.reopen()
@@ -174,8 +174,7 @@ def test_what_was_looked_at_in_this_boot_may_be_emptied(
     assert source.store.expected_files.missing() == ""
 
 
-def test_a_start_on_nothing_is_allowed_once(source: Member) -> None:
-    """By an operator; the next version is expected again."""
+def test_consent_to_missing_files_ends_with_the_next_version(source: Member) -> None:
     source.snap()
     source.queue.unlink()
     source.store.expected_files.waive()
@@ -186,8 +185,7 @@ def test_a_start_on_nothing_is_allowed_once(source: Member) -> None:
     assert source.store.expected_files.missing()
 
 
-def test_what_was_there_is_not_replaced_by_nothing(source: Member) -> None:
-    """A root that is missing, or content that is all gone, is no version unless one says so."""
+def test_a_missing_root_or_an_empty_state_gives_no_version(source: Member) -> None:
     source.snap()
     kept = source.queue.read_bytes()
     source.queue.unlink()
@@ -207,8 +205,7 @@ def test_what_was_there_is_not_replaced_by_nothing(source: Member) -> None:
     assert not source.store.look(exact=True).dirty
 
 
-def test_a_mark_costs_nothing_and_is_served(source: Member, target: Member) -> None:
-    """The first version of a term has the content that is held: no block goes over."""
+def test_the_first_version_of_a_term_sends_no_blocks(source: Member, target: Member) -> None:
     source.snap()
     replicate(source, target)
     marked = source.store.mark(source.lineage_of(5))
@@ -228,10 +225,9 @@ EVIL = [
 
 
 @pytest.mark.parametrize("change", EVIL)
-def test_a_manifest_that_leads_out_is_refused(
+def test_a_manifest_entry_that_is_invalid_or_outside_its_root_is_refused(
     source: Member, target: Member, change: EntryChange
 ) -> None:
-    """No entry of a peer names anything outside its root."""
     lineage = source.snap()
     assert lineage is not None
     incoming = target.store.receive(lineage, None)
@@ -239,8 +235,7 @@ def test_a_manifest_that_leads_out_is_refused(
         incoming.entry(change)
 
 
-def test_nothing_is_written_through_a_link(source: Member, target: Member) -> None:
-    """A manifest with a link and an entry below it has a stray entry: refused as a whole."""
+def test_a_manifest_with_an_entry_below_a_link_is_refused(source: Member, target: Member) -> None:
     (source.spool / "way").symlink_to("/tmp")
     lineage = source.snap()
     assert lineage is not None
@@ -255,9 +250,7 @@ def test_nothing_is_written_through_a_link(source: Member, target: Member) -> No
 
 @pytest.mark.ci
 def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
-    """Truncated, oversized, of another digest, never asked for: refused, and the right one still
-    arrives; what has arrived is not asked for again after a restart.
-    """
+    """The right block is still accepted, and is not requested again after a restart."""
     lineage = source.snap()
     assert lineage is not None
     incoming = target.store.receive(lineage, None)
@@ -279,7 +272,7 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
 
 
 def test_rot_in_the_shadow_is_not_served(source: Member) -> None:
-    """A block of the shadow that is not what it was is read from the live file instead."""
+    """The damaged block is read from the live file instead."""
     lineage = source.snap()
     assert lineage is not None
     shadow = source.path / ".job_queue.hadelect"
@@ -301,8 +294,7 @@ def _refs(source: Member, lineage: Lineage) -> list:  # type: ignore[type-arg]
     return refs
 
 
-def test_a_hot_file_is_taken(source: Member) -> None:
-    """A log that is appended to all the while is taken, with whole content up to a point."""
+def test_a_snapshot_of_a_growing_log_has_a_prefix_of_it(source: Member) -> None:
     stop, written = threading.Event(), threading.Event()
     log = source.spool / "log"
     log.write_bytes(b"")
@@ -332,8 +324,9 @@ def test_a_hot_file_is_taken(source: Member) -> None:
     assert log.read_bytes().startswith(taken)
 
 
-def test_the_second_store_of_a_directory_is_refused(source: Member, tmp_path: Path) -> None:
-    """One process at a time; and roots that cannot be exchanged are told before anything else."""
+def test_a_store_in_use_and_a_root_that_cannot_be_exchanged_are_refused(
+    source: Member, tmp_path: Path
+) -> None:
     with pytest.raises(StoreError, match="in use"):
         source.open()
     with pytest.raises(StoreError, match="mount point"):
@@ -343,8 +336,8 @@ def test_the_second_store_of_a_directory_is_refused(source: Member, tmp_path: Pa
         Store.open(tmp_path / "r", [tmp_path / "l"], Options(source.lock))
 
 
-def test_a_store_of_an_earlier_release(source: Member) -> None:
-    """Its versions do not tell which store took them; what comes after them does."""
+def test_a_catalog_without_store_numbers_is_opened_and_continued(source: Member) -> None:
+    """An earlier release wrote such catalogs."""
     old = source.snap()
     assert old
     source.store.close()
@@ -364,7 +357,6 @@ def test_a_store_of_an_earlier_release(source: Member) -> None:
 
 
 def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
-    """Of a touched file only the time is sent, and a touched copy does not count as changed."""
     lineage = source.snap()
     replicate(source, target)
     os.utime(source.queue, ns=(1, 1_000_000_007))
@@ -378,10 +370,9 @@ def test_a_time_alone_is_replicated(source: Member, target: Member) -> None:
     assert source.snap() is None
 
 
-def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -> None:
-    """Setting aside and installing are one piece of work under one lock; under a scheduler there
-    is neither.
-    """
+def test_replaced_files_are_saved_only_when_the_installation_gets_the_lock(
+    source: Member, target: Member
+) -> None:
     source.snap()
     write_sample_state(target)
     target.queue.write_bytes(b"another line")
@@ -399,8 +390,8 @@ def test_what_is_set_aside_is_what_is_replaced(source: Member, target: Member) -
     assert have_same_files(source, target)
 
 
-def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) -> None:
-    """An installation that fails is tried again and again: no copy stays of each."""
+def test_a_failed_installation_leaves_no_saved_copy(source: Member, target: Member) -> None:
+    """Otherwise each retry would leave another copy."""
     source.snap()
     replicate(source, target)
     target.queue.write_bytes(b"a stranger's")
@@ -411,8 +402,10 @@ def test_what_is_not_replaced_is_not_kept_aside(source: Member, target: Member) 
     assert target.store.saved_copies() == []
 
 
-def test_a_first_installation_keeps_no_empty_directory(source: Member, target: Member) -> None:
-    """A package makes empty directories and files on a new standby: they are not saved."""
+def test_a_first_installation_does_not_save_empty_files_and_directories(
+    source: Member, target: Member
+) -> None:
+    """The scheduler's package creates them on a new standby."""
     source.snap()
     target.spool.mkdir()
     (target.spool / "empty").touch()
@@ -424,10 +417,9 @@ def test_a_first_installation_keeps_no_empty_directory(source: Member, target: M
 
 
 @pytest.mark.parametrize("left", ["nothing", "directories", "some", "more"])
-def test_a_copy_that_was_deleted_is_not_kept_aside(
+def test_a_partly_deleted_copy_is_saved_only_if_it_also_has_new_files(
     source: Member, target: Member, left: str
 ) -> None:
-    """The new version has all that is left of it, unless it was also written to."""
     source.snap()
     replicate(source, target)
     finish_catch_up(target)
@@ -446,8 +438,9 @@ def test_a_copy_that_was_deleted_is_not_kept_aside(
     assert have_same_files(source, target)
 
 
-def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Member) -> None:
-    """Though the same file has grown at the leader, too, and comes now."""
+def test_an_append_on_a_standby_is_saved_although_the_leader_also_appended(
+    source: Member, target: Member
+) -> None:
     source.snap()
     replicate(source, target)
     finish_catch_up(target)
@@ -466,8 +459,9 @@ def test_what_was_appended_to_a_copy_is_kept_aside(source: Member, target: Membe
 
 
 @pytest.mark.ci
-def test_what_is_held_comes_back_beside_what_was_received(source: Member, target: Member) -> None:
-    """Its source is gone, and a part of the live files, too: nothing of the newer one is live."""
+def test_the_held_version_can_be_repaired_after_a_newer_one_was_received(
+    source: Member, target: Member
+) -> None:
     source.snap()
     replicate(source, target)
     held, before = target.store.held, read_tree(target.queue)
@@ -486,10 +480,9 @@ def test_what_is_held_comes_back_beside_what_was_received(source: Member, target
     assert have_same_files(source, target)
 
 
-def test_a_repair_that_lost_its_shadow(
+def test_a_repair_that_loses_its_shadow_keeps_the_held_version(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The held version stays held."""
     source.snap()
     replicate(source, target)
     finish_catch_up(target)
@@ -510,7 +503,7 @@ def test_a_repair_that_lost_its_shadow(
     assert target.store.held == held
 
 
-def test_a_first_installation_keeps_what_is_there(source: Member, target: Member) -> None:
+def test_a_first_installation_saves_the_existing_files(source: Member, target: Member) -> None:
     source.snap()
     target.spool.mkdir()
     (target.spool / "empty").touch()
@@ -522,8 +515,10 @@ def test_a_first_installation_keeps_what_is_there(source: Member, target: Member
     assert read_tree(target.store.saved_copy("earlier-files").path / "1.spool") == before
 
 
-def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member) -> None:
-    """However many versions are taken before it asks."""
+def test_a_recent_version_is_served_even_beyond_the_limit_of_kept_versions(
+    source: Member, target: Member
+) -> None:
+    """A peer may ask for an announced version after many newer ones were taken."""
     lines = []
     for turn in range(9):
         source.queue.write_bytes(b"turn %d" % turn)
@@ -535,8 +530,7 @@ def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member)
     assert target.store.received == source.store.held
 
 
-def test_how_many_are_kept_may_change(source: Member) -> None:
-    """REPLICATION_KEEP is taken from a reload: fewer are kept from the next version on."""
+def test_a_lower_limit_of_kept_versions_applies_from_the_next_version_on(source: Member) -> None:
     for turn in range(4):
         source.queue.write_bytes(b"turn %d" % turn)
         source.snap()
@@ -548,13 +542,10 @@ def test_how_many_are_kept_may_change(source: Member) -> None:
 
 
 @pytest.mark.parametrize("room", [0, blocks.MAX_CACHED_BYTES])
-def test_a_block_that_changes_under_the_copy(
+def test_a_version_is_consistent_if_a_block_changes_between_hashing_and_copying(
     source: Member, monkeypatch: pytest.MonkeyPatch, room: int
 ) -> None:
-    """Between the look and the copy a block is written over: what is taken is the content of one
-    instant all the same, and is served whole: what was looked at, if it was kept (`room`), else
-    what is there by then. The rest is in the next version.
-    """
+    """With room in the cache, the version has the hashed block. Without, it has the new one."""
     monkeypatch.setattr(blocks, "MAX_CACHED_BYTES", room)
     source.snap()
     with source.queue.open("r+b") as file:
@@ -579,12 +570,10 @@ def test_a_block_that_changes_under_the_copy(
     assert not source.store.look(exact=True).dirty
 
 
-def test_rot_does_not_go_live(
+def test_rot_in_the_shadow_is_found_and_repaired(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A block of the shadow that rotted without a trace is mended before it is switched in; of a
-    set that is too large to be read each time, within as many versions as it is times larger.
-    """
+    """A large shadow is checked a part at a time, so this may take several versions."""
     monkeypatch.setattr(shadow, "AT_ONCE", 2 * BLOCK)
     monkeypatch.setattr(shadow, "FILES", 3)
     source.snap()
@@ -617,10 +606,9 @@ def rot(member: Member, path: Path, at: int) -> None:
     member.store._parts.catalog.db.execute(query, (signature(path.stat()), next(row).id))
 
 
-def test_what_vanishes_under_a_scan(source: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Names that are listed and gone, files that are found and gone, a file that is a directory by
-    then: the version is what was there at one instant.
-    """
+def test_the_next_snapshot_is_exact_after_files_vanished_during_a_scan(
+    source: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for number in range(40):
         (source.spool / f"job.{number:02}").write_bytes(b"%d" % number)
     source.snap()
@@ -657,8 +645,7 @@ def test_what_vanishes_under_a_scan(source: Member, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.full
-def test_a_busy_directory(source: Member, target: Member) -> None:
-    """Jobs come, change and go all the while: a version can be taken at any time, and is whole."""
+def test_versions_of_a_busy_directory_are_complete(source: Member, target: Member) -> None:
     stop = threading.Event()
 
     def work() -> None:
@@ -674,7 +661,8 @@ def test_a_busy_directory(source: Member, target: Member) -> None:
     taken = 0
     try:
         while taken <= 10:
-            if source.snap() is not None:  # It was quicker than the next job.
+            # None means that no job has come since the last snapshot.
+            if source.snap() is not None:
                 taken += 1
                 replicate(source, target)
                 assert not target.store.look(exact=True).dirty
@@ -687,10 +675,9 @@ def test_a_busy_directory(source: Member, target: Member) -> None:
     assert have_same_files(source, target)
 
 
-def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
+def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Neither in this process nor in the next; once the scheduler is gone, all of it is new."""
     source.snap()
     replicate(source, target)
     source.queue.write_bytes(b"new")
@@ -723,10 +710,10 @@ def test_a_broken_off_switch_does_not_go_on_under_a_controllee(
 
 
 @pytest.mark.parametrize("lost", ["job_queue", "spool"])
-def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
+def test_a_shadow_that_is_deleted_during_an_installation_is_fetched_again(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch, lost: str
 ) -> None:
-    """By condor_preen, say: the installation fails, what was live stays, it is fetched again."""
+    """condor_preen may delete it, for example."""
     source.snap()
     replicate(source, target)
     before = target.store.held
@@ -736,7 +723,7 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
     send(source, target)
 
     def delete(step: str) -> None:
-        if step == "committed":  # What will be exchanged.
+        if step == "committed":  # The plan of the switch has just been stored.
             monkeypatch.undo()
             disk.remove_tree(os.open(target.path, os.O_RDONLY), os.fsencode(f".{lost}.hadelect"))
 
@@ -752,12 +739,9 @@ def test_a_copy_that_is_deleted_in_the_middle_of_an_installation(
 
 
 @pytest.mark.ci
-def test_all_files_are_lost_in_the_middle_of_a_switch(
+def test_the_store_opens_and_reports_the_loss_of_all_files_during_a_switch(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The machine dies between two of its steps, and the disk with the state is replaced: the store
-    opens, and says what is missing.
-    """
     source.snap()
     replicate(source, target)
     source.queue.write_bytes(b"new")

@@ -1,4 +1,4 @@
-"""The store dies at every step of its work."""
+"""The store survives a kill or a power cut at every step of its work."""
 
 import contextlib
 import os
@@ -34,17 +34,15 @@ SAVING = ["save", "break", "refill", "adopt", "restore saved", "restore prepared
 
 @pytest.mark.full
 @pytest.mark.parametrize("what", WORK + SAVING)
-def test_killed_at_every_step(what: str, place: Path) -> None:
-    """After the death of the process before any change of the disk, the live files are the old
-    version or the new one, in all roots, and the same work done again succeeds.
-    """
+def test_a_kill_at_any_step_leaves_the_old_or_the_new_version(what: str, place: Path) -> None:
     steps = assert_survives_each_kill(what, place, _before_a_step)
     assert steps > {"install": 3}.get(what, 12)
 
 
 @pytest.mark.full
-def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The same of a new file that is copied while it is read."""
+def test_a_snapshot_with_early_copies_survives_a_kill_at_any_step(
+    place: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     assert assert_survives_each_kill("snapshot", place, _before_a_step) > 12
@@ -52,23 +50,21 @@ def test_killed_while_a_copy_has_no_name(place: Path, monkeypatch: pytest.Monkey
 
 @pytest.mark.full
 @pytest.mark.parametrize("what", ["snapshot", "receive", "catch up", "restore", *SAVING])
-def test_torn_writes(what: str, place: Path) -> None:
-    """The same if half of a write has reached the disk, any of them."""
+def test_a_torn_write_leaves_the_old_or_the_new_version(what: str, place: Path) -> None:
     assert assert_survives_each_kill(what, place, _in_a_write) >= 3
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("lost", [".job_queue.hadelect", ".spool.hadelect"])
-def test_killed_in_a_switch_that_cannot_go_on(lost: str, place: Path) -> None:
-    """Part of what was to become live is deleted after the death: all roots are the old version, or
-    all the new one, and it is fetched again.
-    """
+def test_a_killed_switch_that_loses_a_shadow_leaves_all_roots_old_or_all_new(
+    lost: str, place: Path
+) -> None:
     steps, back = assert_survives_each_kill("install", place, _before_a_step), 0
     world = place / "world"
     for at in range(steps + 1):
         shutil.rmtree(world)
         subprocess.run(["cp", "-a", place / "prepared", world], check=True)
-        _dies(world, "install", lambda: _before_a_step(at))  # noqa: B023 - it is over when at changes.
+        _dies(world, "install", lambda: _before_a_step(at))  # noqa: B023 - called at once.
         disk.remove_tree(os.open(world / "member", os.O_RDONLY), os.fsencode(lost))
         member, source = Member(world / "member"), Member(world / "source")
         old = member.store.held != source.store.held
@@ -84,7 +80,11 @@ def test_killed_in_a_switch_that_cannot_go_on(lost: str, place: Path) -> None:
 
 
 def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
-    """Kill it at each step in turn until it finishes; return the number of steps."""
+    """Kill the work at each step in turn, and return the number of steps.
+
+    After each kill, the live files must be the old or the new version in all roots, and the same
+    work must succeed when it is repeated.
+    """
     prepared, world = place / "prepared", place / "world"
     world.mkdir()
     old, new, saved = _prepared(world, what)
@@ -93,10 +93,11 @@ def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
     while True:
         shutil.rmtree(world, ignore_errors=True)
         subprocess.run(["cp", "-a", prepared, world], check=True)
-        died = _dies(world, what, lambda: killer(at))  # noqa: B023 - it is over when at changes.
+        died = _dies(world, what, lambda: killer(at))  # noqa: B023 - called at once.
         member = Member(world / "member")
         now = _contents(member)
-        assert now in (old, new) or what == "refill", (what, at)  # That repairs them in place.
+        # A refill repairs the live files in place.
+        assert now in (old, new) or what == "refill", (what, at)
         assert all(_saved(member, copy.name) in saved for copy in member.store.saved_copies()), at
         if what in {"snapshot", "receive", "catch up", "break", "adopt"}:
             assert now == old, (what, at)
@@ -119,7 +120,7 @@ def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
 
 
 def _overwrite_and_restore(member: Member) -> None:
-    """By a scheduler; then the version that was fetched is restored."""
+    """Overwrite the files as a scheduler would, and then restore the fetched version."""
     fetched = member.store.versions()[0].lineage
     member.queue.write_bytes(b"written over")
     (member.spool / "fresh").unlink()
@@ -184,7 +185,8 @@ def _prepared(path: Path, what: str) -> tuple[object, object, list[object]]:
     source, member = Member(path / "source"), Member(path / "member")
     write_sample_state(source)
     source.snap()
-    if what == "restore":  # What it snapped itself: of what it had fetched, the shadow was older.
+    # It takes its own version, because a fetched one is not in the shadow yet.
+    if what == "restore":
         write_sample_state(member)
         member.snap()
     else:
@@ -281,7 +283,7 @@ def _in_a_write(left: int) -> None:
 
 
 def _dies(world: Path, what: str, prepare: Callable[[], None]) -> bool:
-    """Run it in a child that dies abruptly; False if it finished first."""
+    """Run the work in a child, and return whether the child was killed before it finished."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -327,7 +329,7 @@ class Unsynced:
 
     def _note(self, fd: int, change: str) -> None:
         stat = os.fstat(fd)
-        if stat.st_nlink:  # Else nobody will miss it.
+        if stat.st_nlink:  # A file without a name need not survive.
             self.found[stat.st_dev, stat.st_ino] = f"{change} of {_name(fd)}"
 
     def _named(self, fd: int, directory: int, name: bytes) -> None:
@@ -336,7 +338,7 @@ class Unsynced:
         self._note(directory, "link")
 
     def _unlinked(self, directory: int, name: bytes) -> None:
-        """It is gone with its content; in a shadow it may not come back."""
+        """A deleted file needs no sync, but a deletion in a shadow must be synced."""
         stat = os.stat(name, dir_fd=directory, follow_symlinks=False)
         os.unlink(name, dir_fd=directory)
         self.found.pop((stat.st_dev, stat.st_ino), None)
@@ -359,18 +361,16 @@ class Unsynced:
 @pytest.mark.ci
 @pytest.mark.parametrize("many", [False, True], ids=["few files", "many files"])
 @pytest.mark.parametrize("what", WORK + SAVING)
-def test_what_is_said_to_be_there_survives_a_power_cut(
+def test_all_writes_are_synced_before_the_catalog_commits(
     what: str, many: bool, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All that was written is synced before the catalog says so, and at the end of the work."""
     monkeypatch.setattr(shadow, "FEW", 0 if many else shadow.FEW)
     assert_synced_before_commits(what, place, monkeypatch)
 
 
-def test_a_copy_that_had_no_name_survives_a_power_cut(
+def test_an_early_copy_is_synced_before_the_catalog_commits(
     place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The same of a new file that is copied while it is read."""
     monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
     monkeypatch.setattr(snapshot, "recent", lambda _: False)
     assert_synced_before_commits("snapshot", place, monkeypatch)

@@ -21,14 +21,12 @@ from hadelect.replication.store.version_store import Options, Store
 from tests import needs
 from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
 
-NOT_RECENT_SECONDS = (
-    0.03  # Seconds after which the time of a file proves that nobody wrote to it since.
-)
+NOT_RECENT_SECONDS = 0.03  # After this time, the store trusts a file's timestamp.
 
 
 @pytest.fixture
 def pair(place: Path) -> Iterator[tuple[Member, Member]]:
-    """The leader and a standby, with nothing yet."""
+    """A leader and a standby without any version."""
     both = Member(place / "leader"), Member(place / "standby")
     both[0].spool.mkdir()
     yield both
@@ -37,10 +35,10 @@ def pair(place: Path) -> Iterator[tuple[Member, Member]]:
 
 
 @pytest.mark.parametrize("crowded", [True, False])
-def test_what_a_broken_off_transfer_wrote_over(
+def test_old_versions_can_be_restored_after_an_interrupted_transfer(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch, crowded: bool
 ) -> None:
-    """A leader dies in the middle of one, the standby leads: all that it keeps can be restored."""
+    """The transfer has overwritten blocks of the shadow, and then the standby takes over."""
     leader, standby = pair
     monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
     monkeypatch.setattr(blocks, "MAX_WASTE", 0 if crowded else blocks.MAX_WASTE)
@@ -73,12 +71,13 @@ def test_what_a_broken_off_transfer_wrote_over(
         assert standby.queue.read_bytes() == old
 
 
-def test_a_former_leaders_files_are_no_copy(
+def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_shadow(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Writes through mapped memory change no time, so its files are hashed as a shadow."""
+    """A write to mapped memory may leave the file's time unchanged."""
     former, leader = pair
-    monkeypatch.setattr(shadow, "AT_ONCE", BLOCK)  # A small state would be read by the way.
+    # Otherwise the search for rot would read the whole state.
+    monkeypatch.setattr(shadow, "AT_ONCE", BLOCK)
     data = former.spool / "db"
     data.write_bytes(b"o" * 3 * BLOCK)
     former.queue.write_bytes(b"q" * 12 * BLOCK)
@@ -100,7 +99,7 @@ def test_a_former_leaders_files_are_no_copy(
 def test_a_former_leader_catches_up_in_pieces(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All that it wrote is read again, a piece at a time; what is as it was is not touched."""
+    """All of its files are read again, but only the changed file is written."""
     former, leader = pair
     monkeypatch.setattr(blocks, "PIECE", BLOCK)
     former.queue.write_bytes(os.urandom(12 * BLOCK))
@@ -129,7 +128,9 @@ def test_a_former_leader_catches_up_in_pieces(
 
 
 @pytest.mark.parametrize("more", [False, True])
-def test_another_state_file(pair: tuple[Member, Member], more: bool) -> None:
+def test_a_changed_state_file_setting_is_refused_and_the_check_predicts_it(
+    pair: tuple[Member, Member], more: bool
+) -> None:
     leader, _ = pair
     leader.store.close()
     roots = [leader.path / "elsewhere", leader.spool, *([leader.queue] if more else [])]
@@ -150,10 +151,10 @@ def test_a_damaged_catalog_is_unusable_and_a_missing_one_is_not(tmp_path: Path) 
     assert "cannot be used" in why_unusable(catalog, [])
 
 
-def test_a_write_that_ends_after_the_look_is_taken(
+def test_a_write_that_leaves_the_files_time_unchanged_is_still_copied(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The kernel sets the time when a write begins, so inotify's event counts, not the time."""
+    """The kernel sets the time when a write begins, so the store must rely on inotify's event."""
     leader, _ = pair
     data = leader.spool / "data"
     data.write_bytes(b"half")
@@ -169,10 +170,9 @@ def test_a_write_that_ends_after_the_look_is_taken(
     assert leader.snap() is not None
 
 
-def test_a_clone_under_a_writer_is_not_believed(
+def test_a_byte_that_is_changed_only_during_a_reflink_is_not_in_the_copy(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A flag that is up only while the blocks are shared is not in the copy."""
     leader, _ = pair
     content = b"0" * 5 * RUN * BLOCK  # Too large to be kept while it is read.
     leader.queue.write_bytes(content)
@@ -194,8 +194,10 @@ def test_a_clone_under_a_writer_is_not_believed(
     assert (leader.path / ".job_queue.hadelect").read_bytes() == content
 
 
-def test_a_root_that_becomes_a_link(pair: tuple[Member, Member]) -> None:
-    """A snapshot that every peer would refuse fails at once, with the remedy."""
+def test_a_snapshot_fails_with_a_remedy_if_a_root_becomes_a_link(
+    pair: tuple[Member, Member],
+) -> None:
+    """Every peer would refuse such a version."""
     leader, _ = pair
     (leader.spool / "job").write_bytes(b"1")
     leader.snap()
@@ -205,8 +207,10 @@ def test_a_root_that_becomes_a_link(pair: tuple[Member, Member]) -> None:
         leader.snap()
 
 
-def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) -> None:
-    """If the parent directory is replaced, our open files are not those of a scheduler."""
+def test_a_replaced_parent_directory_is_an_error_until_it_is_back(
+    pair: tuple[Member, Member], place: Path
+) -> None:
+    """The store's open directories then differ from those that a scheduler would find."""
     leader, standby = pair
     leader.queue.write_bytes(b"1")
     leader.snap()
@@ -221,8 +225,7 @@ def test_something_is_mounted_above(pair: tuple[Member, Member], place: Path) ->
 
 
 @needs.OTHER_USERS.mark
-def test_read_only_files_without_root(tmp_path: Path) -> None:
-    """A file of mode 0400 that is replaced, again and again."""
+def test_a_read_only_file_is_replicated_repeatedly_without_root(tmp_path: Path) -> None:
     child = os.fork()
     if child == 0:
         code = 1
@@ -235,7 +238,8 @@ def test_read_only_files_without_root(tmp_path: Path) -> None:
 
 
 def _as_nobody(home: Path) -> None:
-    place = Path("/dev/shm", f"hadelect-{os.getpid()}")  # Which `nobody` may enter.
+    # The user `nobody` may enter this directory.
+    place = Path("/dev/shm", f"hadelect-{os.getpid()}")
     place.mkdir()
     os.chown(place, 65534, 65534)
     os.setgid(65534)
@@ -254,8 +258,10 @@ def _as_nobody(home: Path) -> None:
     disk.remove_tree(os.open("/dev/shm", os.O_RDONLY), os.fsencode(place.name))
 
 
-def test_an_acl_opens_nothing(pair: tuple[Member, Member], tmp_path: Path) -> None:
-    """It is not replicated; where there is one, the mode's group bits are no permission."""
+def test_an_acl_does_not_become_group_permissions_on_the_standby(
+    pair: tuple[Member, Member], tmp_path: Path
+) -> None:
+    """ACLs are not replicated, and the group bits of a file with an ACL show only its mask."""
     leader, standby = pair
     leader.queue.write_bytes(b"secret")
     leader.queue.chmod(0o600)

@@ -63,12 +63,9 @@ def doubled(pieces: Iterator[bytes]) -> Iterator[bytes]:
     ],
     ids=["reordered", "replayed", "truncated", "oversized", "cut short"],
 )
-async def test_a_stream_that_is_not_what_it_should_be(
+async def test_a_corrupt_stream_is_refused_and_a_later_transfer_succeeds(
     sends: Pieces, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is refused in clear words, nothing of it goes live, and once the peer is sound again the
-    same version arrives.
-    """
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
 
@@ -100,8 +97,9 @@ async def fetch_with_retries(leader: RunningDaemon, standby: RunningDaemon) -> i
 
 
 @pytest.mark.ci
-async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer whose disk hangs sends nothing: the transfer ends, and says so."""
+async def test_a_transfer_from_a_silent_peer_times_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 0.2)
     goes_on = threading.Event()
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
@@ -114,8 +112,7 @@ async def test_a_peer_that_hangs_is_left(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 @pytest.mark.ci
-async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
-    """What a member holds is served while its store is busy, however long that takes."""
+async def test_a_version_is_served_while_the_store_is_busy(tmp_path: Path) -> None:
     busy, goes_on = threading.Event(), threading.Event()
 
     def work() -> None:
@@ -138,7 +135,7 @@ async def test_nobody_waits_for_a_snapshot(tmp_path: Path) -> None:
 async def test_a_rate_limited_sender_does_not_time_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A part that waits for REPLICATION_RATE_LIMIT longer than a silent peer is waited for."""
+    """Here the rate limit delays one part for longer than IDLE_SECONDS."""
     monkeypatch.setattr(transfer, "IDLE_SECONDS", 4.0)
     monkeypatch.setattr(transfer, "KEEPALIVE_SECONDS", 0.05)
     async with (
@@ -153,7 +150,7 @@ async def test_a_rate_limited_sender_does_not_time_out(
 
 @pytest.mark.full
 async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path: Path) -> None:
-    """MAX_TRANSFER_LIFETIME ends it; what has come is not sent again."""
+    """MAX_TRANSFER_LIFETIME ends each attempt."""
     slow: Settings = {"transfer_lifetime": 1.0, "rate_limit": 6 * MIB}
     async with pool(tmp_path, **slow) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(9 * MIB))
@@ -167,8 +164,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
 
 
 @pytest.mark.full
-async def test_the_rate_is_limited(tmp_path: Path) -> None:
-    """REPLICATION_RATE_LIMIT: never faster than that, but for its burst; a reload lifts it."""
+async def test_the_rate_is_limited_until_a_reload_lifts_the_limit(tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()
     async with (
         pool(tmp_path, rate_limit=4 * MIB) as (leader, standby),
@@ -191,7 +187,6 @@ async def test_the_rate_is_limited(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
-    """REPLICATION_KEEP is applied to a daemon that runs, from the next version on."""
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         await had.report_leading(7)
         for turn in range(4):
@@ -209,8 +204,7 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_daemons_with_certificates(tmp_path: Path) -> None:
-    """The streams and the transfers go through mutual TLS."""
+async def test_daemons_replicate_over_mutual_tls(tmp_path: Path) -> None:
     tls = certify(tmp_path, "IP:127.0.0.1")
     async with pool(tmp_path, tls=tls) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(2 * MIB))
@@ -218,8 +212,9 @@ async def test_daemons_with_certificates(tmp_path: Path) -> None:
         await async_wait_until(lambda: standby.content() == leader.content() != {})
 
 
-async def test_the_snapshot_command_comes_first(tmp_path: Path) -> None:
-    """What the scheduler writes out when it is told to is part of the version."""
+async def test_the_files_that_the_snapshot_command_writes_are_in_the_version(
+    tmp_path: Path,
+) -> None:
     command = ("/bin/sh", "-c", f"echo $HADELECT_TERM > {tmp_path}/live0/dump")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, standby),
@@ -230,8 +225,8 @@ async def test_the_snapshot_command_comes_first(tmp_path: Path) -> None:
         await async_wait_until(lambda: standby.content().get("dump") == b"7\n")
 
 
-async def test_nobody_waits_for_a_snapshot_command_once_the_controllee_ends() -> None:
-    """A handover does not stand still for it; that it was killed is no failure."""
+async def test_the_snapshot_command_is_ended_without_an_error_when_the_scheduler_ends() -> None:
+    """Otherwise the command would delay a handover."""
     runs = [True]
     command = SnapshotCommand(lambda: ("/bin/sleep", "1000"), lambda: runs[0])
     running = asyncio.create_task(command.run(Term(1)))
@@ -281,8 +276,8 @@ async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
     await asyncio.wait_for(asyncio.gather(*small), 20)
 
 
-async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) -> None:
-    """A leftover process that keeps the output open delays nothing, and is killed."""
+async def test_a_process_that_the_snapshot_command_leaves_behind_is_killed(tmp_path: Path) -> None:
+    """That process keeps the command's output open, which must not delay the snapshot."""
     command = ("/bin/sh", "-c", f"sleep 1000 & echo $! > {tmp_path}/live0/pid")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, standby),
@@ -297,7 +292,6 @@ async def test_a_snapshot_command_that_leaves_somebody_behind(tmp_path: Path) ->
 
 @pytest.mark.full
 async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Path) -> None:
-    """No version is taken, and the end of its output is reported."""
     command = ("/bin/sh", "-c", "echo no socket; exit 3")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, standby),
@@ -348,10 +342,9 @@ def sealed_advert(number: int, term: int, greetings: tuple[bytes, bytes] = GREET
     ],
     ids=["sound", "replayed", "reordered", "of another stream", "truncated", "another's"],
 )
-async def test_messages_count_once_and_in_order(
+async def test_the_first_invalid_or_out_of_order_message_ends_the_stream(
     said: tuple[Any, ...], heard: list[int], why: str
 ) -> None:
-    """The first message out of sequence ends the stream; earlier ones count."""
     no_setup: Any = None  # These adverts have no accounts, and we send none.
     peer_stream = PeerStream(Wire(*said), SEALER, Name("cm2"), transcript(GREETINGS), no_setup)
     took: list[int] = []

@@ -40,7 +40,7 @@ YEAR_NS = 365 * 86400 * 10**9
 def pair(
     request: pytest.FixtureRequest, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Pair]:
-    """Of a large state, only the paths that inotify has reported are scanned."""
+    """A leader and a standby. In a large state, only paths that inotify reports are scanned."""
     if request.param == "large":
         monkeypatch.setattr(watches, "FEW", 0)
     leader, standby = Member(place / "leader"), Member(place / "standby")
@@ -53,7 +53,7 @@ def pair(
 
 
 def remove(path: Path) -> None:
-    """Of any depth and mode."""
+    """Remove a tree of any depth and with any modes."""
     parent = os.open(path.parent, os.O_RDONLY)
     disk.remove_tree(parent, os.fsencode(path.name))
     os.close(parent)
@@ -68,7 +68,7 @@ def copy(leader: Member, standby: Member, term: int = 1) -> None:
 
 @contextlib.contextmanager
 def without_privileges() -> Iterator[None]:
-    """This thread has no effective capabilities: modes count, even for root."""
+    """Drop this thread's effective capabilities, so that file modes apply even to root."""
     libc = ctypes.CDLL(None, use_errno=True)
     header, held = (ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)()
     assert libc.capget(header, held) == 0
@@ -122,7 +122,7 @@ def make(path: Path, kind: str) -> None:
 
 
 def replicated(path: Path) -> dict[bytes, tuple[object, ...]]:
-    """As tree(), without pipes and sockets."""
+    """Return the modes and contents of all entries except pipes and sockets."""
     found: dict[bytes, tuple[object, ...]] = {}
     for entry in (path, *path.rglob("*")):
         known = entry.lstat()
@@ -142,7 +142,9 @@ KINDS = ("directory", "file", "link", "fifo", "socket")
 
 @pytest.mark.full
 @pytest.mark.parametrize("before", KINDS)
-def test_a_directory_is_replaced_by_one_with_other_kinds(pair: Pair, before: str) -> None:
+def test_entries_that_change_their_kind_with_a_replaced_directory_are_copied(
+    pair: Pair, before: str
+) -> None:
     leader, standby = pair
     for number, kind in enumerate([one for after in KINDS for one in (before, after)]):
         new = leader.path / "new"
@@ -155,7 +157,7 @@ def test_a_directory_is_replaced_by_one_with_other_kinds(pair: Pair, before: str
         assert replicated(standby.spool) == replicated(leader.spool), kind
 
 
-def test_a_catalog_with_entries_in_no_directory_heals(pair: Pair) -> None:
+def test_the_next_snapshot_repairs_a_catalog_with_orphaned_entries(pair: Pair) -> None:
     """An earlier release kept the entries below a directory that had become a file."""
     leader, standby = pair
     (leader.spool / "file").write_bytes(b"1")
@@ -203,8 +205,7 @@ def few_descriptors(more: int) -> Iterator[None]:
 
 @pytest.mark.full
 @pytest.mark.release
-def test_a_very_deep_tree(pair: Pair) -> None:
-    """It is copied as deep as a path may be long; what is deeper is named."""
+def test_a_deep_tree_is_copied_up_to_the_path_limit_with_a_warning_for_the_rest(pair: Pair) -> None:
     leader, standby = pair
     nest(leader.spool, 2100)
     deepest = "/".join("d" * (MAX_PATH // 2))
@@ -226,7 +227,7 @@ def test_a_very_deep_tree(pair: Pair) -> None:
 
 
 def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In one line that can be sent, whatever bytes the name has."""
+    """The message must be one line of valid text, whatever bytes the file's name has."""
 
     def fail(step: str) -> None:
         if step == "create":
@@ -246,7 +247,7 @@ def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.full
 @pytest.mark.parametrize("mode", [0o555, 0o500, 0o2555])
-def test_a_read_only_directory_changes(pair: Pair, mode: int) -> None:
+def test_changes_in_a_read_only_directory_are_copied(pair: Pair, mode: int) -> None:
     leader, standby = pair
     directory = leader.spool / "d"
     directory.mkdir()
@@ -296,8 +297,9 @@ def test_an_unwritable_directory_refuses_a_restore_before_the_stop(pair: Pair) -
 
 @needs.OTHER_USERS.mark
 @pytest.mark.parametrize("locked", ["d/file", "d"])
-def test_what_cannot_be_read_is_named_and_keeps_its_last_copy(pair: Pair, locked: str) -> None:
-    """All else is replicated meanwhile, and the entry too as soon as it can be read."""
+def test_an_unreadable_entry_gives_a_warning_and_keeps_its_last_copy(
+    pair: Pair, locked: str
+) -> None:
     leader, standby = pair
     (leader.spool / "d").mkdir()
     (leader.spool / "d" / "file").write_bytes(b"old")
@@ -369,7 +371,7 @@ def test_the_holes_of_a_huge_file_are_not_read(pair: Pair, monkeypatch: pytest.M
         assert file.seek(0, os.SEEK_END) == 4 << 30
 
 
-def test_a_file_that_is_too_large_is_named(pair: Pair) -> None:
+def test_a_file_that_is_too_large_is_skipped_with_a_warning(pair: Pair) -> None:
     leader, standby = pair
     with (leader.spool / "sparse").open("wb") as file:
         file.truncate(2 << 40)
@@ -405,7 +407,7 @@ DIRECTORY_MODES = (0o755, 0o555, 0o500, 0o3775, 0, 0o444, 0o300)
 
 
 def change(top: Path, dice: random.Random) -> None:
-    """One thing that a scheduler may do. Root does it, so that no mode is in the way."""
+    """Make one random change. This needs root, so that no mode prevents the change."""
     entries = sorted(top.rglob("*"))
     directories = [top, *(one for one in entries if stat.S_ISDIR(one.lstat().st_mode))]
     new = dice.choice(directories) / dice.choice(NAMES)
@@ -444,7 +446,7 @@ def make_readable(top: Path) -> None:
 @needs.OTHER_USERS.mark
 @pytest.mark.parametrize("seed", few_first(range(30), 1))
 def test_after_any_changes_the_copy_is_equal_or_a_warning_says_why(pair: Pair, seed: int) -> None:
-    """The daemons have no privileges. The lead changes, and the daemons restart."""
+    """The stores run without privileges, and now and then they swap roles or restart."""
     leader, standby = pair
     dice, term = random.Random(seed), 1
     for turn in range(30):

@@ -18,8 +18,9 @@ PIECES = st.lists(SIZES.map(lambda size: b"\n" * size), min_size=1, max_size=4).
 
 @pytest.mark.full
 @given(PIECES, st.booleans())
-def test_protobuf_agrees(pieces: list[bytes], packed: bool) -> None:
-    """What is sent is what protobuf would send, and what it sends is taken."""
+def test_blocks_are_encoded_and_decoded_as_protobuf_does_it(
+    pieces: list[bytes], packed: bool
+) -> None:
     sent = put_pieces(pieces, packed=packed)
     assert list(map(bytes, take_pieces(sent, ASKED))) == pieces
     whole = pb.BlocksPart(pieces=pieces).SerializeToString()
@@ -30,8 +31,7 @@ def test_protobuf_agrees(pieces: list[bytes], packed: bool) -> None:
 
 @pytest.mark.ci
 @given(st.lists(st.sampled_from([b"\n", b"\x01", b"\x02x", b"\x80", b"\xff", b"\x12", b"\0"])))
-def test_junk_is_what_protobuf_says(said: list[bytes]) -> None:
-    """Of any bytes the pieces are those that protobuf finds, or they are refused."""
+def test_arbitrary_bytes_are_decoded_as_protobuf_does_it_or_refused(said: list[bytes]) -> None:
     data = b"".join(said)
     try:
         part = pb.BlocksPart.FromString(data)
