@@ -383,7 +383,7 @@ CANDIDATES = (
         "    if not rules.voters:",
         "nobody leads although a majority hears each other",
         test(
-            "simulator/test_lasting_cuts.py::test_two_that_hear_only_the_voters_do_not_split_them_for_ever"
+            "simulator/test_lasting_cuts.py::test_two_candidates_without_a_link_do_not_split_the_votes_for_ever"
         ),
     ),
     Mutant(
@@ -574,7 +574,7 @@ ENDINGS = (
         "one forged number, and no term is left that a decoder takes",
         test(
             "core/test_terms.py",
-            "simulator/test_false_terms.py::test_a_term_that_cannot_be_moves_no_other",
+            "simulator/test_false_terms.py::test_an_impossibly_high_term_does_not_raise_the_terms_of_others",
         ),
     ),
     Mutant(

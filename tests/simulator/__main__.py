@@ -1,9 +1,8 @@
-"""`python -m tests.simulator --seeds N`: N bad days, a summary, the first violation.
+"""Runs simulated days, and prints a summary and the first violation.
 
-A violation does not end the run: its seed is printed at once, and all such seeds at the end.
-
-Exit code 0 = no violation, and in a thousand days or more everything of the table happened;
-1 = otherwise. `--seed S --verbose` lives one day with every message.
+A violation does not end the run. Its seed is printed at once, and again at the end. The exit code
+is 1 after a violation, or if the days covered too little. `--seed S --verbose` runs one day, and
+prints every message.
 """
 
 import argparse
@@ -86,7 +85,8 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     violations: list[Outcome] = []
     totals: Counter[str] = Counter()
     for outcome in run_days(seeds, jobs, core, kind):
-        if outcome.violation:  # A long run need not end before somebody looks.
+        # Printed at once, so that nobody has to wait for the end of a long run.
+        if outcome.violation:
             print(f"seed {outcome.seed}: {outcome.violation.splitlines()[0]}", flush=True)
         for limit in LIMITS:
             if outcome.counters[limit]:
@@ -111,7 +111,7 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
 
 
 def run_days(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:
-    """In the order of the seeds, whatever the number of processes."""
+    """Yield the outcomes in the order of the seeds, whatever the number of processes."""
     if jobs == 1:
         yield from map(partial(run_day, core=core, kind=kind), seeds)
         return

@@ -10,7 +10,7 @@ from tests.simulator.history import UNSEEN_MS
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationSide
 
-MOST = 2  # On one day. A standby saves only three copies within REPLICATION_INTERVAL.
+MOST = 2  # Accidents per day. A standby saves only three copies within REPLICATION_INTERVAL.
 NOTICED_MS = 5_000  # A daemon that works has seen by then that its scheduler has ended.
 Accident = Callable[["ReplicationSide"], str]  # Returns what it has done, for the log.
 

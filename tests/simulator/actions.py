@@ -1,8 +1,8 @@
-"""The administrator's commands, pretended: how long they take, how they end; two laws of theirs.
+"""Simulated hooks, health checks and fence commands: their duration and their outcome.
 
-1. Hooks of one member never run at once; the scheduler never starts before HAD_PRE_START is
-   done.
-2. Commands of a daemon that is gone are killed with it.
+1. Two hooks of one member never run at once, and the scheduler never starts before HAD_PRE_START
+   has succeeded. This file checks both rules.
+2. A daemon's commands are killed with the daemon.
 """
 
 from typing import TYPE_CHECKING
@@ -25,12 +25,12 @@ WORDS = {
 
 
 class Actions:
-    """Of one life of a supervisor."""
+    """The commands that one supervisor process runs."""
 
     def __init__(self, supervisor: "Supervisor") -> None:
         self._supervisor = supervisor
         self._running: dict[int, Run] = {}
-        self._daemon: Daemon | None = None  # Whose they are.
+        self._daemon: Daemon | None = None  # The daemon that asked for the running commands.
         self._prepared = False  # HAD_PRE_START was done, and nothing started since.
         self._demanded = False  # The last start was asked for by rules that have a HAD_PRE_START.
 
@@ -52,7 +52,7 @@ class Actions:
         self._supervisor.later(length_ms, self._ends, daemon, run, outcome)
 
     def nothing_to_do(self, daemon: "Daemon", run: Run) -> None:
-        """Taken away by a reload while it waited."""
+        """Answer a request whose command a reload has removed in the meantime."""
         self._prepared |= run.action is ActionKind.PRE_START
         self._supervisor.later(1, daemon.told, ActionFinished(run.id, Outcome.DONE, "no command"))
 
@@ -65,7 +65,7 @@ class Actions:
             self._supervisor.later(1, self._ends, daemon, run, Outcome.UNKNOWN)
 
     def started(self) -> None:
-        """The scheduler's exec."""
+        """Check at the scheduler's start that HAD_PRE_START has succeeded, if there is one."""
         world, name = self._supervisor.world, self._supervisor.name
         if self._demanded and not self._prepared:
             world.referees.broken(f"{name} starts its scheduler without HAD_PRE_START")
@@ -91,7 +91,7 @@ class Actions:
         return Outcome.DONE, length_ms
 
     def _ends(self, daemon: "Daemon", run: Run, outcome: Outcome) -> None:
-        # The next daemon numbers its own from 1 on.
+        # A new daemon uses the same ids again.
         if daemon is not self._daemon or self._running.pop(run.id, None) is None:
             return
         world, name = self._supervisor.world, self._supervisor.name

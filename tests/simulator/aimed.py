@@ -1,10 +1,10 @@
-"""Aimed days: one promise at a time is attacked in the moment in which it matters most.
+"""Aimed days, which test one promise at a time at its most dangerous moment.
 
-On a random day several things must meet within one lease before a broken promise shows. Here the
-pool is settled, the leader keeps only the voters that it needs, the others already stand for its
-place, and then these voters forget, restart or change sides: whoever grants anything too early, or
-leads too long, has two schedulers at once. Margins are tight, so that the arithmetic of leases
-itself is judged.
+On a random day, several faults must meet within one lease before a broken promise shows. Here they
+are arranged. The leader reaches only the voters that it needs, while the other members are already
+candidates. Then these voters lose their disks, restart or change sides. A vote that comes too
+early, or a leader that stays too long, then gives two schedulers. The margins are tight, so that a
+mistake in the arithmetic of leases shows.
 """
 
 from collections.abc import Iterable
@@ -22,12 +22,14 @@ if TYPE_CHECKING:
 ROUNDS = 6  # Attacks on one day.
 LOOK_MS = 20  # How often "systemctl restart" looks whether the stop is over.
 BLOWS = ("isolate", "lure", "freeze", "unbacked", "freeze_both", "crash", "hang")
-FORGETFUL = 5  # In smaller pools voters without memory seldom learn enough to be of danger.
+# From this pool size on, wiped voters are drawn more often. In smaller pools they are seldom
+# dangerous.
+FORGETFUL = 5
 TURNS = ("moves", "crashes", "restarts", "reboots", "is restored", "is wiped")
 
 
 class Aim:
-    """Strikes one leader. Whoever aims heals the pool and lets it settle before each blow."""
+    """One attack on the leader. The caller must first heal the pool, and let it settle."""
 
     def __init__(self, world: "World", dice: Random) -> None:
         self.world = world
@@ -40,7 +42,7 @@ class Aim:
         self.turns: tuple[str, ...] = TURNS + TURNS[-1:] * often
 
     def strike(self) -> None:
-        """One attack; returns when it should be over."""
+        """Choose an attack, and run the world until its effects should be over."""
         majority = self.rules.identity.arbitration is Arbitration.MAJORITY
         blows = (
             (
@@ -66,11 +68,11 @@ class Aim:
     # -- mode majority ---------------------------------------------------------------------------
 
     def isolate(self) -> None:
-        """Nobody hears the leader any more: it must be over before the others' silence is."""
+        """Cut the leader off. Its scheduler must end before the voters' promises do."""
         self._part(self.others)
 
     def lure(self) -> None:
-        """The voters that still back it turn to the other side, each in its own way."""
+        """Move the leader's last voters to the other side of a split."""
         backing = self._back_barely()
         how = self.dice.choice(self.turns)
         self.world.counters[f"aimed: a voter {how}"] += 1
@@ -79,14 +81,14 @@ class Aim:
         self._part(backing)
 
     def freeze(self) -> None:
-        """The leader's daemon stops; voters that restart meanwhile must not forget it."""
+        """Freeze the leader's daemon. Voters that restart meanwhile must keep their promises."""
         self._pause("daemon")
         if self.rules.identity.arbitration is Arbitration.MAJORITY:
             for name in self.others[: self.rules.majority - 1]:
                 self._turn(self.world.machines[name], self.dice.choice(self.turns[1:]))
 
     def unbacked(self) -> None:
-        """A voter whose disk takes nothing backs a new leader, crashes and changes sides."""
+        """Let a voter with a stalled disk support a new leader, crash, and change sides."""
         rules, world = self.rules, self.world
         successor = next((n for n in self.others if n in rules.identity.members), None)
         if successor is None or len(self.others) < 2:
@@ -102,28 +104,28 @@ class Aim:
         return self._part([voter.name], successor)
 
     def hang(self) -> None:
-        """Its scheduler is in state D when it has to go."""
+        """Kill or freeze the daemon while its scheduler cannot be killed (state D)."""
         self.leader.stuck_until = self.world.now + 2 * self.rules.lease_ms
         if self.dice.random() < 0.5:
             self.leader.kill_daemon()
         else:
             self._pause("daemon")
 
-    # -- mode none: what happens to processes must never make two --------------------------------
+    # -- mode none: faults of processes must never give two schedulers ---------------------------
 
     def freeze_both(self) -> None:
-        """Nobody but the init is left to keep the deadline."""
+        """Freeze daemon and supervisor, so that only the init can enforce the deadline."""
         self._pause("daemon", "supervisor")
 
     def crash(self) -> None:
-        """No notice leaves a supervisor that dies with its daemon."""
+        """Kill daemon and supervisor, so that no death notice is sent."""
         self.leader.kill_daemon()
         self.leader.kill_supervisor()
 
-    # -- how -------------------------------------------------------------------------------------
+    # -- steps of the attacks --------------------------------------------------------------------
 
     def _back_barely(self) -> list[Name]:
-        """Leave the leader the voters that it needs, until the others stand for its place."""
+        """Leave the leader a bare majority, wait for other candidates, and return its voters."""
         backing = self.others[: self.rules.majority - 1]
         self._part(self.others[self.rules.majority - 1 :])
         length = self.rules.lease_ms + self.dice.randint(0, 2 * self.rules.round_ms)

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 CRASH_BACKOFF_MS = 5_500
-# A replication daemon that starts again, that nobody heard, that waits for those who still look,
-# for the next try after a failure, and for another member to have it; all twice, for an heir.
+# The time for a replication daemon to restart, to be missed, to wait for peers that still scan, to
+# retry after a failure, and to pass the state on. It is doubled for a second leader.
 STATE_MS = 2 * (5_000 + 3_000 + 5_000 + 10_000 + 10_000)
 
 
@@ -50,18 +50,19 @@ def bound_ms(rules: Rules, faults: Faults) -> int:
 
 
 def converge_ms(pool: "ReplicatedPool") -> int:
-    """From one leader and no writes to the same copy everywhere: daemons are back, each looks, has
-    waited after its failures, fetches and installs; who kept too much aside waits for a look.
+    """Return how long the copies may take to become equal, with one leader and no writes.
+
+    A member that has recently saved too many copies waits for its next periodic scan.
     """
     rules = rules_of(pool.sides[pool.members[0]])
     return rules.silent_ms + 3 * rules.retry_longest_ms + 10_000 + rules.interval_ms
 
 
 def actions_ms(rules: Rules) -> int:
-    """Hooks that hang may stand before ours; a fence command that failed is tried again later."""
+    """Return the time for hooks that hang, and for the retry of a failed fence command."""
     if not rules.actions:
         return 0
-    # A tree that hung may be in the middle of its end: 10 s to SIGKILL.
+    # A hung scheduler may be stopping, and gets SIGKILL only after 10 s.
     return (
         10_000 + 3 * TIME_LIMIT_MS + (FENCE_LONGEST_MS if ActionKind.FENCE in rules.actions else 0)
     )
@@ -72,8 +73,9 @@ def resolve_ms(rules: Rules, faults: Faults) -> int:
 
 
 def mute_ms(world: "World") -> int:
-    """A member whose file names a removed machine never hears all others: it stays mute for the
-    longest lease, if it is.
+    """Return how much longer a member without a record may be unable to vote.
+
+    If its file names a removed machine, it never hears all others, and waits for the longest lease.
     """
     daemons = [machine.daemon for machine in world.machines.values() if machine.daemon]
     some_removed = any(len(daemon.rules.voters) < len(world.names) for daemon in daemons)

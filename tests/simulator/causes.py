@@ -1,9 +1,9 @@
-"""The ledger of causes: what happened that may move a leader, and until when it may.
+"""The list of recent events that may move the scheduler.
 
-A leader that moves while nothing stands here has moved without need (promise 2 of the design).
-What is harmless by the design is never entered: loss of up to 5 %, jitter, a slow disk, pauses
-shorter than patience, whatever happens to a standby while a majority is left, a cut that leaves
-the leader its majority (mode none: that leaves everybody a way to the leader).
+A move without such a cause breaks the promise of stability. Events that hadelect must tolerate are
+never listed: up to 5 % packet loss, jitter, a slow disk, short freezes, and any fault of a standby
+while a majority remains. Nor is a cut that leaves the leader its majority, or in mode none leaves
+all members a path to the leader.
 """
 
 from typing import TYPE_CHECKING
@@ -34,12 +34,12 @@ class Causes:
         self.entries = [one for one in self.entries if one[2] == PRIMARY_WAITS and one[1] >= now]
 
     def recent(self) -> list[str]:
-        """What may still explain a change now."""
+        """Return the causes that may still explain a move now."""
         oldest = self._world.now - self.window_ms
         return [what for _, until, what in self.entries if until >= oldest]
 
     def happened_to(self, name: Name, what: str, lasts_ms: int = 0) -> None:
-        """Something happened to one member: a cause unless it is a standby that is not needed."""
+        """Note a member's fault as a cause, unless the member is a standby that is not needed."""
         if self.needs(name):
             self.note(f"{name} {what}", lasts_ms)
 
@@ -57,12 +57,12 @@ class Causes:
         return not rules.has_majority(left)
 
     def _rules(self, leaders: list[Name], own: Rules) -> Rules:
-        """With the members that the leader counts on."""
+        """Return the leader's rules, which have the list of members that is in force."""
         daemon = self._world.machines[leaders[0]].daemon if leaders else None
         return daemon.rules if daemon else own
 
     def network_changed(self) -> None:
-        """A cause if it takes the leader's majority (mode none: splits the living)."""
+        """Note a cause if the leader lost its majority, or in mode none if the pool is split."""
         world = self._world
         leaders = world.leaders()
         rules = self._rules(leaders, world.machines[world.names[0]].rules)
@@ -72,7 +72,7 @@ class Causes:
             if not rules.has_majority(self._reached_by(leaders[0])):
                 self.note("the leader has lost its majority")
         else:
-            # Who is no member any more tells nobody of the others.
+            # A removed member relays no news.
             daemons = [world.machines[name].daemon for name in world.names]
             living = [daemon.name for daemon in daemons if daemon and daemon.rules.is_voter]
             reach, is_whole = world.network.reach, world.network.is_whole
@@ -81,9 +81,10 @@ class Causes:
                 self.note("the network is parted")
 
     def _reached_by(self, leader: Name) -> list[Name]:
-        """Whose acks count: who runs, can write, follows and has a whole link to the leader; itself
-        among them, and the lock. A member that has just started follows once its promise is on its
-        disk; while it is mute it acks without a promise, which backs nobody.
+        """Return the voters that support the leader, including the leader and the lock.
+
+        Such a member runs, can write, follows the leader and has a working link to it. Its promise
+        must also be on its disk. A member that may not vote yet acknowledges without a promise.
         """
         world = self._world
         return [LOCK] + [

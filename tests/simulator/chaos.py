@@ -1,7 +1,7 @@
-"""What happens to a pool on a bad day: one method for each event that `Faults` gives a weight to.
+"""The faults of a bad day: one method for each event that has a weight in `Faults`.
 
-Init is never stopped while its daemon is, on one machine: that is outside the promise (the
-manual says so first). Everything else may meet everything else.
+A machine's init and daemon are never frozen together, because the manual excludes that case from
+its promise. All other faults may coincide.
 """
 
 from collections.abc import Callable, Iterable
@@ -19,12 +19,12 @@ from tests.simulator.random_settings import TIGHT_MS, TIMINGS, timed
 if TYPE_CHECKING:
     from tests.simulator.world import World
 
-NOBODY = 0  # Waits for the answer to this command.
+NOBODY = 0  # The id of a command whose answer nobody waits for.
 RETRY_MS = 100  # How often `systemctl restart` looks whether the stop is over.
 
 
 def change_members(world: "World", dice: Random) -> None:
-    """An operator asks whoever leads for another list: one more, one less, or any."""
+    """Ask each leader to add a member, to remove one, or to use a random list."""
     for leader in [world.machines[name] for name in world.leaders()]:
         daemon = leader.daemon
         config = daemon.state.record.config if daemon else None
@@ -52,9 +52,7 @@ def change_members(world: "World", dice: Random) -> None:
 
 
 def change_hold(world: "World", dice: Random) -> None:
-    """An operator pauses or disables high availability, or ends that: the holder's machine may be
-    off, and is said to be lost.
-    """
+    """Begin or end a pause or a disable. A pause whose holder is off is ended with `--lost`."""
     for machine in world.machines.values():
         daemon = machine.daemon
         hold = daemon.rules.hold if daemon else None
@@ -73,8 +71,6 @@ def change_hold(world: "World", dice: Random) -> None:
 
 
 class Chaos:
-    """Lets one event happen every `gap_ms` until `until`."""
-
     def __init__(self, world: "World", until: int) -> None:
         self.world = world
         self.until = until
@@ -103,7 +99,7 @@ class Chaos:
         return self.world.machines[self.dice.choice(self.world.names)]
 
     def _leader_or_any(self) -> SimulatedMachine:
-        """The leader twice as often as its part of the pool."""
+        """Return a leader half of the time, and otherwise any machine."""
         leaders = self.world.leaders()
         if leaders and self.dice.random() < 0.5:
             return self.world.machines[self.dice.choice(leaders)]
@@ -200,7 +196,7 @@ class Chaos:
     # -- network ---------------------------------------------------------------------------------
 
     def cut(self) -> None:
-        """One part from the rest."""
+        """Cut a random group of machines off from the rest."""
         names = self.world.names
         self._separate(self.dice.sample(names, self.dice.randint(1, max(1, len(names) - 1))))
 
@@ -215,14 +211,14 @@ class Chaos:
             self.world.cut([(one, other), (other, one)])
 
     def partition(self) -> None:
-        """Up to three parts."""
+        """Make two random cuts, so that the pool may fall into more than two parts."""
         for _ in range(2):
             self.cut()
 
     def lure(self) -> None:
-        """The leader keeps only the voters that it needs; then these lose their memory of it.
+        """Leave the leader a bare majority, and then restart its voters on the other side.
 
-        The hardest hour of a promise: whoever backs the leader restarts and joins the other side.
+        This is the hardest case for a voter's promise.
         """
         leaders = self.world.leaders()
         if len(leaders) != 1:
@@ -312,7 +308,7 @@ class Chaos:
         self.world.at(self.world.now + RETRY_MS, self._start_again, machine, self.world.now)
 
     def _start_again(self, machine: SimulatedMachine, since: int) -> None:
-        """`systemctl restart`: start once it has stopped; after 90 s nobody waits any more."""
+        """Start the service once it has stopped, as `systemctl restart` does, within 90 s."""
         if machine.supervisor is None:
             machine.start_service()
         elif self.world.now - since < 90_000:
@@ -342,7 +338,7 @@ class Chaos:
         change_hold(self.world, self.dice)
 
     def reload(self) -> None:
-        """Another timing for one member, or for one after the other: a rolling change."""
+        """Reload the timing or the hooks of one member, or of all members in turn."""
         roomy = [timing for timing in TIMINGS if timing[2] != TIGHT_MS]
         timing = self.dice.choice(roomy if self.world.faults.pause_init else TIMINGS)
         names = self.world.names if self.dice.random() < 0.3 else (self._leader_or_any().name,)
@@ -357,7 +353,7 @@ class Chaos:
             at += self.dice.choice((0, 100, 1000))
 
     def _other_commands(self, machine: SimulatedMachine) -> None:
-        """Hooks and the probe come and go; the fence command stays, the bounds know of it."""
+        """Change the hooks and the probe. The fence command stays, because bounds.py uses it."""
         kept = machine.rules.actions
         fixed = (ActionKind.FENCE, ActionKind.COMPARE_STATE)
         drawn = [e for e in ActionKind if e not in fixed and self.dice.random() < 0.5]

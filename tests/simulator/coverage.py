@@ -1,7 +1,7 @@
-"""What many days covered, as a table; a kind of thing that never happened is named.
+"""The table of what has happened in many days.
 
-A simulator that never parts a network proves nothing about parted networks. The rows below are
-what must have happened at least once in a thousand days; all else that was counted is printed too.
+A run that never splits the network proves nothing about splits. So each row of SECTIONS must happen
+at least once in ENOUGH days. All other counters are only printed.
 """
 
 from collections import Counter
@@ -18,7 +18,7 @@ ENOUGH = 1000  # Days after which everything must have happened.
 COLUMNS = 2
 WIDTH = 46
 
-# Who stands for SHUTDOWN, UNFIT …? Nobody: those end a leadership.
+# Causes such as SHUTDOWN and UNFIT only end a leadership, so no election is won for them.
 _WON = (Cause.COLD_START, Cause.SILENCE, Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER)
 _LEFT = (
     *(Cause.HANDOVER, Cause.PRIMARY, Cause.SHUTDOWN, Cause.UNFIT),
@@ -96,18 +96,18 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
 
 
 def summed(totals: Counter[str], counters: Counter[str]) -> None:
-    """Add one day. What is called worst is a maximum."""
+    """Add one day's counters. A counter with "worst" in its name is a maximum."""
     for name, count in counters.items():
         totals[name] = max(totals[name], count) if "worst" in name else totals[name] + count
 
 
 def missing(totals: Counter[str]) -> list[str]:
-    """What never happened."""
+    """Return the required rows that are still 0."""
     return [name for _, names in SECTIONS for name in names if not totals[name]]
 
 
 def table(totals: Counter[str]) -> Iterator[str]:
-    """Lines for people, a section each."""
+    """Yield the lines of the report."""
     known = {name for _, names in SECTIONS for name in names}
     known.update([exemption.counter for exemption in Exemption])
     others = tuple(sorted(name for name in totals if name not in known and name not in LIMITS))

@@ -1,10 +1,10 @@
-"""One life of a daemon: the real core, and the handler that carries out what it asks for.
+"""One simulated HAD process: the real core, and a handler that carries out its effects.
 
-1. The core sees its machine's clock and what its process reads, nothing else.
-2. As in docs/developer/supervision.md: a start or extend without an acknowledgement for
-   max(margin/2, lease/4), or a tree that is there 50 ms after its deadline, means that
-   supervisor or init is frozen: the daemon kills the init by its pidfd, waits until it has
-   ended, and reports the tree as stopped; unless the supervisor has said so meanwhile.
+1. The core sees only its machine's clock and the events that reach its process.
+2. The daemon regards its supervisor or init as frozen if a start or an extend is not acknowledged
+   in time, or if the scheduler still runs SLACK_MS after its deadline. The daemon then kills the
+   init, waits for its end, and reports the scheduler as stopped, unless the supervisor has reported
+   that first. See docs/developer/supervision.md.
 """
 
 from typing import TYPE_CHECKING
@@ -86,15 +86,15 @@ class Daemon(Sleeper):
         self._to_supervisor = Pipe(self.world)
         self._from_supervisor = Pipe(self.world)
         self._init: Init | None = None
-        self._strangers: dict[Name, str] = {}  # Why they were refused.
-        self._asked = 0  # Numbers starts and extends …
-        self._acked = 0  # … and the newest acknowledged one.
+        self._strangers: dict[Name, str] = {}  # Why each non-member was last refused.
+        self._asked = 0  # The number of the last start or extend.
+        self._acked = 0  # The highest such number that was acknowledged.
         self._deadline = Millis(0)  # The latest that we asked for.
-        self._guards = False  # Somebody looks whether the tree ends with its deadline.
+        self._guards = False  # A check of the deadline is scheduled.
         self._follows_steps = False  # Its replication is to be told of every step.
-        self._killed: tuple[Term, ...] = ()  # What the leadership was called whose init we killed …
+        self._killed: tuple[Term, ...] = ()  # The terms of the init that we killed.
         self._lock = LockClient(self)
-        self._ending: Init | None = None  # … and that init, until somebody has verified its end.
+        self._ending: Init | None = None  # The killed init, until its end is verified.
 
     @property
     def rules(self) -> Rules:
@@ -163,7 +163,7 @@ class Daemon(Sleeper):
             self.world.network.leave(self.name, name)
 
     def _fit_again(self) -> None:
-        """Its cooldown is over: a primary asks for its place now."""
+        """Note a cause if this member is the primary, which returns after its cooldown."""
         if self.rules.primary == self.name:
             self.world.referees.causes.note(f"{self.name} is fit again")
 
@@ -174,14 +174,14 @@ class Daemon(Sleeper):
         self.feed(Tick(due))
 
     def told(self, event: Event) -> None:
-        """The supervisor says something; it arrives in order."""
+        """Deliver an event from the supervisor, in order."""
         self.later(self._from_supervisor.delay(), self._heard, event)
 
     def _heard(self, event: Event) -> None:
         if isinstance(event, ControlleeChanged):
             self._acked = self._asked if event.state is ControlleeState.RUNNING else self._acked
             if event.state is ControlleeState.STOP_FAILED and event.term in self._killed:
-                return  # Said before its end was verified, read after it.
+                return  # This report is older than our own verification of the end.
             if event.state is ControlleeState.STOPPED:
                 self._init = None
                 if event.term in self._killed:
@@ -190,7 +190,7 @@ class Daemon(Sleeper):
         self.feed(event)
 
     def _heard_of_killed(self, over: ControlleeChanged) -> None:
-        """The supervisor answers our stop; once we have told the core, only the hash is news."""
+        """Pass on the supervisor's answer, or only its new hash if the core knows of the end."""
         if over.next_secret_hash:
             doubted, self._ending = self._ending is None, None
             self.feed(SupervisorReady(over.next_secret_hash) if doubted else over)
@@ -201,7 +201,7 @@ class Daemon(Sleeper):
         return Hello(self.own.identity, "sim", life, role, config, machine=self.own.machine)
 
     def objection(self, name: Name, hello: Hello) -> str:
-        """Why that one must not take part; empty = it may."""
+        """Return why that peer is refused, or "" if it is accepted."""
         if because := sentences.misfit(self.hello(), hello):
             return because
         rules = self.rules
@@ -212,7 +212,7 @@ class Daemon(Sleeper):
         )
 
     def meet(self, name: Name, hello: Hello, because: str) -> None:
-        """They have exchanged Hellos, then one hung up. `because`: why it was this one."""
+        """Handle the Hello of a refused connection. `because` is empty if the peer refused it."""
         if not because:
             self.run(self.feed, Received(name, hello))
             return
@@ -225,14 +225,14 @@ class Daemon(Sleeper):
         self.run(self.feed, PeerRefused(name, because, hello, is_twin=is_twin))
 
     def cannot_verify(self, name: Name) -> None:
-        """That one has another authority. Only a member that is new looks who answers there."""
+        """Handle a peer with another certificate authority. Only a new member reports it."""
         if self.state.record.config is None:
             self.run(self.feed, HandshakeFailed(name, "a hadelect of another authority answers"))
 
     # -- the supervisor's client -----------------------------------------------------------------
 
     def _command(self, work: "Callable[[], None]") -> None:
-        """Through the socket to the supervisor, which obeys only a daemon that lives."""
+        """Send a request to the supervisor, which drops it if this daemon has died by then."""
         delay = self._to_supervisor.delay()
         self.supervisor.later(delay, lambda: work() if self.alive else None)
 
@@ -247,14 +247,14 @@ class Daemon(Sleeper):
         return self._asked
 
     def acknowledge(self, number: int) -> None:
-        """The init holds the deadline of that extend."""
+        """Deliver the supervisor's acknowledgement of that extend."""
         self.later(self._from_supervisor.delay(), self._acknowledged, number)
 
     def _acknowledged(self, number: int) -> None:
         self._acked = max(self._acked, number)
 
     def _unanswered(self, number: int) -> None:
-        """Read first what waits, then judge."""
+        """Judge a moment later, so that waiting answers are read first."""
         self.later(1, self._judge, number)
 
     def _judge(self, number: int) -> None:
@@ -272,7 +272,7 @@ class Daemon(Sleeper):
             self.world.at(max(at, self.world.now), self.run, self._look_at_deadline)
 
     def _look_at_deadline(self) -> None:
-        """Read first what waits, then judge."""
+        """Judge a moment later, so that waiting answers are read first."""
         self.later(1, self._judge_deadline)
 
     def _judge_deadline(self) -> None:
@@ -298,7 +298,7 @@ class Daemon(Sleeper):
 
     def _verified(self, init: "Init") -> None:
         if self._ending is not init:
-            return  # The supervisor has said so.
+            return  # The supervisor has reported the end already.
         self._ending = None
         why, term = "supervisor or init did not answer; its tree is verified dead", self._killed[-1]
         self.feed(ControlleeChanged(term, ControlleeState.STOPPED, because=why, asked=True))
@@ -326,7 +326,7 @@ class Daemon(Sleeper):
         self.machine.disk.write(self, effect)
 
     def written(self, effect: Persist, failure: str) -> None:
-        """The disk answers."""
+        """Handle the result of a write to the disk."""
         if failure:
             self.world.counters["writes that failed"] += 1
             self.feed(PersistFailed(effect.record.serial, failure))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.machine import SimulatedMachine
 
-COPIES = 50  # So many writes back a backup may be.
+COPIES = 50  # The greatest age of a backup, in writes.
 
 
 class Disk:
@@ -22,13 +22,13 @@ class Disk:
         self._record: Record | None = None
         self._written_in = 0  # The boot in which the record was written.
         self._newest = True  # Nothing was written after it.
-        self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Of each write.
+        self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Possible backups.
         self._free_at = 0
         self.begun = 0  # The number of the last write that it was given.
         self.last_written: dict[Daemon | None, int] = {}  # The number of each daemon's last write.
         self.full = False
         self.has_refused = False  # Its last write has failed.
-        self.lock = ""  # Which one it takes for the pool's.
+        self.lock = ""  # The identity of the lock that this member has stored.
 
     def copy_of(self, other: "Disk") -> None:
         self._record, self._newest, self.lock = other.found()[0], False, other.lock
@@ -47,7 +47,7 @@ class Disk:
         self._machine.world.referees.forgot(self._machine.name, None)
 
     def restore(self, age: int) -> None:
-        """A backup comes back: what lay here `age` writes ago."""
+        """Restore the record of `age` writes ago."""
         if self._copies:
             age = min(age, len(self._copies) - 1)
             self._record, self._written_in = self._copies[-1 - age]
@@ -55,7 +55,7 @@ class Disk:
             self._machine.world.referees.forgot(self._machine.name, self._record)
 
     def recover(self) -> None:
-        """It takes writes again: its member may lead its part of a parted pool, or be primary."""
+        """Accept writes again. This may move the scheduler, because the member can now lead."""
         self.full = False
         self._machine.world.referees.causes.happened_to(self._machine.name, "can write again")
 

@@ -1,21 +1,20 @@
-"""Every order of events in a small pool, to a depth: `make explore`.
+"""Tries every order of events in a small pool, up to a depth: `make explore`.
 
-Where the swarm throws dice, this tries everything: each message under way may be delivered next or
-never, each member may be woken or left asleep, time may pass, a daemon may crash and start again, a
-machine may lose its disk, and an operator may change the members or pause the pool.
-The real core of three voters runs in mode majority; after every event the laws are judged: never
-two schedulers, never two leaders of one term, core/invariants.py.
+The real core of three voters runs in mode majority. In each step, a message is delivered, a member
+is woken, time passes, a daemon crashes or starts, a machine loses its disk, or an operator changes
+the members or pauses the pool. After each step, there must be at most one scheduler and one leader
+per term, and core/invariants.py must hold.
 
-What is reduced, and why nothing is lost by it:
-1. A lost message is one that is never delivered; a paused member is one that is given nothing.
-2. A newer Alive to a peer replaces an older one, as on the wire; so does a newer question or claim.
-3. Disk and supervisor answer within the step: what waits for them is the swarm's matter, as are
-   death notices (a crash gives none: the hardest case). Reports between standbys are lost.
-4. Two states that are equal are one, in whatever order they came about. Time passes to the next
-   instant at which anybody wants anything; that of all machines is one (drift is the swarm's).
-5. It begins where it is dangerous: with a leader that all follow; with one that is backed by one
-   voter only while the other member already asks for its place; with that voter restarted; and
-   with a change of the members that has reached one disk.
+The search is simplified in these ways:
+
+1. A lost message is one that is never delivered. A frozen member is one that gets no event.
+2. A newer heartbeat, probe or request for a vote replaces an older one to the same peer.
+3. The disk and the supervisor answer within the step. A crash sends no death notice, which is the
+   hardest case. Reports between standbys are lost. The random days cover the other cases.
+4. Equal states are visited once. Time jumps to the next timer, and no clock drifts.
+5. The search begins in four states: all follow one leader; only one voter supports the leader while
+   the other member is a candidate; that voter has also restarted; and a change of the members has
+   reached one other disk.
 """
 
 import argparse
@@ -37,24 +36,24 @@ from tests.simulator.world import REAL_CORE, Core, pool_of
 
 POOLS = {"3 members": (3, 0), "2 members and a witness": (2, 1)}
 TIMING = {"heartbeat_ms": 200, "lease_ms": 800, "margin_ms": 30, "round_ms": 100, "stagger_ms": 30}
-CRASHES, WIPES, ORDERS = 2, 1, 1  # On one path.
-FRONTIER = 250_000  # Nodes of one depth that are gone on from: of more, so many at random.
+CRASHES, WIPES, ORDERS = 2, 1, 1  # The most on one path.
+FRONTIER = 250_000  # If a depth has more nodes, the search continues from a random sample.
 STARTS_AFTER = 400  # Rounds of the fair schedule within which a pool must have settled.
 
 
 class Unsettled(Exception):
-    """Not even when everything is delivered and woken in order."""
+    """The pool did not settle, although all messages and timers were handled in order."""
 
 
 @frozen_struct
 class Found:
-    """What a search saw; `violation` names the law and the path to it."""
+    """The result of a search. `violation` names the broken invariant and the path to it."""
 
     pool: str
     states: int
     transitions: int
     depth: int  # All orders of so many events were tried.
-    deepest: int  # Orders of so many were, each from a part of what had been found.
+    deepest: int  # A sample of the orders of so many events was tried.
     seconds: float
     violation: str = ""
 
@@ -69,7 +68,7 @@ class Found:
 
 
 class Sample:
-    """Of all nodes that are added FRONTIER, each with the same chance."""
+    """A uniform random sample of at most FRONTIER of the added nodes."""
 
     def __init__(self, dice: random.Random) -> None:
         self.nodes: list[Node] = []
@@ -85,7 +84,7 @@ class Sample:
 
 
 def search(pool: str, depth: int, seconds: float, core: Core = REAL_CORE) -> Found:
-    """Breadth first, until `depth` or the time is over; from a sample once memory is."""
+    """Search breadth first, until `depth` is reached or the time is over."""
     began = time.monotonic()
     size, witnesses = POOLS[pool]
     small = SmallPool(pool_of(size, witnesses, Arbitration.MAJORITY, **TIMING), core)
@@ -117,7 +116,7 @@ def search(pool: str, depth: int, seconds: float, core: Core = REAL_CORE) -> Fou
 
 
 def steps(small: SmallPool, nodes: list[Node], until: float) -> Iterator[tuple[Node, str, Node]]:
-    """All that may happen next to any of them, while there is time."""
+    """Yield each possible next step of these nodes, until the time is over."""
     for node in nodes:
         for action, after in successors(small, node):
             yield node, action, after
@@ -158,7 +157,7 @@ def successors(small: SmallPool, node: Node) -> Iterator[tuple[str, Node]]:
 
 
 def changes(small: SmallPool, node: Node, place: int) -> Iterator[tuple[str, Node]]:
-    """An operator asks this leader to remove one of the others, or to keep the scheduler."""
+    """Yield the steps in which this leader is asked to remove another member, or to pause."""
     leader = node.members[place]
     assert leader.state is not None
     config, name = leader.state.record.config, small.rules[place].me
@@ -174,7 +173,7 @@ def changes(small: SmallPool, node: Node, place: int) -> Iterator[tuple[str, Nod
 
 
 def broken_invariant(rules: tuple[Rules, ...], node: Node) -> str:
-    """The law that does not hold here; empty = all do."""
+    """Return the invariant that this node breaks, or "" if there is none."""
     trees = [own.me for own, member in zip(rules, node.members, strict=True) if member.tree]
     if len(trees) > 1:
         return f"two schedulers run: {', '.join(trees)}"
@@ -211,8 +210,10 @@ def half_changed(small: SmallPool, node: Node) -> Node:
 
 
 def run_fairly(small: SmallPool, node: Node, deaf: int) -> Node:
-    """All is delivered and woken in order, but `deaf` hears and is heard by nobody, until it asks
-    all for their votes; -1: until all follow one leader.
+    """Handle all messages and timers in order, until all members follow one leader.
+
+    If `deaf` is not -1, the member with that index is cut off, and the run ends when it becomes a
+    candidate.
     """
     for _ in range(STARTS_AFTER):
         states = [member.state for member in node.members]

@@ -1,4 +1,4 @@
-"""A pool in which one member talks nonsense of terms, and every message passes the real decoder."""
+"""A pool in which one member reports false terms, and every message passes the real decoder."""
 
 from collections.abc import Callable
 from random import Random
@@ -17,13 +17,13 @@ from tests.simulator.world import Core
 
 @frozen_struct
 class Liar:
-    """Says of itself what `lie` makes of its standing."""
+    """A member that applies `lie` to the PeerState in each of its messages."""
 
     name: Name
     lie: Callable[[PeerState], PeerState]
 
     def core(self) -> Core:
-        """The real core, and this liar in its midst. No state: its digests are not real."""
+        """Return a core with this liar. Replication is off, as simulated digests are not real."""
         return Core(step=self._step, replicates=0)
 
     def _step(self, rules: Rules, state: State, event: Event, now: Millis) -> Decision:
@@ -44,7 +44,7 @@ class Liar:
 
 
 def is_decodable(rules: Rules, received: Received) -> bool:
-    """Whether the decoder takes it, and as what was said. The lock's words pass no network."""
+    """Return whether the real decoder accepts the message. The lock's messages are not encoded."""
     if received.sender == LOCK:
         return True
     wire = Wire(received.sender, rules.identity, "")
@@ -57,12 +57,12 @@ def is_decodable(rules: Rules, received: Received) -> bool:
 
 
 def claims_term(term: int) -> Callable[[PeerState], PeerState]:
-    """The same nonsense every time."""
+    """Return a lie that always claims to know this term."""
     return lambda said: replace(said, known_term=Term(term))
 
 
 def claims_random_terms(dice: Random, others: tuple[Name, ...]) -> Callable[[PeerState], PeerState]:
-    """Another nonsense every time, now and then of one that it hears lead, too."""
+    """Return a lie that claims a random huge term, and sometimes a leader for it."""
 
     def rave(said: PeerState) -> PeerState:
         term = Term(dice.choice((2**33, 2**40, 2**52, 2**53 - 64, 2**53)) + dice.randint(-64, 0))

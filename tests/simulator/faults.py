@@ -1,15 +1,14 @@
-"""How unkind the world is: one field per fault, drawn from the seed, printed with every violation.
+"""The faults of a day. They are drawn from the seed, and printed with every violation.
 
-Two kinds of field: conditions that hold all the time (delays, losses, rates), and weights of things
-that happen now and then (0 = never).
-A weight's name is the name of a method of `chaos.Chaos`.
+Some fields are lasting conditions, such as delays and packet loss. The others are the weights of
+random events, where 0 means never. Each weight has a method of the same name in `chaos.Chaos`.
 """
 
 from hadelect.core.frozen import asdict, frozen_struct
 
 Range = tuple[int, int]
 
-# What the design bears without moving anything (promise 2).
+# Up to these limits, the scheduler must not move.
 JITTER_BORNE_MS = 55
 LATENESS_BORNE_MS = 150
 LOSS_BORNE = 0.05
@@ -36,14 +35,14 @@ class Faults:
     start_ms: Range = (150, 150)  # From exec of a daemon to its first decision.
     exec_ms: Range = (1, 1)
     quit_ms: Range = (40, 40)  # What the scheduler takes after SIGTERM.
-    action_ms: Range = (5, 5)  # What a hook, a probe or the fence command takes …
-    action_fail: float = 0.0  # … and the chances that it fails, …
-    action_hang: float = 0.0  # … or takes longer than it may.
+    action_ms: Range = (5, 5)  # The duration of a hook, a probe or the fence command.
+    action_fail: float = 0.0  # The chance that such a command fails.
+    action_hang: float = 0.0  # The chance that such a command times out.
     unit_ms: Range = (1000, 1000)  # Until the service manager restarts a supervisor.
     # The file server of mode lock.
-    files_ms: Range = (1, 2)  # The way there, and back.
+    files_ms: Range = (1, 2)  # The delay in each direction.
     files_fail: float = 0.0  # A request that was carried out fails all the same.
-    files_late: bool = False  # It shows names that the lock had before.
+    files_late: bool = False  # A listing may show an outdated name of the lock.
     # What happens now and then.
     gap_ms: Range = (200, 5000)  # Between two of the events below.
     pause_ms: Range = (50, 8000)  # How long a stopped process stays stopped.
@@ -62,7 +61,7 @@ class Faults:
     exec_failure: int = 0
     slow_quit: int = 0  # The scheduler ignores SIGTERM.
     unkillable: int = 0  # State D for a while.
-    leftover: int = 0  # The same, and the supervisor dies.
+    leftover: int = 0  # The scheduler is in state D, and its supervisor dies.
     cut: int = 0
     one_way: int = 0
     chain: int = 0  # One pair cannot talk, all others can.
@@ -89,13 +88,13 @@ class Faults:
 
     @property
     def harsh(self) -> bool:
-        """Beyond what the design promises to bear without moving: stability is not judged."""
+        """Whether the conditions are so bad that the scheduler may move without another cause."""
         slow = self.delay_ms[1] > JITTER_BORNE_MS or self.tick_late_ms[1] > LATENESS_BORNE_MS
         lossy = max(self.loss, self.datagram_loss, self.files_fail) > LOSS_BORNE
         return slow or self.reorder or lossy
 
     def __str__(self) -> str:
-        """Only what differs from a kind world."""
+        """Return the fields that differ from their defaults."""
         kind = Faults()
         named = asdict(self).items()
         return " ".join(f"{name}={it}" for name, it in named if it != getattr(kind, name))

@@ -1,8 +1,8 @@
-"""The file server of mode lock, and how a daemon uses it.
+"""The file server of mode lock, and a daemon's client for it.
 
-It hangs, it is out of one machine's reach, it loses answers and shows old names; what a kernel has
-sent it carries out whenever it can, also for processes that are dead by then. Only one thing is
-certain: a rename has one winner.
+The server may hang, be unreachable for one machine, lose answers and show outdated names. It may
+carry out a request after the requesting process has died. Its only guarantee is that a rename has
+one winner.
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from tests.simulator.machine import SimulatedMachine
     from tests.simulator.world import World
 
-OLD_MS = 60_000  # A name may be seen so late.
+OLD_MS = 60_000  # The greatest age of an outdated name.
 
 
 class Mount(Enum):
@@ -41,8 +41,8 @@ class Mount(Enum):
     RIGHT = "right"
     MISSING = "missing"
     READ_ONLY = "read-only"
-    OWN_LOCK = "own-lock"  # Somebody has made one in the bare mount point.
-    COPY = "copy"  # Of the pool's lock, as it was when it was mounted.
+    OWN_LOCK = "own-lock"  # Somebody has created a lock in the empty mount point.
+    COPY = "copy"  # A copy of the pool's lock from the time of the mount.
 
 
 class FileServer:
@@ -51,13 +51,13 @@ class FileServer:
         self.claim = LockState(1, lock=lock)
         self._mounts: dict[Name, Mount] = {}
         self._own_locks: dict[Name, FileServer] = {}
-        self._before: list[tuple[int, LockState]] = []  # Until when which name was there.
+        self._before: list[tuple[int, LockState]] = []  # Former names, with their end times.
         self._configs: dict[ConfigId, PoolConfig] = {}
         self._known: dict[Name, int] = {}  # A machine never sees an older name than it saw before.
         self._back_at: dict[Name, int] = {}  # When it answers this machine again.
 
     def leaves(self, names: tuple[Name, ...], until: int) -> None:
-        """It does not answer these machines until then."""
+        """Stop answering these machines until the time `until`."""
         for name in names:
             self._back_at[name] = max(until, self._back_at.get(name, 0))
         self._world.referees.causes.note("the file server hangs", until - self._world.now)
@@ -96,7 +96,7 @@ class FileServer:
     def ask(
         self, machine: "SimulatedMachine", request: Request, answered: Callable[[Any], None]
     ) -> None:
-        """A system call; its process waits for the answer."""
+        """Send a request, and call `answered` with its result later."""
         world = self._world
         world.at(world.now + self._trip(), self._serve, machine, machine.boot, request, answered)
 
@@ -125,7 +125,7 @@ class FileServer:
         world.at(world.now + self._trip(), answered, answer)
 
     def _at_the_mount(self, machine: "SimulatedMachine", request: Request) -> Any:
-        """As `LockFiles` does it."""
+        """Answer as `LockFiles` would with this machine's mount."""
         name, disk = machine.name, machine.disk
         mount = self._mounts.get(name, Mount.RIGHT)
         if isinstance(request, Remember):
@@ -166,7 +166,7 @@ class FileServer:
 
 
 class LockClient:
-    """One life of a daemon speaks with its `Lock`: one message after the other."""
+    """Passes one daemon's messages to its `Lock`, one at a time."""
 
     def __init__(self, daemon: "Daemon") -> None:
         self._daemon = daemon
@@ -191,7 +191,7 @@ class LockClient:
             self._go_on(self._lock.answer(message), None)
 
     def _go_on(self, answers: Answers, answer: tuple[Any, Millis] | None) -> None:
-        """`answer`: to the last request, and when it came; None at the beginning."""
+        """Continue with the last request's result and its time, or with None at the beginning."""
         daemon = self._daemon
         if answer:
             works = not isinstance(answer[0], OSError) and daemon.world.files.is_usable(daemon.name)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Init(Process):
-    """Warm (no term) until `start`; `when_gone` are called once nothing is left of it."""
+    """An init has no term before its start. The `when_gone` callbacks run after its end."""
 
     def __init__(self, supervisor: "Supervisor") -> None:
         super().__init__(supervisor.world)
@@ -39,7 +39,7 @@ class Init(Process):
         self.killed_at = 0
         self.gone = False
         self.ended_by = ""
-        self.exec_failed = self.lacks_state = False  # Why its start came to nothing.
+        self.exec_failed = self.lacks_state = False  # Why its start failed.
         self.when_gone: list[Callable[[], None]] = []
         self._timer = 0  # True time of the pending look at the clock; 0 = none.
 
@@ -49,11 +49,11 @@ class Init(Process):
 
     @property
     def running(self) -> bool:
-        """The tree runs: what "never two" counts."""
+        """Whether the scheduler's process tree exists."""
         return self.started and not self.gone
 
     def start(self, term: Term, deadline: Millis) -> None:
-        """The scheduler's exec."""
+        """Start the scheduler."""
         self.term = term
         self.started = True
         self.since = self.world.now
@@ -83,7 +83,7 @@ class Init(Process):
             self.hold(self.deadline)
 
     def kill(self, because: str) -> None:
-        """SIGKILL for all of it."""
+        """Send SIGKILL to the whole process tree."""
         if self.killed or self.gone:
             return
         self.killed = True
@@ -113,7 +113,7 @@ class Init(Process):
         self.vanish()
 
     def vanish(self) -> None:
-        """Nothing is left of it."""
+        """Note that the last process of the tree has ended."""
         if self.gone:
             return
         self.gone = True

@@ -39,12 +39,12 @@ class Limits:
     def __init__(self, world: "World") -> None:
         self._world = world
         self._outdated: dict[Name, Hold] = {}  # What a backup has brought back to its holder.
-        self._absent: tuple[Name, ...] = ()  # The last hold began without them …
-        self._forgot: list[Name] = []  # … and these have lost their disks since.
+        self._absent: tuple[Name, ...] = ()  # The members that missed the start of the last hold.
+        self._forgot: list[Name] = []  # The members that have lost their disks since then.
         # For a daemon that knows of the hold: since when, and until when, it has used the lock.
         self._uses_lock: dict[Daemon, tuple[int, int]] = {}
         self._lock_could_know = False
-        # Who won, and the leader that it could not hear -> when their stream works again.
+        # When the stream works again, for each pair of a winner and a leader that it missed.
         self._splits: dict[tuple[Name, Name], int] = {}
 
     # -- an outdated disable ---------------------------------------------------------------------
@@ -52,7 +52,10 @@ class Limits:
     def disk_replaced(
         self, name: Name, backup: Record | None, on_disks: Iterable[PoolConfig | None]
     ) -> None:
-        """`backup`: None if it is empty now. `on_disks`: what all members had until now."""
+        """Note a disk that was restored, or wiped if `backup` is None.
+
+        `on_disks` has the configurations of all members before this change.
+        """
         self._outdated.pop(name, None)
         self.forgets_hold(name)
         config = backup.config if backup else None

@@ -1,7 +1,7 @@
-"""One central manager: power, clock, disk, and the processes on it.
+"""One simulated head node or witness: its power, clock, disk and processes.
 
-What is on the disk outlives everything but `wipe`; a process outlives nothing; a tree in state
-D outlives its supervisor, never the power.
+The disk's content survives a power cut. A scheduler in state D outlives its supervisor, but no
+process survives a power cut.
 """
 
 from typing import TYPE_CHECKING
@@ -30,14 +30,14 @@ class SimulatedMachine:
     def __init__(self, world: "World", rules: Rules) -> None:
         self.world = world
         self.rules = rules
-        self.widest_margin_ms = rules.margin_ms  # Of all that it ran with.
+        self.widest_margin_ms = rules.margin_ms  # The largest margin that it ever had.
         self.name = rules.me
         self.peers = rules.peers  # As its supervisor was last told.
-        self.authority = "the pool's"  # Of its certificate.
+        self.authority = "the pool's"  # The issuer of its certificate.
         self.up = False
         self.is_destroyed = False
-        self.boot = 0  # Names the boot: the boot id.
-        self.lives = 0  # Of supervisors, over all boots.
+        self.boot = 0  # The boot id.
+        self.lives = 0  # How many supervisors it has started, over all boots.
         self.clock = BootClock(0, 0)
         self.disk = Disk(self)
         self.replication: Replication = ReplicationByScript(self)
@@ -46,11 +46,13 @@ class SimulatedMachine:
         self.trees: list[Init] = []
         self.stuck_until = 0  # A SIGKILL before then takes effect only then.
         self.exec_failures = 0  # So many of the next starts fail.
-        self.habits: dict[ActionKind, str] = {}  # fails, hangs, unknown.
-        self.treeless = False  # No init can be raised any more: its record cannot be written.
+        self.habits: dict[ActionKind, str] = {}  # "fails", "hangs" or "unknown".
+        # The supervisor cannot start a new init, because it cannot record it.
+        self.treeless = False
         self.slow_quits = 0  # So many of the next graceful stops are ignored by the scheduler.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.
-        self._pause: tuple[tuple[str, ...], int] = ((), 0)  # The last one: of what, how long.
+        # The processes and the length of the last freeze.
+        self._pause: tuple[tuple[str, ...], int] = ((), 0)
         self._pids = 100
 
     @property
@@ -63,7 +65,7 @@ class SimulatedMachine:
 
     @property
     def is_frozen(self) -> bool:
-        """Its daemon lives and is stopped."""
+        """Whether its daemon is stopped by SIGSTOP."""
         return self.daemon is not None and self.daemon.stopped
 
     def next_pid(self) -> int:
@@ -115,7 +117,7 @@ class SimulatedMachine:
             self._unit_starts(self.lives)
 
     def _unit_starts(self, lives: int) -> None:
-        """The service manager starts a supervisor, unless somebody has since."""
+        """Start a supervisor, unless another one was started since this call was scheduled."""
         if self.up and self.supervisor is None and self.lives == lives:
             self.lives += 1
             self.supervisor = Supervisor(self)
@@ -194,7 +196,7 @@ class SimulatedMachine:
             tree.hung = True
 
     def pause(self, what: tuple[str, ...], length_ms: int) -> None:
-        """SIGSTOP for daemon, supervisor or init; `length_ms` is for the ledger of causes."""
+        """Send SIGSTOP to these processes. `length_ms` only decides whether this is a cause."""
         processes = {"daemon": self.daemon, "supervisor": self.supervisor, "init": self.tree}
         chosen = [(name, processes[name]) for name in what]
         for name, process in chosen:
@@ -213,7 +215,7 @@ class SimulatedMachine:
             self.world.referees.causes.happened_to(self.name, "is paused", length_ms)
 
     def _harmless_ms(self, what: tuple[str, ...]) -> int:
-        """A pause shorter than this moves nothing: neither deadline nor client's rule notices."""
+        """Return the longest freeze of these processes that must not move the scheduler."""
         rules = self.daemon.rules if self.daemon else self.rules
         if what == ("daemon",):
             return rules.lease_ms - rules.margin_ms - 2 * rules.heartbeat_ms - 2 * JITTER_BORNE_MS
@@ -230,7 +232,7 @@ class SimulatedMachine:
 
     @property
     def highest_term(self) -> int:
-        """Of all that its disk and its daemon know of."""
+        """The highest term on its disk or in its daemon."""
         record, _ = self.disk.found()
         terms = [record.term, record.led, record.promised_term] if record else [0]
         if self.daemon is not None:
@@ -243,19 +245,19 @@ class SimulatedMachine:
         self.replication.wipe()
 
     def restore(self, age: int) -> None:
-        """Its state directory is the one of `age` writes ago: a backup."""
+        """Restore its state directory from a backup that is `age` writes old."""
         self.world.say(self.name, f"its state directory is restored from {age} writes ago")
         self.disk.restore(age)
 
     def mend(self) -> None:
-        """Its disk takes writes, its program runs and ends, and no process is stopped."""
+        """End all faults of its disk and its processes."""
         self.disk.full = False
         self.unstick()
         self.exec_failures = self.slow_quits = 0
         self.resume()
 
     def unstick(self) -> None:
-        """The kernel lets go of what hung in it: a SIGKILL that waited takes effect."""
+        """End state D, so that a pending SIGKILL takes effect."""
         self.stuck_until = 0
         for tree in list(self.trees):
             tree.hung = False
@@ -290,7 +292,7 @@ class SimulatedMachine:
             self.daemon.run(self.daemon.feed, Reloaded(rules, f"reload: {because}"))
 
     def drift(self, drift_ppm: int) -> None:
-        """The clock's rate changes; who waits for an instant on it looks again."""
+        """Change the clock's rate, and set all timers anew."""
         self.clock.drift(self.world.now, drift_ppm)
         if self.daemon is not None:
             self.daemon.arm()

@@ -1,4 +1,4 @@
-"""An operator's mistakes beside his commands: a wrong file, a clone, a twin, a bad mount."""
+"""An operator's mistakes other than commands: a wrong file, a clone, a twin, a bad mount."""
 
 from random import Random
 from typing import TYPE_CHECKING
@@ -77,9 +77,10 @@ def boot_after_deactivate(world: World, dice: Random) -> None:
 
 
 class Clone:
-    """A copy of a member's disk runs on another machine, in a world of its own: it hears nothing
-    but refusals. It is switched off when the others do not hear the original, for then they could
-    not tell.
+    """A second machine that runs on a copy of a member's disk, and is refused by all members.
+
+    It is switched off when no member hears the original, because nobody could then tell the two
+    apart.
     """
 
     def __init__(self, original: SimulatedMachine) -> None:
@@ -142,7 +143,7 @@ class Mistakes:
             twin.machine.power_off()
 
     def wrong_mode(self, machine: SimulatedMachine) -> bool:
-        """In one file of several. Its disk stays: an empty one knows of no other mode."""
+        """Change the mode in one member's file, if its disk has a record of the right mode."""
         record, _ = machine.disk.found()
         if self.wrong_file or self.world.faults.restore or record is None or record.config is None:
             return False

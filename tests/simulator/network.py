@@ -21,12 +21,11 @@ if TYPE_CHECKING:
     from tests.simulator.twin import Twin
     from tests.simulator.world import World
 
-RETRANSMIT_MS = 200  # TCP's smallest; doubles.
+RETRANSMIT_MS = 200  # TCP's shortest timeout, which doubles with each loss.
 STALL_MS = 1500  # A stream delayed longer than this by losses has stalled.
-TWO_LOOKS_MS = (
-    2000  # A member looks for silent streams once a second, and ends one at the second look.
-)
-FRESH_MS = 500  # A stream younger than this is not opened afresh once more by a probe.
+# A member looks for silent streams once a second, and ends one at the second look.
+TWO_LOOKS_MS = 2000
+FRESH_MS = 500  # A probe does not reopen a stream that is younger than this.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
 REDIAL_MS = 50  # The smallest backoff; a heartbeat is the largest.
 
@@ -42,11 +41,11 @@ class Stream:
         self.ends: dict[Name, Daemon] = {}  # Empty: not connected.
         self.serial = 0
         self.opened_at = 0
-        self.lives: tuple[Daemon, Daemon] | None = None  # Whom it joined last …
-        self.missed = False  # … and since then only met one that was stopped.
+        self.lives: tuple[Daemon, Daemon] | None = None  # The daemons that it last connected.
+        self.missed = False  # A later attempt to connect found one of two new ends frozen.
         self.dialling = False
-        self.ready: dict[Name, int] = {}  # To whom -> when the last message for it arrives.
-        self.blocks: list[tuple[Name, int, int]] = []  # By lost packets: to whom, from, until.
+        self.ready: dict[Name, int] = {}  # When the last message arrives, by receiver.
+        self.blocks: list[tuple[Name, int, int]] = []  # Stalls: receiver, start and end.
         self.held: list[tuple[Name, Name, Message]] = []  # From, to: waits for the cut to heal.
 
     def give_up(self) -> None:
@@ -61,8 +60,8 @@ class Network:
     def __init__(self, world: "World") -> None:
         self.world = world
         self.cuts: dict[Link, int] = {}  # Cut since when.
-        self.healed_at = 0  # The last time.
-        self.longer: dict[Link, int] = {}  # So many milliseconds more than others: other sites.
+        self.healed_at = 0
+        self.longer: dict[Link, int] = {}  # Extra delay in milliseconds, for distant sites.
         self.deaf: dict[Name, bool] = {}  # Members that death notices do not reach.
         self.watchers: list[Callable[[], None]] = []  # Called when links were cut or have healed.
         self.twin: Twin | None = None
@@ -75,7 +74,7 @@ class Network:
     # -- streams ---------------------------------------------------------------------------------
 
     def send(self, source: Name, to: Name, message: Message) -> None:
-        """On the stream; lost if there is none."""
+        """Send on the pair's stream. The message is lost if they are not connected."""
         stream = self._streams.get((source, to))
         if stream is None or not stream.ends:
             return
@@ -118,7 +117,7 @@ class Network:
             self.dial(*stream.pair)
 
     def trip(self) -> int:
-        """How long a stream carries what is sent now, if nothing sent before is in its way."""
+        """Draw the travel time of one message, including retransmissions."""
         faults = self.world.faults
         low, high = faults.delay_ms
         length = low + int(self.world.dice.random() * (high - low + 1))
@@ -144,14 +143,14 @@ class Network:
     # -- connections -----------------------------------------------------------------------------
 
     def dial(self, one: Name, other: Name) -> None:
-        """The pair tries to connect until it has, or one of them is gone (its boot dials again)."""
+        """Try to connect the pair until that succeeds, or until one daemon is gone."""
         stream = self._streams[one, other]
         if not (stream.ends or stream.dialling):
             trip = self.world.dice.randint(*self.world.faults.delay_ms)
             self._dial_later(stream, HANDSHAKE * trip)
 
     def dial_at_once(self, one: Name, other: Name) -> None:
-        """A member has learned of another one: no waiting after earlier refusals."""
+        """Connect to a new peer without the backoff from earlier refusals."""
         trip = self.world.dice.randint(*self.world.faults.delay_ms)
         self._dial_later(self._streams[one, other], HANDSHAKE * trip)
 
@@ -161,7 +160,7 @@ class Network:
         first, second = self._answering(one, other), self._answering(other, one)
         stream.dialling = False
         if first is None or second is None or self.is_cut(one, other):
-            return  # Its boot, or healing, dials again.
+            return  # They dial again after a boot, or when the cut heals.
         if first.stopped or second.stopped:
             if not stream.missed and stream.lives != (first, second):
                 stream.missed = True
@@ -240,14 +239,14 @@ class Network:
     def send_datagram(self, source: Name, to: Name, message: Probe | ProbeReply) -> None:
         stream = self._streams.get((source, to))
         if stream is None:
-            return  # A list of another pool names it.
+            return  # The receiver is no machine of this world.
         if isinstance(message, Probe) and self.world.now - stream.opened_at > FRESH_MS:
-            stream.give_up()  # Asked by a fresh connection too.
+            stream.give_up()  # A probe also opens a new connection.
             self.dial(source, to)
         self._throw(source, to, lambda daemon: daemon.feed(Received(source, message)))
 
     def notify(self, source: Name, to: Name, proof: DeathProof) -> None:
-        """A death notice."""
+        """Send a death notice."""
         if (source, to) not in self._streams:
             return
         if self.deaf.get(to, False):
@@ -340,11 +339,11 @@ class Network:
         return not self.is_cut(one, other)
 
     def has_joined(self, one: Name, other: Name) -> bool:
-        """The link is whole, and the last dial did not leave them strangers: one was stopped."""
+        """Return whether the link works, and no frozen daemon has kept the two from connecting."""
         return not self._streams[one, other].missed and not self.is_cut(one, other)
 
     def reach(self, first: Name, relays: list[Name], can_talk: CanTalk) -> list[Name]:
-        """Who can talk with `first`, by way of relays too; itself among them."""
+        """Return `first` and all members that it reaches, directly or through `relays`."""
         reached = [first]
         for one in reached:
             if one == first or one in relays:

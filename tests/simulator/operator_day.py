@@ -24,7 +24,7 @@ TYPED, DONE = "commands typed", "commands done"
 JUDGED = "refusals that touched nothing"
 WAYS_OUT = "commands from status that worked"
 PAIRS = "pairs of commands at the same moment"
-REST_MS = 40_000  # After so long, who reboots is back and no longer mute.
+REST_MS = 40_000  # After this time, a rebooted member is back and may vote again.
 WAY_OUT_MS = 120_000
 
 
@@ -39,7 +39,7 @@ class OperatorDay:
         return [name for name, one in self.world.machines.items() if one.daemon is not None]
 
     def _terminal(self) -> Name | None:
-        """Mostly that of a member."""
+        """Choose a running machine for the next command, usually one that is still a member."""
         daemons = [self.world.machines[name].daemon for name in self._living()]
         members = [one.name for one in daemons if one and one.rules.is_voter]
         names = members if members and self.dice.random() < 0.95 else self._living()
@@ -55,7 +55,7 @@ class OperatorDay:
         return self.operator.idea(at, changes_members=self.mistakes.wrong_file is None)
 
     def work_in_pairs(self) -> None:
-        """Two operators type at two terminals of a healthy pool: referee 3."""
+        """Check rule 3: two operators type at two terminals of a healthy pool."""
         world, dice = self.world, self.dice
         one, other = (dice.choice(world.names) for _ in range(2))
         first, second = self._idea_for_a_pair(one), self._idea_for_a_pair(other)
@@ -78,7 +78,7 @@ class OperatorDay:
         return ["restart"] if chance < 0.45 else self._idea(at)
 
     def check_twin_is_replaced(self) -> None:
-        """The twin has been off for a while: referee 4."""
+        """Check rule 4, after the twin has been off for a while."""
         world = self.world
         for name in world.leaders():
             daemon = world.machines[name].daemon
@@ -101,7 +101,7 @@ class OperatorDay:
             world.run_for(dice.choice((10, 1000, 3000, 6000)))
 
     def rest(self) -> None:
-        """What is off or not mounted stays so, but nothing more happens."""
+        """End the faults and wait. Machines that are off and broken mounts stay as they are."""
         world = self.world
         world.faults = Faults()
         world.heal()
@@ -110,7 +110,7 @@ class OperatorDay:
         world.run_for(REST_MS)
 
     def type_at_rest(self) -> None:
-        """Nothing but his commands can touch a scheduler now: referee 1."""
+        """Check rule 1, while nothing but the commands can affect a scheduler."""
         world = self.world
         for _ in range(4):
             before = self._trees()
@@ -140,7 +140,7 @@ class OperatorDay:
             self.world.counters[JUDGED] += 1
 
     def burn_some(self) -> list[Name]:
-        """They are gone for good. One machine is left that can run the scheduler."""
+        """Switch random machines off, and return their names. At least one head node remains."""
         world = self.world
         configs = [one.daemon.state.record.config for one in world.machines.values() if one.daemon]
         newest = max(configs, key=id_of)
@@ -157,7 +157,7 @@ class OperatorDay:
         return burnt
 
     def follow_status(self, burnt: list[Name]) -> None:
-        """On one machine, until a scheduler runs: referee 2."""
+        """Check rule 2: follow the advice of `status` on one machine until a scheduler runs."""
         world, began = self.world, self.world.now
         world.run_for(5000)
         at = self._where_it_can_run()
@@ -176,13 +176,13 @@ class OperatorDay:
         return self.dice.choice(members or self._living())
 
     def _is_true(self, words: list[str], burnt: list[Name]) -> bool:
-        """He vouches only for machines that are gone, and types no command that only shows."""
+        """Return whether the command is a remedy, and names only destroyed machines as lost."""
         lost = [words[n + 1] for n, word in enumerate(words) if word == "--lost"]
         helps = words[0] in {"resume", "enable", "undrain", "retry"} or words[1:2] == ["force"]
         return helps and all(name in burnt for name in lost)
 
 
 def milder(faults: Faults) -> Faults:
-    """His commands shall mostly find a pool, and he types them all himself."""
+    """Make faults rare enough for most commands to work, and leave these to the operator."""
     own = replace(faults, hold=0, members=0, handover=0, reload=0, drain=0)
     return replace(own, gap_ms=(500, 12_000), wipe=0, files_late=False)

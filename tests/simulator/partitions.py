@@ -1,11 +1,12 @@
-"""Who can hear of whom, and since when: what excuses two trees in mode none.
+"""Which members can learn of each other. In mode none, this decides if two schedulers may run.
 
-1. Parted by the network: not even others have a link to both. Excused until `resolve_ms` after it.
-2. Never greeted: a process that is stopped passes nothing on and greets nobody, nor does it if it
-   is killed then. Who would need it to hear of the other is as good as cut off; but only until a
-   dial finds both awake, not after it.
-3. Only their own link cut: others hear both and have to tell them. Excused for `resolve_ms` in all.
-2 excuses no overlap that began after it was over, 3 nothing after the link has healed.
+1. No path connects the two members, not even through others. The overlap may last until
+   `resolve_ms` after the split has healed.
+2. A frozen daemon relays nothing and accepts no connection. Members that need it to learn of each
+   other are treated as split until a connection finds both ends running. This excuses no overlap
+   that begins afterwards.
+3. Only their direct link is cut, so other members must relay the news. The overlap may last for
+   `resolve_ms` in all, and this excuse ends when the link heals.
 """
 
 from itertools import combinations
@@ -23,7 +24,7 @@ NEVER = -(10**9)
 
 
 class EndTimes:
-    """Pair -> when something that kept it from talking was over; None = it is not."""
+    """When each pair's separation ended, or None while it lasts."""
 
     def __init__(self) -> None:
         self._over: dict[Pair, int | None] = {}
@@ -38,7 +39,7 @@ class EndTimes:
         return self._over.get(pair, NEVER)
 
     def move(self, pair: Pair, now: int) -> None:
-        """If it is over it is so since now."""
+        """Set the end of a past separation to `now`."""
         if self.over(pair) is not None:
             self._over[pair] = now
 
@@ -50,10 +51,10 @@ class Partitions:
         self._ungreeted = EndTimes()
 
     def note(self) -> None:
-        """Links were cut or healed, processes came, went, were stopped or continued, or met."""
+        """Update all pairs after any change of the links or the processes."""
         world, network = self._world, self._world.network
         daemons = {name: world.machines[name].daemon for name in world.names}
-        # Who is no member any more tells nobody of the others.
+        # A removed member relays no news.
         living = [name for name, daemon in daemons.items() if daemon and daemon.rules.is_voter]
         awake = [name for name in living if not world.machines[name].is_frozen]
         for one in world.names:
@@ -66,12 +67,12 @@ class Partitions:
                     self._ungreeted.note(pair, now, holds=other not in greeted)
 
     def network_turned_kind(self) -> None:
-        """Until now anything may have kept two machines from hearing each other."""
+        """Treat all pairs as separated until now, because a bad network may have split them."""
         for pair in combinations(sorted(self._world.names), 2):
             self._apart.move(pair, self._world.now)
 
     def excused_until(self, one: "Init", other: "Init") -> int | None:
-        """From when on the two trees are told of each other; None = not yet."""
+        """Return since when the two members can learn of each other, or None if they cannot."""
         pair = (one.name, other.name) if one.name < other.name else (other.name, one.name)
         began = max(one.since, other.since)
         until, ungreeted = self._apart.over(pair), self._ungreeted.over(pair)

@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 class Pipe:
-    """What goes through it arrives in the order in which it was sent."""
+    """A local connection that keeps the order of its messages."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
         self._free_at = 0
 
     def delay(self, busy_ms: Range = (0, 0)) -> int:
-        """How long what is sent now takes, to a reader that is busy for so long besides."""
+        """Draw the delay of a message that is sent now, to a reader that is busy for `busy_ms`."""
         world = self._world
         arrives = world.now
         for low, high in (world.faults.pipe_ms, busy_ms):
@@ -34,13 +34,13 @@ class Pipe:
 
 
 class Process:
-    """One life of one process. `later` and `run` are the only ways to make it work."""
+    """A simulated process. All of its work must go through `later` or `run`."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
         self.alive = True
         self.stopped = False
-        self.went_on_at = -1  # After its last SIGSTOP.
+        self.went_on_at = -1  # The time of its last SIGCONT.
         self.waiting: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
 
     def later(self, delay_ms: int, work: Callable[..., None], *args: Any) -> None:
@@ -77,22 +77,22 @@ class Process:
 
 
 NEVER = 1 << 62
-RESTLESS = 1000  # Wakes in one instant: it asks to be woken for ever.
+RESTLESS = 1000  # More wake-ups in one instant mean an endless loop.
 
 
 class Sleeper(Process, ABC):
-    """A process that says when it wants to be woken; on a busy machine it is later."""
+    """A process with one timer, which fires late on a busy machine."""
 
     def __init__(self, machine: "SimulatedMachine") -> None:
         super().__init__(machine.world)
         self.machine = machine
         self._due = Millis(0)  # On its machine's clock.
-        self._rings_at = NEVER  # True time of the earliest pending ring.
+        self._rings_at = NEVER  # The true time at which the timer fires.
         self._rung = (0, 0)  # True time, number of wakes in that instant.
 
     @abstractmethod
     def wish(self) -> Millis:
-        """When it wants to be woken."""
+        """Return when the process wants to be woken."""
 
     @abstractmethod
     def woken(self, due: Millis) -> None: ...
@@ -103,7 +103,7 @@ class Sleeper(Process, ABC):
     def arm(self) -> None:
         due = self.wish()
         if self._rings_at != NEVER and due >= self._due:
-            self._due = due  # The ring that is on its way looks again.
+            self._due = due  # The pending timer sets itself again when it fires.
             return
         self._due = due
         world = self.world

@@ -1,4 +1,4 @@
-"""What a seed draws: the pool, its timings, and how unkind the world is to it."""
+"""The random settings of a day: its pool, its timings and its faults."""
 
 from random import Random
 from typing import Any
@@ -16,7 +16,7 @@ from tests.simulator.clock import MAX_DRIFT_PPM
 from tests.simulator.faults import EVENTS, Faults
 from tests.simulator.world import pool_of
 
-TIGHT_MS = 30  # A margin that hides nothing: the arithmetic of leases itself is tested.
+TIGHT_MS = 30  # A margin that is too small to hide a mistake in the arithmetic of leases.
 TIMINGS = (  # heartbeat, lease, margin
     (500, 3000, 500),
     (500, 3000, 500),
@@ -81,7 +81,7 @@ def timed(rules: Rules, timing: tuple[int, int, int]) -> Rules:
 
 
 def draw_later(dice: Random, kind: str, faults: Faults) -> Faults:
-    """Dice of their own: days without a reload or a backup stay as they were."""
+    """Add reloads, restores and operators' commands. Separate dice keep other draws unchanged."""
     faults = replace(faults, reload=dice.choice((0, 0, 1, 3)))
     if kind == "aimed":
         faults = replace(faults, members=dice.choice((0, 1)), hold=dice.choice((0, 1)))
@@ -95,7 +95,7 @@ def draw_later(dice: Random, kind: str, faults: Faults) -> Faults:
 def with_lock(
     dice: Random, rules: tuple[Rules, ...], faults: Faults, *, kindly: bool
 ) -> tuple[tuple[Rules, ...], Faults]:
-    """The same pool in mode lock, if it has no witness; its file server may lie."""
+    """Put a pool without witnesses into mode lock, and draw the faults of its file server."""
     identity = replace(rules[0].identity, arbitration=Arbitration.LOCK)
     if identity.witnesses:
         return rules, faults
@@ -147,7 +147,7 @@ def draw_faults(dice: Random, rules: tuple[Rules, ...]) -> Faults:
 
 
 def draw_harmless(dice: Random, lease_ms: int) -> Faults:
-    """Only what the design promises to bear; losses only with a lease of 3 s or more."""
+    """Draw only faults that must not move the scheduler. Packet loss needs a lease of 3 s."""
     faults = Faults(
         delay_ms=(1, dice.choice((2, 20, 50))),
         loss=dice.choice((0.0, 0.01, 0.05)) if lease_ms >= 3000 else 0.0,
@@ -171,7 +171,7 @@ def draw_harmless(dice: Random, lease_ms: int) -> Faults:
 def with_actions(
     dice: Random, rules: tuple[Rules, ...], faults: Faults, *, kindly: bool
 ) -> tuple[tuple[Rules, ...], Faults]:
-    """In one pool of three the administrator has named commands: all of them, or some."""
+    """Give a third of the pools all or some of the hooks, the probe and the fence command."""
     if dice.random() < 0.67:
         return rules, faults
     some = dice.random() < 0.5
@@ -190,12 +190,12 @@ def with_actions(
 
 
 def draw_aimed_pool(dice: Random) -> tuple[Rules, ...]:
-    """Small pools without a margin; in half of them every member has a lease of its own."""
+    """Draw a small pool with a tight margin. In some pools, the members' leases differ."""
     arbitration = dice.choice((*[Arbitration.MAJORITY] * 4, Arbitration.NONE))
     size, witnesses = dice.choice(AIMED_SIZES)
     if arbitration is Arbitration.NONE:
         size, witnesses = size + witnesses, 0
-    # Candidates that ask again sooner than the protocol lets them: no early grant goes unused.
+    # Candidates ask more often than usual, so that they find any voter that would vote too early.
     hurry = {"round_ms": 100, "stagger_ms": 30} if dice.random() < 0.7 else {}
     rules = pool_of(size, witnesses, arbitration, unfit_cooldown_ms=8000, **hurry)
     one = dice.choice(AIMED_TIMINGS)
@@ -235,7 +235,7 @@ def draw_brief_faults(dice: Random) -> Faults:
 
 
 def draw_aimed_faults(dice: Random) -> Faults:
-    """A quick world: whoever may grant something too early does so at once."""
+    """Draw short delays, so that a premature vote takes effect at once."""
     return Faults(
         delay_ms=(1, dice.choice((1, 2, 20))),
         datagram_loss=dice.choice((0.0, 1.0)),

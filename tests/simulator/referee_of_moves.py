@@ -18,7 +18,7 @@ from tests.simulator.history import History, Leadership
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicatedPool, ReplicationSide
 
-SILENT_MS = 3_500  # A daemon believes the last word of a lost machine for so long.
+SILENT_MS = 3_500  # A daemon trusts the last advert of a lost machine for so long.
 
 
 class Stop:
@@ -30,7 +30,7 @@ class Stop:
         self._listener = None if side.daemon is None or side.daemon.stopped else side.daemon
         self._write = side.machine.disk.begun  # From this write on, HAD's record has the stop.
         self._had = side.machine.daemon
-        self.is_overwritten = False  # By a backup.
+        self.is_overwritten = False  # A backup has replaced HAD's record.
 
     @property
     def is_forgotten(self) -> bool:
@@ -77,7 +77,7 @@ class RefereeOfMoves:
             mine.flushed_to = tuple(holding)
 
     def _has(self, name: Name, content: Content) -> bool:
-        """Saved copies count, because another line may arrive while the word is on its way."""
+        """Include saved copies, because another lineage may arrive before the confirmation."""
         store = self._pool.stores[name]
         kept = [store.content, *store.catalog.asides]
         return any(self._contents.contains(one, content) for one in kept)

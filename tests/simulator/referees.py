@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 
 KILL_SLACK_MS = 10  # Kill and the init's look at its clock take some milliseconds.
 LOOK_MS = 250
-MANY = 6  # In larger pools the lists are not compared: too many sides.
-LOSSY_LEASE_MS = 3000  # A shorter lease need not bear losses.
+MANY = 6  # Larger pools have too many subsets for `_could_part`.
+LOSSY_LEASE_MS = 3000  # With a shorter lease, packet loss may move the scheduler.
 
 
 class BrokenPromise(Exception):
@@ -51,29 +51,28 @@ class BrokenPromise(Exception):
 class Referees:
     def __init__(self, world: "World", pool: tuple[Rules, ...]) -> None:
         self.world = world
-        # `slowest` are the rules with the longest lease of all that ever ran. They set the bounds.
+        # The rules with the longest lease that any member ever had. They set the time limits.
         self.slowest = rules = max(pool, key=_slowness)
         self.majority = rules.counts_votes
         self.causes = Causes(world, bound_ms(rules, world.faults))
-        self.running: list[Init] = []  # `running` has the trees that count as running.
-        # `_forgot_at` says when each disk, or the lock, last lost its records.
+        self.running: list[Init] = []
+        # When each disk, or the lock, last lost its records.
         self._forgot_at: dict[Name, int] = {}
-        # `vouched` means that an operator said that members are gone for good.
+        # An operator has said that members are gone for good.
         self.vouched = False
         self.settled = False  # Stability is judged once `settled` is True.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
         self._led: dict[Term, list[Name]] = {}
-        # `_forgotten` has the terms that were, at some time, higher than any that a disk or a
-        # daemon knew.
+        # The terms that were, at some time, higher than any that a disk or a daemon knew.
         self._forgotten: set[Term] = set()
-        # `_won_by` has the rules by which the votes of each term were counted.
+        # The rules by which the votes of each term were counted.
         self._won_by: dict[Term, Rules] = {}
         self._votes: dict[Term, dict[Name, Name]] = {}
-        # `_voted_at` says when a vote was given. The name in its key is the voter's.
+        # When each voter voted in each term.
         self._voted_at: dict[tuple[Term, Name], int] = {}
         self._token = Term(0)
-        # `_configs` has the configuration on each disk.
+        # The configuration on each disk.
         self._configs: dict[Name, PoolConfig | None] = {}
         self.partitions = Partitions(world)
         self.limits = Limits(world)
@@ -105,7 +104,8 @@ class Referees:
         self._check_won(init)
         if init.machine.clock.read(self.world.now) >= init.latest_asked:
             self.broken(f"{init.name} starts term {init.term} after its deadline")
-        if len(self.running) > 1:  # Else the end of the one before has been judged.
+        # A lone start needs no cause, because the previous scheduler's end had one.
+        if len(self.running) > 1:
             self._unmoved(f"the scheduler moves to {init.name}, term {init.term}")
         self._keep_looking()
 
@@ -306,7 +306,7 @@ class Referees:
         own word carries no secret.
         """
         for tree in self.world.machines[proof.leader].trees:
-            forced = tree.killed and not proof.secret  # The operator answers for it.
+            forced = tree.killed and not proof.secret  # An operator has forced the move.
             if tree.running and tree.term == proof.term and not forced:
                 self.broken(f"{proof.leader} says that term {proof.term} is over, its tree lives")
 

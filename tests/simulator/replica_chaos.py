@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from tests.simulator.replication import ReplicatedPool, ReplicationSide
     from tests.simulator.world import World
 
-CONSENT_AGAIN_MS = 5_000  # An operator looks again whether it is still refused.
+CONSENT_AGAIN_MS = 5_000  # The time after which an operator gives consent again.
 ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these numbers.
 
 
 def blackout_far_ahead(pool: "ReplicatedPool") -> None:
-    """No version is taken for long, and then all machines lose power. Chance hardly does both."""
+    """Prevent versions for a long time, and then cut all power. Random faults rarely do both."""
     world = pool.world
     world.referees.settled = False
     pool.faults = replace(pool.faults, unsynced=1.0)
@@ -33,8 +33,6 @@ def blackout_far_ahead(pool: "ReplicatedPool") -> None:
 
 
 class ReplicaChaos:
-    """Lets one event happen every `gap_ms` until `until`."""
-
     def __init__(self, pool: "ReplicatedPool", until: int) -> None:
         self.pool = pool
         self.world = pool.world
@@ -59,7 +57,7 @@ class ReplicaChaos:
         self._wait()
 
     def _any(self) -> "ReplicationSide":
-        """The leader's half of the time."""
+        """Return a leader half of the time, and otherwise any head node."""
         leaders = [name for name in self.world.leaders() if name in self.pool.sides]
         if leaders and self.dice.random() < 0.5:
             return self.pool.sides[self.dice.choice(leaders)]
@@ -80,7 +78,7 @@ class ReplicaChaos:
             self.world.at(self.world.now + length, daemon.sigcont)
 
     def pause_machine(self) -> None:
-        """All that may be stopped at once: HAD and its replication, not the init."""
+        """Freeze HAD, its supervisor and the replication daemon, but not the init."""
         side = self._any()
         machine, daemon = side.machine, side.daemon
         if machine.paused or daemon is None or daemon.stopped:
@@ -117,7 +115,7 @@ class ReplicaChaos:
         accidents.strike(self._any(), accidents.swapped)
 
     def _soon(self, lengths_ms: tuple[int, int], work: Callable[[], None]) -> None:
-        """Only within this bad day."""
+        """Schedule `work`, unless the time of faults is over by then."""
         at = self.world.now + self.dice.randint(*lengths_ms)
         if at < self.until:
             self.world.at(at, work)
@@ -134,7 +132,7 @@ class ReplicaChaos:
             self._soon((9_000, 12_000), lambda: machine.command(HoldPool(0, None, "done")))
 
     def accident_in_a_stop(self) -> None:
-        """All HADs are stopped, the leader last; the replication daemons too, or not."""
+        """Stop all HADs, the leader's last, and cause an accident while they are stopped."""
         side = self._any()
         for machine in self.world.machines.values():
             stop = partial(machine.command, Shutdown("the pool is stopped"))
@@ -193,7 +191,7 @@ def accept(side: "ReplicationSide") -> None:
 
 
 def heal(pool: "ReplicatedPool") -> None:
-    """Disks, processes, transfers: all works from now on."""
+    """End all faults of replication."""
     pool.faults = pool.kind
     for side in pool.sides.values():
         side.store.full = side.store.no_room_to_save = False
@@ -202,7 +200,7 @@ def heal(pool: "ReplicatedPool") -> None:
 
 
 def restart_if_deleted(pool: "ReplicatedPool") -> None:
-    """As `status` advises when the files are gone under a scheduler that writes nothing."""
+    """Restart an idle scheduler whose files are gone, as `status` advises."""
     for side in pool.sides.values():
         daemon = side.daemon
         is_gone = side.store.lacks_state or side.store.is_unused

@@ -1,10 +1,10 @@
-"""HAD's stream to its replication daemon (had/replication_client.py), pretended.
+"""A simulation of HAD's stream to its replication daemon (had/replication_client.py).
 
-1. Either side may end alone; the first words of every stream say all that the other must know,
-   and what was not answered is asked again.
-2. A daemon that says nothing for SILENT_MS (it says something every second) does not answer.
-   After OVERDUE_MS already its copy is not ready.
-3. Every action ends: done, failed, or unknown because the daemon is silent.
+1. Either process may end alone. Each new stream begins with all that the other side must know, and
+   repeats the unanswered requests.
+2. The daemon sends a message every second. After OVERDUE_MS of silence, its copy is not ready.
+   After SILENT_MS, HAD reports that the daemon does not answer.
+3. Every action ends: as done, as failed, or as unknown because the daemon is silent.
 4. A leader that leaves starts a stand-in if no daemon runs (had/stand_in.py). The stand-in ends
    with HAD or soon after the leadership, and the real daemon starts only then.
 """
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 OVERDUE_MS = 1_200
 SILENT_MS = 3_000
-WORD_MS = 800  # Between two words of the daemon, at the longest.
+WORD_MS = 800  # The longest time between two messages of the daemon.
 DIAL_MS = (1, 1_000)  # Until HAD tries again to reach a daemon that was not there.
 AGAIN_MS = 50
 COMPARE_MS = 20
@@ -59,7 +59,7 @@ class Daemons:
 
 
 class ReplicaClient:
-    """Of one machine, over the lives of both sides."""
+    """One machine's client, across restarts of both processes."""
 
     def __init__(
         self, world: "World", faults: Callable[[], ReplicaFaults], side: "ReplicationSide"
@@ -78,7 +78,7 @@ class ReplicaClient:
         self._told: LeaderUpdate | None = None
         self._daemons: Daemons | None = None
         self._replica = UNKNOWN_YET  # As HAD heard it last.
-        self._doubted: Replica | None = None  # The last report, while the next word is overdue.
+        self._doubted: Replica | None = None  # The last report, while the next is overdue.
         self._asked: dict[int, Run] = {}
         self._to_had, self._from_had = Pipe(world), Pipe(world)
 
@@ -101,7 +101,7 @@ class ReplicaClient:
         beside = self._beside
         if self._open or had is not self._had or beside is None:
             return
-        if beside.stopped:  # It accepts, and says nothing.
+        if beside.stopped:  # A frozen daemon's socket accepts, but nothing answers.
             had.later(SILENT_MS, self._dial, had)
             return
         self._open, self._answers, self._told, self._daemons = True, False, None, None
@@ -133,7 +133,7 @@ class ReplicaClient:
             self._had.later(delay, self._lost, self._had, self._serial)
 
     def replication_stopped(self, daemon: "ReplicationDaemon") -> None:
-        """By SIGSTOP: HAD waits for the next word."""
+        """Start HAD's timeouts for a daemon that got SIGSTOP."""
         had = self._had
         if had is not None and daemon is self._beside:
             quiet_ms = self._world.dice.randint(0, WORD_MS)
@@ -141,7 +141,7 @@ class ReplicaClient:
             had.later(SILENT_MS - quiet_ms, self._look_whether_it_speaks, had, daemon.stops)
 
     def replication_goes_on(self) -> None:
-        """After SIGCONT its next word renews its last report."""
+        """Repeat the daemon's last report after SIGCONT."""
         if self._doubted is not None:
             self._to_hads_ear(ReplicaChanged(self._doubted))
 
@@ -237,7 +237,7 @@ class ReplicaClient:
         had.later(SILENT_MS, self._look_again, had, run.id)
 
     def asked(self, number: int) -> Run | None:
-        """What is not answered yet."""
+        """Return the request with this id, if it has no answer yet."""
         return self._asked.get(number)
 
     def cancel(self, number: int) -> None:

@@ -1,6 +1,6 @@
-"""How unkind the world is to replication: drawn beside `Faults`, with dice of its own.
+"""The faults of replication on one day. They are drawn with other dice than `Faults`.
 
-A weight's name is the name of a method of `replica_chaos.ReplicaChaos`.
+Each weight has a method of the same name in `replica_chaos.ReplicaChaos`.
 """
 
 from random import Random
@@ -10,7 +10,7 @@ from hadelect.core.frozen import asdict, frozen_struct, replace
 from hadelect.core.vocabulary import Millis, Rules
 from tests.simulator.faults import Range
 
-LARGEST = 5  # Members and witnesses.
+LARGEST = 5  # Larger pools do not replicate, because their messages would slow the run.
 
 
 @frozen_struct
@@ -19,7 +19,7 @@ class ReplicaFaults:
     max_lag_ms: Millis = Millis(300_000)
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
-    comparison_ms: Range | None = None  # Of a comparison in the background; None: it is work.
+    comparison_ms: Range | None = None  # The length of a background comparison, if it has any.
     # The scheduler; times in milliseconds.
     write_ms: Range = (500, 500)  # Between two of its writes; (0, 0): it writes nothing.
     # Work on files.
@@ -31,8 +31,8 @@ class ReplicaFaults:
     unstable: float = 0.0  # Chance of a snapshot that a writer spoils.
     check_ms: Range = (500, 500)  # Between two checks of a leader's files.
     unsynced: float = 0.0  # Chance that a power cut empties files that were written lately.
-    start_ms: Range = (300, 300)  # From exec to the first word.
-    busy_ms: Range = (0, 0)  # Until it reads a word of HAD's.
+    start_ms: Range = (300, 300)  # From the daemon's exec to its first message.
+    busy_ms: Range = (0, 0)  # Until the daemon reads a message from HAD.
     # What happens now and then.
     gap_ms: Range = (1_000, 10_000)
     pause_ms: Range = (100, 8_000)
@@ -68,7 +68,7 @@ REPLICA_EVENTS = tuple(
 
 
 def kind(faults: ReplicaFaults) -> ReplicaFaults:
-    """The same configuration and scheduler in a kind world."""
+    """Return the same configuration and scheduler without any faults."""
     return ReplicaFaults(
         max_lag_ms=faults.max_lag_ms,
         interval_ms=faults.interval_ms,
@@ -109,7 +109,7 @@ def draw_replica_faults(dice: Random, *, kindly: bool) -> ReplicaFaults:
 def draw_replication(
     dice: Random, rules: tuple[Rules, ...], kind: str, share: float
 ) -> ReplicaFaults | None:
-    """What this day is like for replication; None: without. A large pool would talk too much."""
+    """Return the day's faults of replication, or None for a day without replication."""
     faults = draw_replica_faults(dice, kindly=kind in ("harmless", "aimed"))
     if len(rules) > LARGEST or dice.random() >= share:
         return None

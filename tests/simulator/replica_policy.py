@@ -1,4 +1,4 @@
-"""What decides in a replication daemon; the real policy unless a test breaks it on purpose."""
+"""The decisions of a replication daemon: the real policy, unless a test breaks it on purpose."""
 
 from collections.abc import Callable
 from typing import Any

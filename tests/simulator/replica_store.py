@@ -1,10 +1,9 @@
-"""The state files of one machine and what its replication daemon keeps of them: on disk.
+"""One machine's state and versions: the contract of version_store.py, without real files.
 
-The contract of hadelect/replication/store/version_store.py, without files:
-1. What is held, received and kept outlives every process; each call is done whole or not at all.
-2. Nothing is installed while a tree may live here.
-3. A second copy, the shadow, is all that a version has once the live files are written to: a
-   version that was switched live and then written over before the next snapshot is gone.
+1. The versions outlive every process, and each call is atomic.
+2. Nothing is installed while a scheduler may run here.
+3. Once the live files are changed, a version needs the second copy, called the shadow. So a version
+   is lost if it is installed and then overwritten before the next snapshot.
 """
 
 import dataclasses
@@ -32,7 +31,7 @@ Copies = tuple[Saved, ...]
 
 
 class Trouble(Exception):
-    """A piece of work that was not done; nothing has changed."""
+    """A piece of work has failed, and has changed nothing."""
 
     def __init__(self, failure: Failure, because: str) -> None:
         super().__init__(because)
@@ -47,19 +46,19 @@ class Kept:
 
 @dataclasses.dataclass
 class Catalog:
-    """What a wipe of the state directory takes."""
+    """All that is lost when HAD_STATE_DIR is wiped."""
 
     held: Kept | None = None
     received: Kept | None = None
     versions: list[Kept] = dataclasses.field(default_factory=list)  # Newest last.
-    # Whole without live and shadow.
+    # The contents that can be read without the live files and the shadow.
     packed: dict[Content, bool] = dataclasses.field(default_factory=dict)
     asides: list[Content] = dataclasses.field(default_factory=list)
     concerns: list[Concern] = dataclasses.field(default_factory=list)  # Of each of `asides`.
-    number: int = 1  # Of this store: the one after a wipe has another.
+    number: int = 1  # The store's identity, which changes with a wipe.
     provenance: Provenance | None = None
     persisted_at: int = 0
-    boot: int = 0  # In which the provenance was written.
+    boot: int = 0  # The boot in which the provenance was written.
     directory: int = 0  # Where `held` was installed or taken.
     held_at: int = 0
     note: Note = NOTED_NOTHING
@@ -74,14 +73,14 @@ class ReplicaStore:
         self.catalog = Catalog(number=1_000 * (1 + referees.pool.members.index(machine.name)))
         self.live: Content = NOTHING
         self.shadow: Content = NOTHING
-        self.directory = 0  # Which of two disks is mounted, …
-        self._unmounted = (NOTHING, NOTHING, 0)  # … and the other's files, shadow and last change.
-        self.changed_at = 0  # The live files.
+        self.directory = 0  # Which of two disks is mounted.
+        self._unmounted = (NOTHING, NOTHING, 0)  # The other disk's files, shadow and last change.
+        self.changed_at = 0  # When the live files last changed.
         self.switched_at = 0
-        self.obvious: BreakCause | None = None  # A snapshot sees that most is gone, or older.
+        self.obvious: BreakCause | None = None  # An accident that a snapshot would recognise.
         self.no_room_to_save = False
         self.wiped: Content = NOTHING  # What was held when it was wiped last.
-        self.full = False  # The disk.
+        self.full = False  # The disk is full.
         self.switching = False  # The lock is held exclusively.
         self.waived = False  # The next start may find nothing.
 
@@ -93,7 +92,7 @@ class ReplicaStore:
 
     @property
     def content(self) -> Content:
-        """Of what is held."""
+        """The content of the held version."""
         return self.catalog.held.content if self.catalog.held else NOTHING
 
     @property
@@ -102,7 +101,7 @@ class ReplicaStore:
         return any(tree.started for tree in self._machine.trees)
 
     def look(self) -> tuple[bool, str]:
-        """Dirty; what is missing."""
+        """Return whether the live files differ from the held version, and what is missing."""
         gone = self._contents.is_empty(self.live) and not self._contents.is_empty(self.content)
         return self.live != self.content, "all that the state held is gone" if gone else ""
 
@@ -113,7 +112,7 @@ class ReplicaStore:
 
     @property
     def is_unused(self) -> bool:
-        """Nothing was written to that other directory since."""
+        """Whether the files are in another directory, and unchanged since the held version."""
         return self.is_elsewhere and self.changed_at <= self.catalog.held_at
 
     def is_whole(self, content: Content) -> bool:
@@ -121,12 +120,12 @@ class ReplicaStore:
 
     @property
     def lacks_state(self) -> bool:
-        """A start is refused now."""
+        """Whether a start would be refused now."""
         return bool(self.look()[1]) and not self.waived
 
     @property
     def starts_on(self) -> Content:
-        """What the next start finds, or waits for."""
+        """The content on which the next scheduler would start."""
         return self.content if self.lacks_state else self.live
 
     def saved(self, content: Content) -> list[Concern]:
@@ -138,13 +137,13 @@ class ReplicaStore:
         return next((one for one in self.catalog.versions if one.lineage.version == version), None)
 
     def serves(self, version: Version) -> Kept:
-        """Raises Trouble: it is not kept any more."""
+        """Return this version, or raise Trouble if it is no longer stored."""
         kept = self.find(version)
         if kept is None or not self.is_whole(kept.content):
             raise Trouble(Failure.GONE, f"version {version} is not kept any more")
         return kept
 
-    # -- a leader's ------------------------------------------------------------------------------
+    # -- a leader's work -------------------------------------------------------------------------
 
     def mark(self, lineage_of: LineageOf) -> Lineage:
         held = self.catalog.held
@@ -160,7 +159,7 @@ class ReplicaStore:
     def snapshot(
         self, content: Content, lineage_of: LineageOf, effect: effects.Snapshot
     ) -> tuple[Lineage | None, Copies]:
-        """Of what was live at an instant."""
+        """Take a version of `content`, which the live files had during the snapshot."""
         held, gap = self.catalog.held, effect.gap
         if held is not None and held.content == content:
             return None, ()
@@ -205,7 +204,7 @@ class ReplicaStore:
         self._keep(kept)
         self._referees.taken(self._machine.name, kept)
 
-    # -- a copy ----------------------------------------------------------------------------------
+    # -- a standby's work ------------------------------------------------------------------------
 
     def receive(self, kept: Kept) -> None:
         held = self.held
@@ -241,7 +240,7 @@ class ReplicaStore:
         return saved
 
     def restore(self, effect: effects.Restore, lineage_of: LineageOf) -> tuple[Lineage, Copies]:
-        """That content again, as a newer one: an operator wants it so."""
+        """Make an old version, a saved copy or the live files the newest version."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
         source, content = effect.source, self.live
@@ -297,7 +296,7 @@ class ReplicaStore:
         self._referees.replaced(self._machine, old)
 
     def _patch(self, content: Content) -> None:
-        """The shadow becomes that; what a kept version needs of it is packed first."""
+        """Put `content` into the shadow, after packing what a kept version still needs."""
         if any(one.content == self.shadow for one in self.catalog.versions):
             self.catalog.packed[self.shadow] = True
         self.shadow = content
@@ -313,7 +312,6 @@ class ReplicaStore:
     # -- what happens to it ----------------------------------------------------------------------
 
     def written(self, content: Content) -> None:
-        """By whoever."""
         self.live, self.changed_at = content, self._machine.world.now
 
     @property
@@ -322,13 +320,13 @@ class ReplicaStore:
         return self._unmounted[0]
 
     def swap(self) -> None:
-        """The other disk is at the place of the state."""
+        """Mount the other disk at the place of the state."""
         mounted = (self.live, self.shadow, self.changed_at)
         (self.live, self.shadow, self.changed_at), self._unmounted = self._unmounted, mounted
         self.directory, self.catalog.received = 1 - self.directory, None
 
     def wipe(self, *, files: bool) -> None:
-        """The state directory is emptied; `files`: the state itself, too."""
+        """Empty HAD_STATE_DIR, and with `files` also the scheduler's state."""
         self.wiped = self.content
         self.catalog = Catalog(number=self.catalog.number + 1)
         self.shadow = NOTHING

@@ -1,9 +1,8 @@
-"""The streams between replication daemons: one of each pair, over the pool's own links.
+"""The streams between replication daemons: one for each pair, over the same links as HAD's.
 
-1. Words arrive in order, or the stream ends: both sides are told (PeerDown), in order, too.
-2. A cut holds what it was given (a newer advert replaces an older one) until it heals or the
-   keepalive gives the stream up.
-3. While both daemons live and can reach each other they dial again and again.
+1. Messages arrive in order, or the stream ends and both sides get PeerDown.
+2. During a cut, the newest advert waits until the cut heals or the keepalive ends the stream.
+3. Two running daemons that can reach each other keep trying to connect.
 """
 
 from typing import TYPE_CHECKING
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 REDIAL_MS = (50, 1_000)
-LATE_MS = 1_000  # A word that losses hold back for longer: nobody hears it in time.
+LATE_MS = 1_000  # The referees treat a stream as down while a message is later than this.
 
 
 class Stream:
@@ -26,10 +25,10 @@ class Stream:
         self.ends: dict[Name, ReplicationDaemon] = {}  # Empty: not connected.
         self.serial = 0
         self.since = 0
-        self.late_until = 0  # The last late word arrives then.
+        self.late_until = 0  # When the last late message arrives.
         self.dialling = False
-        self.ready: dict[Name, int] = {}  # To whom -> when the last word for it arrives.
-        self.held: dict[Name, Advert] = {}  # To whom -> what waits for the cut to heal.
+        self.ready: dict[Name, int] = {}  # When the last message arrives, by receiver.
+        self.held: dict[Name, Advert] = {}  # The advert that waits during a cut, by receiver.
 
 
 def knows_all(daemon: "ReplicationDaemon", stream: Stream) -> bool:
@@ -50,14 +49,14 @@ class ReplicaStreams:
         world.network.watchers.append(self._links_changed)
 
     def up_since(self, one: Name, other: Name) -> int | None:
-        """Since when that pair hears each other in time; None: its stream is not open."""
+        """Return since when the pair's messages arrive in time, or None without a stream."""
         stream = self._streams[one, other]
         return max(stream.since, stream.late_until) if stream.ends else None
 
-    # -- words -----------------------------------------------------------------------------------
+    # -- messages --------------------------------------------------------------------------------
 
     def send(self, source: "ReplicationDaemon", to: Name, advert: Advert) -> None:
-        """Lost if there is no stream."""
+        """Send an advert, which is lost if the pair is not connected."""
         stream = self._streams[source.name, to]
         if stream.ends.get(source.name) is not source:
             return
@@ -86,12 +85,12 @@ class ReplicaStreams:
     def begins(self, daemon: "ReplicationDaemon") -> None:
         self._daemons[daemon.name] = daemon
         for stream in self._of(daemon.name):
-            if stream.ends:  # Of an earlier life: nobody has noticed its end yet.
+            if stream.ends:  # The peer has not noticed the end of the previous process yet.
                 self._close(stream, "it was started anew")
             self._dial(stream, 1)
 
     def ended(self, daemon: "ReplicationDaemon", *, silently: bool) -> None:
-        """Its process is gone: the kernel says so to its peers, unless its power is lost."""
+        """Close a dead daemon's streams. After a power cut, only the keepalive does that."""
         if self._daemons.get(daemon.name) is daemon:
             del self._daemons[daemon.name]
         for stream in self._of(daemon.name):
@@ -100,7 +99,7 @@ class ReplicaStreams:
                 self._world.at(self._world.now + late, self._hung_up, stream, stream.serial)
 
     def follow(self, daemon: "ReplicationDaemon") -> None:
-        """Its members are others now."""
+        """Close the streams to members that were removed."""
         for stream in self._of(daemon.name):
             if stream.ends and not knows_all(daemon, stream):
                 self._close(stream, "it is no member any more")
@@ -118,7 +117,7 @@ class ReplicaStreams:
             self._close(stream, "it does not answer")
 
     def _close(self, stream: Stream, because: str) -> None:
-        """Both sides, if they live, are told; what is under way is lost."""
+        """Tell both ends, drop the messages under way, and dial again."""
         world = self._world
         ends, stream.ends, stream.held = stream.ends, {}, {}
         stream.serial += 1
@@ -139,7 +138,7 @@ class ReplicaStreams:
         one, other = stream.pair
         first, second = self._daemons.get(one), self._daemons.get(other)
         if first is None or second is None or world.network.is_cut(one, other):
-            return  # A boot, or healing, dials again.
+            return  # They dial again after a boot, or when the cut heals.
         if any(end.stopped or not knows_all(end, stream) for end in (first, second)):
             self._dial(stream, world.dice.randint(*REDIAL_MS))
             return

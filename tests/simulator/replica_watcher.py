@@ -1,4 +1,4 @@
-"""Who writes to the live files, and when a snapshot is due: file_watcher.py, pretended."""
+"""A simulation of file_watcher.py, which notices writes and says when a snapshot is due."""
 
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ COST = 4
 
 
 class SimulatedWatcher:
-    """Of one life of a replication daemon."""
+    """The watcher of one replication daemon process."""
 
     def __init__(self, daemon: "ReplicationDaemon") -> None:
         self._daemon = daemon
@@ -23,7 +23,7 @@ class SimulatedWatcher:
         self._first_at: int | None = None
         self._last_at = 0
         self._not_before = 0
-        self._timer = 0  # When it rings; 0: it is not set.
+        self._timer = 0  # When the timer fires, or 0 if it is not set.
         self._checking = False
         self.unseen = 0  # The number of writes that the daemon has yet to notice.
 
@@ -52,7 +52,7 @@ class SimulatedWatcher:
             self._daemon.later(1, self._check)
 
     def _check(self) -> None:
-        """Its result comes after the reports of all writes before it."""
+        """Schedule a Checked event after the reports of all earlier writes."""
         daemon = self._daemon
         self._checking = daemon.controllee_may_run
         if self._checking:
@@ -66,7 +66,7 @@ class SimulatedWatcher:
         )
 
     def take(self) -> None:
-        """A look, a snapshot or a switch begins: the next write is told at once."""
+        """Report the next write at once, because a scan, a snapshot or a switch begins."""
         self._told = False
 
     def cost(self, length_ms: int) -> None:

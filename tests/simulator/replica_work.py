@@ -1,7 +1,7 @@
-"""The policy's work on files, one piece at a time: replication/daemon/file_work.py, pretended.
+"""A simulation of replication/daemon/file_work.py, which does one piece of work at a time.
 
-1. Each piece is answered exactly once, in the life that asked for it.
-2. What has begun when the process dies is done or not; the next life finds which.
+1. Each piece is answered exactly once, to the process that asked for it.
+2. If that process dies, the piece is either completed or not done at all.
 """
 
 from collections.abc import Callable
@@ -17,14 +17,14 @@ from tests.simulator.replica_store import Kept, LineageOf, Trouble
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationDaemon
 
-IDLE_MS = 15_000  # A peer that stops sending costs so much.
+IDLE_MS = 15_000  # A transfer fails after this much silence.
 LOOK_MS = 20  # How often a transfer looks whether its peer still sends.
 
 Finish = Callable[[], events.Event]
 
 
 class Files:
-    """Of one life of a replication daemon."""
+    """The work of one replication daemon process."""
 
     def __init__(self, daemon: "ReplicationDaemon") -> None:
         self._daemon = daemon
@@ -63,7 +63,7 @@ class Files:
             self._does(self._under_way[0], 0, lambda: _fail(Failure.CANCELLED, "cancelled"))
 
     def died(self) -> None:
-        """Its process."""
+        """Complete or drop the present work at random, because the daemon has died."""
         if self._under_way is not None:
             _, finish = self._under_way
             self._under_way = None
@@ -74,7 +74,7 @@ class Files:
                     self._world.counters["work that failed as its process died"] += 1
         self._side.switching = False
 
-    # -- how it goes -----------------------------------------------------------------------------
+    # -- timing and results ----------------------------------------------------------------------
 
     def _draw(self, length: Range) -> int:
         return self._world.dice.randint(*length)
@@ -109,7 +109,7 @@ class Files:
         return events.TermOpened(effect.id, self._store.mark(self._next(effect)))
 
     def _snapshot(self, effect: effects.Snapshot) -> None:
-        """It is what was live at one instant while it was read."""
+        """Begin a snapshot, which reads the live files at one random instant."""
         length = self._draw(self._side.faults.snapshot_ms)
         read_at = self._world.dice.randint(0, length)
         self._under_way = (effect, lambda: _fail(Failure.CANCELLED, "cancelled"))
@@ -132,7 +132,7 @@ class Files:
     # -- transfers -------------------------------------------------------------------------------
 
     def _fetch(self, effect: effects.Fetch) -> None:
-        self._store.catalog.received = None  # There is room for one.
+        self._store.catalog.received = None  # A store has only one received version.
         length = self._draw(self._side.faults.transfer_ms)
         begun = self._world.now
         self._breakable = True

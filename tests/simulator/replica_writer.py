@@ -10,15 +10,13 @@ UNSYNCED_MS = 30_000  # For so long a write may be only in memory.
 
 
 class Writer:
-    """On one machine."""
-
     def __init__(self, side: "ReplicationSide") -> None:
         self._side = side
         self.wrote_at = -UNSYNCED_MS
 
     @property
     def writes(self) -> bool:
-        """Whether a scheduler writes these days."""
+        """Whether a running scheduler writes at present."""
         return bool(self._side.faults.write_ms[1]) and not self._side.pool.quiet
 
     def tree_started(self, init: "Init") -> None:
@@ -38,7 +36,7 @@ class Writer:
         self._wait(init)
 
     def write(self) -> None:
-        """Whoever it is."""
+        """Write once to the live files, as the scheduler or as another program."""
         side = self._side
         pool = side.pool
         store = side.store
@@ -47,7 +45,7 @@ class Writer:
         self.noticed()
 
     def empty(self) -> None:
-        """All of it is deleted."""
+        """Delete all live files."""
         self._side.store.written(0)
         self.noticed()
 

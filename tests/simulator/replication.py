@@ -1,7 +1,7 @@
-"""State replication beside the election: the real policy, in a pretended daemon on every member.
+"""The real policy of replication, in a simulated daemon on every head node.
 
-1. The policy sees its machine's clock, its streams and its files, nothing else.
-2. The replication daemon lives and dies alone; only its store outlives it.
+1. The policy sees only its machine's clock, its streams and its files.
+2. The daemon starts and ends independently of HAD. Only its store outlives it.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -52,7 +52,7 @@ class ReplicatedPool:
         self.world = world
         self.policy = world.core.replication
         self.faults = faults
-        self.kind = kind(faults)  # Once all is well.
+        self.kind = kind(faults)  # The settings after all faults have ended.
         self.quiet = False  # No scheduler writes.
         self.members = world.machines[world.names[0]].rules.identity.members
         self.referees = ReplicaReferees(self)
@@ -65,13 +65,13 @@ class ReplicatedPool:
 
 
 def replicate(world: "World", faults: ReplicaFaults) -> ReplicatedPool:
-    """From now on every member keeps its state. To be called before the first power_on."""
+    """Add replication to a world, before its first machine is switched on."""
     world.replicas = pool = ReplicatedPool(world, faults)
     return pool
 
 
 class ReplicationSide(Replication):
-    """Of one machine, over all its lives."""
+    """One head node's store, writer and replication daemon, across restarts."""
 
     follows_steps = True
 
@@ -93,7 +93,7 @@ class ReplicationSide(Replication):
     def faults(self) -> ReplicaFaults:
         return self.pool.faults
 
-    # -- its life --------------------------------------------------------------------------------
+    # -- the daemon's start and end --------------------------------------------------------------
 
     def power_on(self) -> None:
         self.start_soon()
@@ -182,7 +182,7 @@ class ReplicationSide(Replication):
 
 
 class ReplicationDaemon(Sleeper):
-    """One life of it. Implements `core.replication.effects.ReplicationEffectHandler`."""
+    """One process. Implements `core.replication.effects.ReplicationEffectHandler`."""
 
     def __init__(self, side: ReplicationSide) -> None:
         super().__init__(side.machine)
@@ -198,7 +198,7 @@ class ReplicationDaemon(Sleeper):
         self.stops = 0  # How often it was stopped.
         self.state: Any = None
         self._policy = side.pool.policy
-        self._serial = 0  # Of the stream to HAD.
+        self._serial = 0  # The number of the stream to HAD, or 0 without one.
 
     @property
     def controllee_may_run(self) -> bool:
@@ -261,7 +261,7 @@ class ReplicationDaemon(Sleeper):
         self.feed(word)
 
     def follow(self, told: Daemons) -> None:
-        """As replication/daemon/daemon.py: one that was removed has no peers."""
+        """Use HAD's list of members. As in the real daemon, a removed member has no peers."""
         members, term_offsets = told.members, told.term_offsets
         if self.name not in members:
             members, term_offsets = (self.name,), (self.rules.term_offset,)
@@ -271,7 +271,7 @@ class ReplicationDaemon(Sleeper):
             self.side.pool.streams.follow(self)
 
     def greet(self, serial: int) -> None:
-        """A new stream of HAD's: the older one is over."""
+        """Accept a new stream from HAD, which replaces the old one."""
         if self._serial:
             self.feed(HadGone())
         self._serial = serial
@@ -307,7 +307,7 @@ class ReplicationDaemon(Sleeper):
         self.later(self.world.dice.randint(*self.side.faults.comparison_ms), self._compared)
 
     def _compared(self) -> None:
-        """It also reports files that are as they should be."""
+        """End a comparison, which sometimes reports a change although there is none."""
         dirty, _ = self.side.store.look()
         if dirty or self.world.dice.random() < 0.2:
             self.notice.seen()
@@ -341,13 +341,13 @@ class ReplicationDaemon(Sleeper):
             self.side.pool.referees.copies.may_drop[self.name] = True
 
     def persist(self, effect: effects.Persist) -> None:
-        """It needs no room, and no work overtakes it."""
+        """Store the provenance at once, even on a full disk."""
         catalog = self.side.store.catalog
         catalog.provenance, catalog.persisted_at = effect.provenance, self.world.now
         catalog.boot = self.machine.boot
 
     def note(self, effect: effects.Note) -> None:
-        """It is on the disk a little later, or never."""
+        """Write the note after a delay. It is lost if the daemon dies or the disk is full."""
         length = self.world.dice.randint(*self.world.faults.disk_ms)
         self.later(length, self._noted, effect, self.world.now)
 

@@ -1,8 +1,8 @@
-"""A replication daemon that says what a trace tells it to: HAD's side, without any copying.
+"""A replication daemon that a trace controls. It tests HAD's side, and copies nothing.
 
-It holds a version and an opinion. Asked to prepare, it takes the newest version that the machines
-that it can talk to hold; asked to flush, it takes one more and hands it to the successor. A
-`habit` (fails, hangs, unknown, see `action`) replaces that. Silent, it says nothing at all.
+To prepare a start, it takes the newest version of the machines that it can reach. To flush, it
+makes one more version, and gives that to the successor. The trace's command `action` makes these
+requests fail or hang, and `replica` sets what the daemon reports.
 """
 
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.machine import SimulatedMachine
 
-WORD_MS = 1  # From one process to the other.
+WORD_MS = 1  # The delay of a message to HAD.
 FETCH_MS = 300
 FLUSH_MS = 40
 LIMIT_MS = 30_000  # REPLICATION_FLUSH_TIMEOUT.
@@ -34,11 +34,9 @@ def version_of(text: str) -> Version:
 
 
 class ReplicationByScript(Replication):
-    """Of one machine, over all its lives."""
-
     def __init__(self, machine: "SimulatedMachine") -> None:
         self._machine = machine
-        self._replica = Replica(ready=True, led=MAX_TERM)  # It knows whoever led.
+        self._replica = Replica(ready=True, led=MAX_TERM)  # It knows of every leadership.
         self._is_silent = False
         self._asked: dict[int, Run] = {}
 
@@ -74,7 +72,7 @@ class ReplicationByScript(Replication):
     # -- asked by HAD ----------------------------------------------------------------------------
 
     def connect(self, daemon: "Daemon") -> None:
-        """HAD's daemon begins a life."""
+        """Report to a HAD that has just started."""
         self._asked.clear()
         if daemon.state.replica is not None:
             self._say()

@@ -1,4 +1,4 @@
-"""What a machine needs of the replication beside HAD. This one does nothing: no state is kept."""
+"""The interface between a simulated machine and its replication daemon."""
 
 from typing import TYPE_CHECKING
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
 
 
 class Replication:
-    """Of one machine, over all its lives. `switching`: a start has to wait for the lock."""
+    """One machine's replication, across reboots. A start waits while `switching` is true."""
 
     follows_steps = False  # `stepped` is to be called after every step of HAD.
     switching = False
 
     def lacks_state(self) -> bool:
-        """In the moment of a start: what was there once is gone."""
+        """Return whether the state is missing, so that the scheduler must not start."""
         return False
 
     # -- by the machine --------------------------------------------------------------------------

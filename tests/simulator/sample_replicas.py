@@ -10,7 +10,7 @@ from tests.simulator.replication import ReplicatedPool, replicate
 from tests.simulator.world import Core, World, pool_of
 
 CM1, CM2, CM3 = Name("cm1"), Name("cm2"), Name("cm3")
-SETTLE_MS = 12_300  # Its end is between two writes: all is copied.
+SETTLE_MS = 12_300  # This ends between two writes, when all copies are current.
 
 
 def settled_pool(
@@ -20,7 +20,7 @@ def settled_pool(
     faults: ReplicaFaults = ReplicaFaults(),  # noqa: B008 - a value
     mode: Arbitration = Arbitration.MAJORITY,
 ) -> ReplicatedPool:
-    """Members whose scheduler writes twice a second; settled."""
+    """Return a pool that cm1 leads. By default, the scheduler writes twice a second."""
     rules = replicated(pool_of(size, witnesses, mode), faults)
     world = World(rules, 4, Faults(), Core(replication=decides))
     pool = replicate(world, faults)

@@ -38,14 +38,14 @@ def settled_world(arbitration: Arbitration = Arbitration.MAJORITY, core: Core = 
 
 
 def deaf_leader_step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
-    """A leader that hears nobody."""
+    """Step with a bug: a leader ignores all messages."""
     if state.role is Role.LEADER and isinstance(event, Received):
         return Decision(replace(state, now=now))
     return member.step(rules, state, event, now)
 
 
 def lose_packet(world: World, source: str, to: str, length_ms: int) -> None:
-    """The next message in this direction is lost again and again, for so long."""
+    """Delay the next message from `source` to `to` by `length_ms`, as repeated losses would."""
     network = world.network
     carry = network._carry
 

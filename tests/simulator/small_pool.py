@@ -1,7 +1,7 @@
-"""A pool small enough to try everything with: whole pool = one hashable value, one event at a time.
+"""The pool of explore.py. Its whole state is one hashable value, which each event replaces.
 
-An answer of disk or supervisor comes within the step that asked for it; messages wait in
-`flying` until somebody delivers them.
+The disk and the supervisor answer within the same step. Messages wait in `flying` until the search
+delivers them.
 """
 
 import hashlib
@@ -51,7 +51,7 @@ from hadelect.core.texts import sentences
 from hadelect.core.vocabulary import NO_TERM, ControlleeState, Millis, Name, Rules, Term
 from tests.simulator.world import Core
 
-LOST = (Report, Hello, Goodbye, Leader)  # Nothing of them is waited for.
+LOST = (Report, Hello, Goodbye, Leader)  # Always dropped, because no member waits for them.
 NEWEST = (Alive, PreVote, VoteRequest, Probe, ProbeReply)  # A newer one replaces an older one.
 BLANK = Record(clean=True)
 
@@ -70,15 +70,16 @@ class Parcel:
 
 @frozen_struct
 class SmallMember:
-    """One member: its daemon (None: none runs), its disk (None: a new one), its tree (NO_TERM:
-    none).
+    """`state` is None without a daemon, `record` is None on a new disk.
+
+    `tree` is the term of the running scheduler, or NO_TERM.
     """
 
     state: State | None = None
     record: Record | None = BLANK
     tree: Term = NO_TERM
     deadline: Millis = Millis(0)
-    secret: int = 0  # Serial of the next leadership's.
+    secret: int = 0  # The number of the next leadership's secret.
 
 
 @frozen_struct
@@ -130,7 +131,7 @@ class SmallPool:
         return life.node(node)
 
     def crash(self, node: Node, place: int) -> Node:
-        """The daemon is killed; its tree dies; nobody hears a notice. What it had sent arrives."""
+        """Kill the daemon and its scheduler without a death notice. Sent messages still arrive."""
         was = node.members[place]
         dead = SmallMember(None, was.record, secret=was.secret + 1)
         name = self.rules[place].me
@@ -150,14 +151,14 @@ class SmallPool:
         return self._feed(replace(node, orders=node.orders + 1), place, command)
 
     def next_instant(self, node: Node) -> Millis | None:
-        """When anybody wants anything next; None: never."""
+        """Return the time of the next timer or deadline, if there is one."""
         wishes = [self.wakes(p, m.state) for p, m in enumerate(node.members) if m.state]
         wishes += [member.deadline for member in node.members if member.tree]
         later = [wish for wish in wishes if wish > node.now]
         return min(later, default=None)
 
     def pass_until(self, node: Node, later: Millis) -> Node:
-        """The inits keep their deadlines, whoever sleeps."""
+        """Advance the time, and end each scheduler whose deadline has passed."""
         node = replace(node, now=later)
         for place, member in enumerate(node.members):
             if member.tree and member.deadline <= later:
@@ -191,7 +192,7 @@ def _secret(name: Name, serial: int) -> tuple[str, str]:
 
 
 class _Life:
-    """The EffectHandler for one step of one member, with all that answers within it."""
+    """The EffectHandler for one step of one member, including the immediate answers."""
 
     def __init__(self, small: SmallPool, node: Node, place: int) -> None:
         was = node.members[place]
@@ -208,7 +209,7 @@ class _Life:
     def node(self, before: Node) -> Node:
         machine = SmallMember(self._state, self._record, self._tree, self._deadline, self._secret)
         members = _put(before.members, self._place, machine)
-        # In whatever order they were sent: one state. A hash serves, as nobody sees this order.
+        # Sorting makes states equal that differ only in the order of sending.
         flying = tuple(sorted(self._flying, key=hash))
         return replace(before, members=members, flying=flying)
 
@@ -268,7 +269,7 @@ class _Life:
         self._deadline = effect.deadline
 
     def stop(self, effect: EndLeadership) -> None:
-        """Verified dead: the secret is revealed, and there is one for the next leadership."""
+        """End the scheduler, reveal its secret, and make a secret for the next leadership."""
         self._tree = NO_TERM
         secret = _secret(self._rules.me, self._secret)[0]
         self._secret += 1
@@ -286,19 +287,19 @@ class _Life:
             self._tree = effect.to
 
     def emit(self, effect: Emit) -> None:
-        """Nobody listens."""
+        """The search keeps no log."""
 
     def end_tree(self, effect: EndRun) -> None:
-        """Nothing hangs here."""
+        """No scheduler hangs in the search."""
 
     def run_action(self, effect: Run) -> None:
-        """No command is configured here."""
+        """The search has no hooks."""
 
     def cancel(self, effect: Cancel) -> None:
-        """The same."""
+        """The search has no hooks."""
 
     def answer(self, effect: Answer) -> None:
-        """Nobody asked."""
+        """The search ignores the answers to commands."""
 
     def quit(self, effect: Quit) -> None:
         self._state = None

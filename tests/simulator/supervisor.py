@@ -1,9 +1,9 @@
-"""The pretended supervisor: docs/developer/supervision.md without Linux.
+"""A simulation of the supervisor of docs/developer/supervision.md.
 
-1. It obeys only a daemon that lives; when the daemon is gone it kills the tree, waits until
-   nothing is left, announces the death to every peer (three times), and starts a daemon.
-2. A term that was announced or stopped on request is released: it never starts again.
-3. A secret leaves it only when nothing is left of the tree of its leadership.
+1. When its daemon dies, it kills the scheduler's process tree, and waits for the tree's end. It
+   then sends three death notices to every peer, and starts a new daemon.
+2. A term is released by a death notice or a requested stop, and never starts again.
+3. A leadership's secret is revealed only after its whole process tree has ended.
 """
 
 import hashlib
@@ -26,7 +26,7 @@ SINCE = "2026-01-01T00:00:00Z"
 NOTICES_MS = (0, 5, 20)
 STOP_TIMEOUT_MS = 10_000  # From SIGTERM to SIGKILL.
 STOP_FAILED_MS = 500  # From SIGKILL to "it cannot be killed".
-BACKOFF_MS = 100  # The first restart of a daemon; doubles up to …
+BACKOFF_MS = 100  # The delay before a daemon's first restart. It doubles with each restart.
 BACKOFF_MAX_MS = 5_000
 LOCK_LIMIT_MS, LOCK_LOOK_MS = 2_000, 5
 STEADY_MS = 10_000  # A daemon that lived this long starts the backoff afresh.
@@ -37,7 +37,7 @@ def hash_of(secret: str) -> str:
 
 
 class Supervisor(Process):
-    """One life of a member's `hadelect had`."""
+    """One `hadelect had` process."""
 
     def __init__(self, machine: "SimulatedMachine") -> None:
         super().__init__(machine.world)
@@ -83,7 +83,7 @@ class Supervisor(Process):
             daemon.told(SupervisorReady(hash_of(self._secret)))
 
     def daemon_gone(self, daemon: Daemon) -> None:
-        """Its end of the socket closed."""
+        """Handle the end of the daemon's socket."""
         if daemon is not self.daemon:
             return
         self.daemon = None
@@ -94,7 +94,7 @@ class Supervisor(Process):
             self._announce_and_restart()
 
     def _restart_beside(self, tree: Init) -> None:
-        """A tree that cannot be killed must not keep the member silent: no notice, but a daemon."""
+        """Restart the daemon without a death notice, because the scheduler cannot be killed."""
         if tree is self.init and not tree.gone and self.daemon is None:
             self._restart_daemon()
 
@@ -170,12 +170,12 @@ class Supervisor(Process):
     def _comes_to_nothing(
         self, init: Init, because: str, *, exec_failed: bool = False, lacks_state: bool = False
     ) -> None:
-        """An init serves one start; it ends with it."""
+        """End the init after a failed start, because each init serves only one start."""
         init.exec_failed, init.lacks_state = exec_failed, lacks_state
         init.exits(because)
 
     def _await_switch(self, init: Init, deadline: Millis) -> None:
-        """The state files are being switched: a start waits for the lock, a little."""
+        """Delay the start for up to LOCK_LIMIT_MS while the state's files are switched."""
         since = self._waits_for_lock.setdefault(init.pid, self.world.now)
         if self.world.now - since > LOCK_LIMIT_MS:
             self._comes_to_nothing(init, "the state files are being switched")
@@ -184,7 +184,7 @@ class Supervisor(Process):
 
     def extend(self, daemon: Daemon, number: int, deadline: Millis) -> None:
         init = self.init
-        if not init.term or init.killed:  # Nothing is to be held: that is an answer, too.
+        if not init.term or init.killed:  # An extend is acknowledged even without a scheduler.
             daemon.acknowledge(number)
             return
         init.latest_asked = max(init.latest_asked, deadline)
@@ -207,12 +207,12 @@ class Supervisor(Process):
         self._signal(init)
 
     def end_tree(self, term: Term) -> None:
-        """Its leadership goes on."""
+        """End the scheduler, but not the leadership."""
         if self.init.running and self.init.term == term:
             self._signal(self.init)
 
     def _signal(self, init: Init) -> None:
-        """Graceful, then SIGKILL."""
+        """Send SIGTERM, and SIGKILL after STOP_TIMEOUT_MS."""
         quit_ms = self.machine.quit_length()
         if quit_ms < STOP_TIMEOUT_MS and not init.hung:
             init.later(quit_ms, init.exits, "asked to stop")
@@ -223,7 +223,7 @@ class Supervisor(Process):
             init.kill("asked to stop")
 
     def tree_hangs(self, init: Init) -> None:
-        """It had its SIGKILL, whoever sent it, and hangs in the kernel: say so after a while."""
+        """Report after STOP_FAILED_MS that a killed scheduler still hangs in the kernel."""
         self.later(STOP_FAILED_MS, self._stop_failed, init)
 
     def _stop_failed(self, init: Init) -> None:
@@ -242,7 +242,7 @@ class Supervisor(Process):
     # -- what becomes of the tree ----------------------------------------------------------------
 
     def _tree_gone(self, init: Init) -> None:
-        """Its pidfd has ended: nothing is left."""
+        """Handle the end of an init and of all its processes."""
         self.init = self._warm()
         if not init.term:
             return
@@ -259,7 +259,7 @@ class Supervisor(Process):
             self.daemon.told(OrphanStillRunning("tree.json: Read-only file system"))
 
     def _warm(self) -> Init:
-        """Forked ahead of need."""
+        """Start an init in advance, for the next scheduler."""
         init = Init(self)
         self.machine.trees.append(init)
         init.when_gone.append(lambda: self.run(self._tree_gone, init))
@@ -275,7 +275,7 @@ class Supervisor(Process):
         self._tell_over(term, "asked to stop", killed)
 
     def _release(self, term: Term) -> str:
-        """This leadership never starts again: its secret may be known."""
+        """End this leadership for good, and return its secret."""
         self.released = max(term, self.released)
         self.term = NO_TERM
         self._last_secret = self._secret
@@ -288,7 +288,7 @@ class Supervisor(Process):
         self._secret = hashlib.sha256(words.encode()).hexdigest()
 
     def _tell_over(self, term: Term, because: str, killed: str = "") -> None:
-        """An asked stop is done: that leadership never starts again, its secret may be known."""
+        """Report that a requested stop is done, and reveal the leadership's secret."""
         over = ControlleeChanged(term, STOPPED, because=because, asked=True, killed=killed)
         hashes = replace(over, secret=self._last_secret, next_secret_hash=hash_of(self._secret))
         self._tell(hashes)

@@ -1,11 +1,7 @@
-"""A random bad day for a pool, then a calm one in which it must recover; each from one seed.
+"""Runs one simulated day from a seed: random faults, and then a calm time for recovery.
 
-Four kinds of day: `bad` (anything may happen; safety, then liveness), `aimed` (one promise after
-the other is attacked in its hardest moment: aimed.py), `harmless` (only what must move nothing:
-stability) and `last` (mode none: all but one member are lost; the last one leads).
-Three more kinds are lived only on demand: `brief` (a change of the agreed configuration, and some
-faults and further changes while it is under way), `operator` (operator_day.py) and `verdict`
-(verdict_day.py).
+The seed chooses one of KINDS. The kinds `brief`, `operator` and `verdict` run only on demand.
+docs/developer/testing.md describes all kinds.
 """
 
 from collections.abc import Callable
@@ -51,13 +47,13 @@ from tests.simulator.replication import replicate
 from tests.simulator.verdict_day import VerdictDay, draw_tried_pool, draw_tried_replication
 from tests.simulator.world import REAL_CORE, Core, World
 
-LOOK_MS = 50  # How often liveness is looked at.
+LOOK_MS = 50  # How often a wait checks its condition.
 CALM_MS = 15_000
-CONSENT_MS = 20_000  # How long an operator lets a pool without a leader alone.
+CONSENT_MS = 20_000  # How long an operator waits before consenting to a loss.
 REPAIR_SECONDS = 25  # A day of the verdict that is not OK so long after the repair has no trial.
 FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
 DEACTIVATED = 16  # One of so many bad days ends with `boot_after_deactivate`.
-LOCKED = 1 / 4  # So many pools are in mode lock.
+LOCKED = 1 / 4  # This share of the bad and harmless days tries mode lock.
 KINDS = {"bad": 7, "aimed": 3, "harmless": 2, "last": 1}  # How often each kind of day is drawn.
 
 
@@ -69,10 +65,10 @@ def bad_day(
     verbose: bool = False,
     tell: Callable[[str], None] | None = None,
 ) -> World:
-    """Live through the day of this seed. Raises BrokenPromise with seed, faults and log.
+    """Run the day of this seed, and raise BrokenPromise if a referee stops it.
 
-    `kind`: this kind of day, not the one that the seed draws; `tell`: is given every line of the
-    log as it is said; `verbose`: every message is a line.
+    `kind` overrides the kind that the seed draws. `tell` is called with each line of the log, and
+    with `verbose` also with each message.
     """
     dice = Random(seed)
     drawn = dice.choices(tuple(KINDS), tuple(KINDS.values()))[0]
@@ -80,7 +76,7 @@ def bad_day(
     rules, faults = draw_day(dice, kind)
     if kind != "verdict":
         faults = draw_later(Random(f"reloads of {seed}"), kind, faults)
-    # Dice of their own: other days stay as they were.
+    # Separate dice keep the day's other draws unchanged.
     locks = Random(f"lock of {seed}")
     if kind in ("bad", "harmless") and locks.random() < LOCKED:
         rules, faults = with_lock(locks, rules, faults, kindly=kind == "harmless")
@@ -129,7 +125,7 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
     faults = draw_faults(dice, rules)
     rules = draw_timings(dice, rules)
     if any(each.margin_ms == TIGHT_MS for each in rules):
-        faults = replace(faults, pause_init=0)  # No time to find an init that is frozen.
+        faults = replace(faults, pause_init=0)  # The margin is too short to detect a frozen init.
     return with_actions(dice, rules, faults, kindly=False)
 
 
@@ -181,7 +177,7 @@ def run_operator_day(world: World, dice: Random) -> None:
     faults, day = world.faults, OperatorDay(world, dice)
     heal(world)
     wait_for_agreement(world, calm_ms=0)
-    world.referees.settled = False  # His referees judge what moves.
+    world.referees.settled = False  # OperatorDay judges the moves instead.
     if dice.random() < 1 / 2:
         dice.choice((trouble_on_leaders, trouble_on_leaders, found_second_pool))(world, dice)
         wait_for_agreement(world, calm_ms=0)
@@ -229,7 +225,7 @@ def run_verdict_day(world: World, dice: Random) -> None:
 def run_brief_day(world: World, dice: Random) -> None:
     for machine in world.machines.values():
         machine.power_on()
-    world.run_for(700)  # Its first leader is there.
+    world.run_for(700)  # The first leader is elected by then.
     until = world.now + 4 * world.faults.gap_ms[1]
     getattr(Chaos(world, until), dice.choice(CHANGES))()
     world.run_until(until + dice.choice((100, 1500, 3000)))
@@ -238,7 +234,7 @@ def run_brief_day(world: World, dice: Random) -> None:
 
 
 def heal(world: World) -> None:
-    """Everything is whole from now on: processes, links, disks, operators' wishes, the network."""
+    """End all faults of processes, links and disks, and start all machines."""
     world.heal()
     world.faults = Faults(start_ms=world.faults.start_ms, unit_ms=world.faults.unit_ms)
     world.referees.partitions.network_turned_kind()
@@ -270,13 +266,16 @@ def end_maintenance(world: World) -> None:
 
 
 def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
-    """One leader, its scheduler running, followed by all, within the bound; then calm."""
+    """Run until all members follow one leader with a scheduler, and then for `calm_ms`.
+
+    This checks liveness: the day fails if the agreement takes longer than bounds.py allows.
+    """
     start = world.now
-    # It may be a witness, whose own rules say nothing of the state.
+    # These may be the rules of a witness, which never replicates.
     slowest = replace(world.referees.slowest, replicates=world.replicas is not None)
     bound = bound_ms(slowest, world.faults) + cooldown_ms(world)
     longest = slowest.lease_ms
-    since = None  # Since when all agree: for a lease, so that nothing of the bad day is under way.
+    since = None  # The agreement must last for a lease, so that no earlier fault can still end it.
     while since is None or world.now - since < longest:
         end_maintenance(world)
         if world.now - start > CONSENT_MS:
@@ -294,7 +293,7 @@ def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
 
 
 def wait_for_equal_copies(world: World) -> None:
-    """Once its scheduler rests, all copies are the leader's within the bound."""
+    """Stop the scheduler's writes, and fail unless all copies become equal in time."""
     pool = world.replicas
     if pool is None:
         return
@@ -317,12 +316,12 @@ def has_agreement(world: World) -> bool:
     leader = world.machines[leaders[0]]
     tree = leader.tree
     if sum(machine.tree is not None for machine in world.machines.values()) > 1:
-        return False  # One still dies.
+        return False  # An old scheduler has not ended yet.
     if tree is None or tree.killed or leader.daemon is None or leader.daemon.state.leaving:
         return False
     state = leader.daemon.state
     if state.check.hung or (state.leading and state.leading.restarting):
-        return False  # It is being ended and starts again.
+        return False  # The scheduler is being restarted.
     primary = leader.daemon.rules.primary
     if primary not in (None, leader.name):
         first = world.machines[primary] if primary else leader
@@ -345,7 +344,7 @@ def has_agreement(world: World) -> bool:
 
 
 def views(world: World) -> str:
-    """Who sees what: for the message of a violation."""
+    """Describe each member's role, leader and term."""
     said = []
     for name in world.names:
         daemon = world.machines[name].daemon

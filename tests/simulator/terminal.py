@@ -60,7 +60,7 @@ class Operator:
         self.world = world
         self.dice = dice
         self._number = 1000
-        self._waits = True  # For the answer to a command.
+        self._waits = True  # Whether a command waits for its answer.
 
     # -- reading ---------------------------------------------------------------------------------
 
@@ -73,7 +73,7 @@ class Operator:
         return [health.line, *health.fault_lines(), *map(str, health.of(FaultSeverity.WARNING))]
 
     def advice(self, at: Name) -> list[list[str]]:
-        """The commands that it names."""
+        """Return the commands that `status` suggests on this machine."""
         found = re.findall("`hadelect ([^`]*)`", "\n".join(self.status(at)))
         return [command.removesuffix(" --reason …").split() for command in found]
 
@@ -129,7 +129,7 @@ class Operator:
         return self._after_move(daemon, on, possible, lambda: order, dry_run=dry_run)
 
     def _members(self, daemon: "Daemon", name: Name, *, dry_run: bool) -> Verdict:
-        """Add it, or remove it."""
+        """Remove `name` if it is a member, and otherwise add it."""
         leader, config = self._leader(daemon), daemon.state.record.config
         if leader is None or config is None:
             return Verdict.REFUSED
@@ -208,10 +208,10 @@ class Operator:
             self.world.run_for(LOOK_MS)
         return is_over()
 
-    # -- what comes to his mind ------------------------------------------------------------------
+    # -- choosing commands -----------------------------------------------------------------------
 
     def idea(self, at: Name, *, changes_members: bool) -> list[str]:
-        """Mostly a command that fits what this member sees; now and then one that does not."""
+        """Choose a command, usually one that fits what this member sees."""
         dice, daemon = self.dice, self.world.machines[at].daemon
         assert daemon is not None
         rules, careless = daemon.rules, dice.random() < 0.15

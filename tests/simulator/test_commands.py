@@ -28,7 +28,6 @@ def call(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> int:
 def test_many_days_end_with_a_summary(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Seeds, virtual time, ratio and what was covered."""
     assert call(monkeypatch, "--seeds", "6", "--jobs", "1") == 0
     said = capsys.readouterr().out
     assert "6 seeds" in said
@@ -49,10 +48,9 @@ def test_a_long_run_says_how_far_it_is(
 
 
 @pytest.mark.full
-def test_several_processes_live_the_same_days(
+def test_the_report_does_not_depend_on_the_number_of_processes(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The number of processes changes nothing but the time it takes."""
     reports = []
     for jobs in ("1", "2"):
         assert call(monkeypatch, "--seeds", "3", "--from", "2", "--jobs", jobs) == 0
@@ -61,10 +59,9 @@ def test_several_processes_live_the_same_days(
 
 
 @pytest.mark.full
-def test_what_never_happened_is_named(
+def test_a_long_run_fails_if_a_required_event_never_happened(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """In enough days everything of the table must have happened: a row that stays empty fails."""
     monkeypatch.setattr(coverage, "ENOUGH", 2)
     assert call(monkeypatch, "--seeds", "2", "--jobs", "1") == 1
     said = capsys.readouterr().out
@@ -72,15 +69,13 @@ def test_what_never_happened_is_named(
     assert "never happened in 2 days: " in said
 
 
-def test_a_worst_value_is_no_sum() -> None:
-    """Counts of several days add up; what is called worst is the largest."""
+def test_counters_add_up_and_worst_values_take_the_maximum() -> None:
     totals = Counter({"power": 1, "settled, worst ms": 10})
     coverage.summed(totals, Counter({"power": 2, "settled, worst ms": 7}))
     assert totals == {"power": 3, "settled, worst ms": 10}
 
 
 def test_every_kind_of_fault_has_its_row() -> None:
-    """Whatever can be thrown at a pool is in the table of what was covered."""
     rows = {name for _, names in coverage.SECTIONS for name in names}
     assert set(EVENTS) <= rows
     assert {f"aimed: {name}" for name in BLOWS} <= rows
@@ -88,10 +83,9 @@ def test_every_kind_of_fault_has_its_row() -> None:
 
 
 @pytest.mark.full
-def test_one_day_shows_its_log(
+def test_verbose_prints_the_messages_and_leaves_the_log_hash_unchanged(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """With --verbose every message is told; that changes nothing of the day."""
     assert call(monkeypatch, "--seed", "3", "--verbose") == 0
     said = capsys.readouterr().out
     assert " tells " in said
@@ -101,7 +95,6 @@ def test_one_day_shows_its_log(
 def test_a_violation_names_seed_faults_and_log(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """What somebody needs who has to find out why."""
 
     def deaf(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         return Decision(replace(state, now=now))
@@ -116,10 +109,9 @@ def test_a_violation_names_seed_faults_and_log(
     assert "BROKEN: " in said
 
 
-def test_a_crash_of_the_core_is_a_finding(
+def test_an_exception_in_a_day_is_reported_as_a_violation(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An exception anywhere in a day is reported with its seed, and the other days go on."""
 
     def crash(seed: int, _: Core, **__) -> None:
         raise KeyError(seed)
@@ -129,14 +121,12 @@ def test_a_crash_of_the_core_is_a_finding(
     assert "KeyError: 0" in capsys.readouterr().out
 
 
-def test_faults_are_printed_without_what_is_kind() -> None:
-    """Only what differs from a kind world is worth reading."""
+def test_faults_are_printed_without_their_default_values() -> None:
     assert str(Faults()) == ""
     assert str(Faults(power=3, loss=0.2)) == "loss=0.2 power=3"
 
 
-def test_every_event_has_its_method() -> None:
-    """A weight's name is the name of what happens."""
+def test_every_fault_event_has_a_method_in_chaos() -> None:
     chaos = __import__("tests.simulator.chaos", fromlist=["Chaos"]).Chaos
     assert [name for name in EVENTS if not hasattr(chaos, name)] == []
 
@@ -144,7 +134,6 @@ def test_every_event_has_its_method() -> None:
 def test_a_trace_is_recorded_and_compared(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    """--record writes today's answers; without it a difference is shown and exits 1."""
     path = tmp_path / "one.trace"
     path.write_text(SCRIPT)
     monkeypatch.setattr("sys.argv", ["trace", str(path)])

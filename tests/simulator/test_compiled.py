@@ -1,4 +1,4 @@
-"""`make sim-compiled` rewrites the source: that must follow the core."""
+"""The source that `make sim-compiled` generates must stay fit for mypyc."""
 
 import subprocess
 import sys

@@ -1,14 +1,12 @@
-"""The pretended daemon's dealings with its supervisor, where a trace has no dice for them."""
+"""The simulated daemon, in cases that the commands of a trace cannot set up or show."""
 
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Name
 from tests.simulator.trace import Script
 
 
-def test_the_supervisors_word_ends_the_wait_for_the_end_of_a_killed_tree() -> None:
-    """As in had/supervision/client.py: the word comes while the daemon waits for the end of the
-    init that it killed itself. Nobody is doubted after that (seed 556018).
-    """
+def test_the_supervisors_report_ends_the_daemons_wait_for_a_killed_init() -> None:
+    """As in had/supervision/client.py, the member must be fit to lead afterwards."""
     script = Script()
     script.obey("pool 3 majority")
     world = script.world
@@ -28,8 +26,8 @@ def test_the_supervisors_word_ends_the_wait_for_the_end_of_a_killed_tree() -> No
     assert state.secret_hash
 
 
-def test_that_a_member_leads_is_on_its_disk() -> None:
-    """Seed 12000955: all lose power; who wins then by its vote must hear that somebody led."""
+def test_a_leader_stores_that_it_has_led() -> None:
+    """After a power cut of all members, its vote must tell the winner of this leadership."""
     script = Script()
     script.obey("pool 3 majority")
     script.obey("run 10s")

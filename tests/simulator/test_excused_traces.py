@@ -47,7 +47,7 @@ def test_the_note_of_the_replication_daemon_is_enough_for_the_alarm() -> None:
     assert not script.obey("excused")
 
 
-def test_a_fragment_needs_its_alarm(monkeypatch) -> None:
+def test_writes_into_a_deleted_state_are_excused_only_with_an_alarm(monkeypatch) -> None:
     how = saving.how_to_save_live
 
     def quietly(*arguments):

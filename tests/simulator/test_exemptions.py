@@ -77,7 +77,7 @@ def test_the_report_counts_every_exemption() -> None:
 
 
 def test_a_member_that_never_had_a_copy_still_has_a_record_after_a_reboot() -> None:
-    """Its HAD has followed the leader. So a start on no files is a loss that it could know of."""
+    """Its HAD has followed the leader, so it can know that a start without files is a loss."""
     pool = settled_pool(size=2, witnesses=1)
     freeze_replication(pool, CM2)
     pool.stores[CM2].wipe(files=True)
@@ -248,7 +248,7 @@ def test_a_later_leader_without_a_scheduler_excuses_no_loss():
         judge_start(pool, CM2, copy)
 
 
-def test_the_old_leaders_replication_daemon_can_tell_the_end_of_its_term() -> None:
+def test_the_end_untold_exemption_needs_a_silent_replication_daemon() -> None:
     pool = settled_pool(size=2, mode=Arbitration.NONE)
     world = pool.world
     world.machines[CM2].command(Drain(1, True, "maintenance"))
@@ -395,7 +395,7 @@ def test_a_flush_may_rely_on_a_lost_disk_for_a_moment() -> None:
         pool.referees.moves.flushed(CM1, CM2)
 
 
-def test_who_confirmed_a_flush_starts_with_the_very_last_write() -> None:
+def test_a_member_that_confirmed_a_flush_must_start_with_the_last_write() -> None:
     pool = settled_pool()
     wait_for_equal_copies(pool.world)
     pool.referees.moves.flushed(CM1, CM2)

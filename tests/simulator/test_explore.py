@@ -1,4 +1,4 @@
-"""The exhaustive search: the real core holds its laws in every order, a broken one is found."""
+"""The exhaustive search passes the real core, and finds the fault in a broken core."""
 
 import pytest
 
@@ -15,15 +15,14 @@ DEPTH = 4
 
 
 def forgets(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> Decision:
-    """A start that knows nothing of what the earlier life promised."""
+    """Boot with a bug: the member forgets the promise on its disk."""
     decision = member.boot(rules, found, same_boot, now)
     return replace(decision, state=replace(decision.state, promise=None))
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("pool", POOLS)
-def test_no_order_of_a_few_events_breaks_a_law(pool: str) -> None:
-    """From a settled pool, a contested leader and a restarted voter (`make explore`: deeper)."""
+def test_no_order_of_a_few_events_breaks_an_invariant(pool: str) -> None:
     found = search(pool, DEPTH, seconds=100)
     assert (found.violation, found.depth) == ("", DEPTH)
     assert found.states > 1000
@@ -31,8 +30,9 @@ def test_no_order_of_a_few_events_breaks_a_law(pool: str) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("pool", few_first(POOLS, 1))
-def test_a_broken_core_is_found_with_the_way_to_it(pool: str) -> None:
-    """The voter that forgot its promise elects a second leader: in four events."""
+def test_a_forgotten_promise_is_found_with_the_events_that_lead_to_two_schedulers(
+    pool: str,
+) -> None:
     found = search(pool, DEPTH, 100, Core(boot=forgets))
     assert found.violation.startswith("two schedulers run: cm1, cm2 after 4 events: start > ")
     assert "votes in term 65" in found.violation
@@ -44,6 +44,5 @@ def deaf(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
 
 
 def test_a_pool_that_does_not_settle_is_a_finding() -> None:
-    """Not even a fair schedule gives it a leader."""
     found = search("3 members", DEPTH, 100, Core(boot=deaf))
     assert "does not settle" in str(found)

@@ -1,4 +1,4 @@
-"""A lag that is never too short must not cost more consents than the lag of 0.2.0."""
+"""Ordinary failovers must not need `--accept-loss` more often than in release 0.2.0."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""One member talks nonsense of terms: nobody else's rise, nobody moves, and the others go on."""
+"""One member reports impossibly high terms, which must not affect the other members."""
 
 from random import Random
 
@@ -13,11 +13,11 @@ from tests.simulator.world import World, pool_of
 
 LIAR = Name("cm3")
 NAMES = tuple(Name(f"cm{number}") for number in range(1, 6))
-SETTLE_MS = 30_000  # With one that is not understood nobody is sure of its promises for 15 s.
+SETTLE_MS = 30_000  # New members that cannot decode a peer wait 15 s before they vote.
 
 
 def settled(arbitration: Arbitration, term: int) -> World:
-    """A new pool of three; the last of them always knows that term."""
+    """Return a settled pool of three in which LIAR always claims to know `term`."""
     core = Liar(LIAR, claims_term(term)).core()
     world = World(pool_of(3, 0, arbitration), 4, Faults(), core)
     for machine in world.machines.values():
@@ -36,10 +36,10 @@ def term_of(world: World) -> Term:
 @pytest.mark.full
 @pytest.mark.parametrize("arbitration", Arbitration)
 @pytest.mark.parametrize("term", [2**32 + 64 + 64, 2**52, 2**53 - 1, 2**53])
-def test_a_term_that_cannot_be_moves_no_other(arbitration: Arbitration, term: int) -> None:
-    """Neither at the first election nor at a failover: where 2**53 was believed, nobody could be
-    elected any more, for no decoder takes a term above it; in mode none, two led.
-    """
+def test_an_impossibly_high_term_does_not_raise_the_terms_of_others(
+    arbitration: Arbitration, term: int
+) -> None:
+    """No decoder accepts a term above 2**53, so adopting it would prevent all later elections."""
     world = settled(arbitration, term)
     assert term_of(world) == 64
     world.machines[world.leaders()[0]].power_off()
@@ -51,20 +51,18 @@ def test_a_term_that_cannot_be_moves_no_other(arbitration: Arbitration, term: in
 
 @pytest.mark.parametrize("arbitration", [Arbitration.NONE, Arbitration.MAJORITY])
 @pytest.mark.parametrize("term", [2**53 + 1, 2**63 - 1, 2**64 - 1])
-def test_a_member_whose_words_no_decoder_takes_moves_nobody(
+def test_a_member_with_undecodable_terms_does_not_disturb_the_election(
     arbitration: Arbitration, term: int
 ) -> None:
-    """As if it were not there."""
     assert term_of(settled(arbitration, term)) == 64
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(10, 31), 1))
 def test_no_day_with_a_liar_breaks_a_promise(seed: int) -> None:
-    """Whatever else happens; one that raves speaks of leaders that never were, too.
+    """The seeds avoid pools of two voters in mode majority.
 
-    No day here is of two voters in mode majority: who lost its record learns from the other one or
-    from nobody.
+    There, a member that has lost its record could learn the term only from the liar.
     """
     dice = Random(f"liar of {seed}")
     liar = dice.choice(NAMES[:3])

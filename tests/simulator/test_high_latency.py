@@ -20,9 +20,7 @@ def elected(world: World) -> bool:
 
 @pytest.mark.parametrize("way_ms", [100, 300])
 def test_a_far_witness_is_waited_for(way_ms: int) -> None:
-    """The standby cannot vote and says so at once: it is not asked again before the witness, whose
-    vote is the one that counts, had time to answer.
-    """
+    """The standby refuses at once. The candidate must not retry before the witness can answer."""
     world = World(pool_of(2, 1, Arbitration.MAJORITY), 0, Faults())
     for pair in permutations(world.names, 2):
         if world.names[-1] in pair:
@@ -33,6 +31,6 @@ def test_a_far_witness_is_waited_for(way_ms: int) -> None:
 
 @pytest.mark.parametrize("way_ms", [260, 600])
 @pytest.mark.parametrize("mode", list(Arbitration))
-def test_all_are_far(mode: Arbitration, way_ms: int) -> None:
-    """An answer to the question before the last one tells how long the way is."""
+def test_a_leader_is_elected_when_all_links_are_slow(mode: Arbitration, way_ms: int) -> None:
+    """A late answer to an earlier request tells the candidate how long to wait."""
     assert elected(World(pool_of(3, 0, mode), 0, Faults(delay_ms=(way_ms, way_ms + 5))))

@@ -1,4 +1,4 @@
-"""Links that stay cut: whoever hears enough of the others leads, in mode none nobody beside it."""
+"""A pool gets exactly one leader although some of its links stay cut."""
 
 from itertools import combinations, permutations
 from random import Random
@@ -15,7 +15,7 @@ LONGEST_MS = 12_000  # Three leases and some rounds; a pool with all links takes
 
 
 def cut_some(world: World, dice: Random, among: list[Name]) -> None:
-    """Some of the links among these, some of them in one direction only."""
+    """Cut random links among these members, some in only one direction."""
     cuts = []
     for one, other in combinations(among, 2):
         both = [(one, other), (other, one)]
@@ -33,12 +33,12 @@ def could_lead(world: World, among: list[Name]) -> bool:
     return max(map(reached, among)) > len(world.machines) // 2
 
 
-REGRESSION_SEEDS = (17, 111, 175, 245)  # Once.
+REGRESSION_SEEDS = (17, 111, 175, 245)  # These seeds once gave no new leader.
 
 
 @pytest.mark.parametrize("seed", few_first([*REGRESSION_SEEDS, *range(16)], 4))
 def test_a_dead_leader_is_replaced(seed: int) -> None:
-    """Its links fail one after the other, then its power. No member keeps it alive by hearsay."""
+    """Members with partial links must not keep telling each other that the leader is alive."""
     dice = Random(seed)
     world = World(pool_of(dice.choice((3, 4, 5, 7)), 0, Arbitration.MAJORITY), seed, Faults())
     for machine in world.machines.values():
@@ -58,10 +58,8 @@ def test_a_dead_leader_is_replaced(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", few_first(range(16), 4))
-def test_who_hangs_together_has_one_leader(seed: int) -> None:
-    """Mode none: all come back while only so many links are whole that they still hang together, at
-    worst a chain of five. They tell each other of the senior leader; no other one stays.
-    """
+def test_members_connected_only_through_others_have_one_scheduler_in_mode_none(seed: int) -> None:
+    """The working links form a random tree, at worst a chain of five members."""
     dice = Random(seed)
     world = World(pool_of(dice.choice((4, 5)), 0, Arbitration.NONE), seed, Faults())
     joined = [dice.choice(world.names)]
@@ -80,10 +78,8 @@ def test_who_hangs_together_has_one_leader(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_two_that_hear_only_the_voters_do_not_split_them_for_ever(seed: int) -> None:
-    """Two sites, a member and a witness in each; the members have no link. Each witness hears its
-    own member first: whoever asks again must not do so in step with the other.
-    """
+def test_two_candidates_without_a_link_do_not_split_the_votes_for_ever(seed: int) -> None:
+    """Each witness hears its own site's candidate first, so the retries must not stay in step."""
     world = World(pool_of(2, 2, Arbitration.MAJORITY), seed, Faults())
     one, other, near_one, near_other = world.names
     world.cut([(one, other), (other, one)])
@@ -92,5 +88,6 @@ def test_two_that_hear_only_the_voters_do_not_split_them_for_ever(seed: int) -> 
             world.network.longer[pair] = 20
     for machine in world.machines.values():
         machine.power_on()
-    world.run_for(SETTLE_MS + LONGEST_LEASE_MS)  # Nobody hears all others: silent for so long.
+    # A new member that misses a peer waits for the longest lease before it votes.
+    world.run_for(SETTLE_MS + LONGEST_LEASE_MS)
     assert world.leaders(), world.log[-20:]

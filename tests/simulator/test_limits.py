@@ -50,7 +50,7 @@ def obey(script: Script, commands: str) -> None:
 
 
 def after_a_hold(kind: str = "disable", size: int = 3) -> Script:
-    """cm1 held the pool, ended that and is off; cm2 leads."""
+    """Return a pool in which cm1 has ended its hold and is off, and cm2 leads."""
     script = Script()
     obey(script, f"pool {size}; run 3s; hold cm1 {kind}; run 2s; free cm1; run 2s")
     obey(script, "power-off cm1; run 6s")
@@ -68,7 +68,7 @@ def restore_the_hold(script: Script) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("size", [3, 7])
 def test_an_outdated_disable_is_a_limit(size: int) -> None:
-    """Also in a pool that is too large to compare its lists: there, at the second tree."""
+    """With seven members, the referee notices the limit only when the second scheduler starts."""
     script = after_a_hold(size=size)
     restore_the_hold(script)
     with pytest.raises(LimitReached):
@@ -85,7 +85,7 @@ def test_an_outdated_disable_is_a_limit(size: int) -> None:
     ],
 )
 def test_a_holder_that_could_have_heard_is_no_limit(start: str) -> None:
-    """One whole link since its start, even for a moment, must tell it that the hold is over."""
+    """A link that works for a moment after its start must tell cm1 that the hold is over."""
     script = after_a_hold()
     restore_the_hold(script)
     script.world.core = deaf("cm1")
@@ -104,7 +104,7 @@ def test_an_outdated_pause_is_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_disable_that_is_in_force_is_no_limit() -> None:
-    """Its holder is restored and starts cut off: a tree on another member is still a violation."""
+    """The holder's backup is not outdated, so a second scheduler is still a violation."""
     script = Script()
     obey(script, "pool 3; run 3s; hold cm1 disable; run 2s; power-off cm1")
     restore_the_hold(script)
@@ -172,8 +172,7 @@ def beside_a_leader(size: int, stall_ms: int, core: Core) -> World:
     return world
 
 
-def test_a_split_by_losses_is_a_limit() -> None:
-    """The day is counted and goes on, and one leader is left."""
+def test_a_split_by_lost_packets_is_counted_as_a_limit_and_ends_with_one_leader() -> None:
     world = beside_a_leader(2, LEASE_MS + 1500, REAL_CORE)
     world.run_for(3 * SETTLE_MS)
     assert world.counters[SPLIT_BY_LOSSES] == 1
@@ -181,7 +180,6 @@ def test_a_split_by_losses_is_a_limit() -> None:
 
 
 def test_losses_for_less_than_a_lease_are_no_limit() -> None:
-    """A member that leads beside another one after a shorter stall breaks the promise."""
     world = beside_a_leader(2, LEASE_MS - 100, deaf("cm1"))
     with pytest.raises(BrokenPromise, match=COULD_TALK):
         world.run_for(SETTLE_MS)

@@ -1,4 +1,4 @@
-"""Members that are configured anew one by one: refused by some, heard by others."""
+"""The members' settings change one by one, so that some members refuse each other."""
 
 import random
 
@@ -12,7 +12,7 @@ SETTINGS = {"arbitration": ("none", "majority"), "controllee": ("NEGOTIATOR", "S
 
 
 def find_overlap(seed: int) -> str:
-    """No link is cut and nobody is frozen: nothing excuses two schedulers. What was said if so."""
+    """Change settings at random, and return the log's end if two schedulers ran, or else ""."""
     dice = random.Random(seed)
     size = dice.randint(2, 5)
     script = Script()
@@ -22,7 +22,7 @@ def find_overlap(seed: int) -> str:
             script.obey(line)
 
     obey(f"pool {size} {dice.choice(SETTINGS['arbitration'])}", f"run {dice.randint(3000, 8000)}ms")
-    script.world.referees.majority = False  # They count overlaps, whatever a member believes.
+    script.world.referees.majority = False  # So overlaps are counted in every mode.
     for _ in range(dice.randint(5, 25)):
         name = f"cm{dice.randint(1, size)}"
         what = dice.choice(list(SETTINGS))
@@ -43,7 +43,7 @@ def find_overlap(seed: int) -> str:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(SEEDS), 8))
-def test_never_two_while_a_pool_is_configured_anew(seed: int) -> None:
-    """In one partition there is one scheduler at most, whatever its members are told."""
+def test_two_schedulers_never_run_while_the_members_settings_differ(seed: int) -> None:
+    """No link is cut and no process is frozen, so nothing excuses an overlap."""
     told = find_overlap(seed)
     assert not told, told

@@ -1,4 +1,4 @@
-"""Stories in which the real product once lost writes without a word. The referees watch them."""
+"""Stories in which hadelect once lost writes without a warning."""
 
 import pytest
 
@@ -48,8 +48,7 @@ def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Ar
     assert side.store.catalog.concerns == [Concern.ALARM]
 
 
-def test_after_a_power_cut_the_last_leader_says_what_its_version_lacks() -> None:
-    """Its daemon took no version of the last seconds, so they become a leftover."""
+def test_writes_after_the_last_version_are_saved_as_a_leftover_after_a_power_cut() -> None:
     pool = settled_pool(size=2, witnesses=1)
     world = pool.world
     pool.daemon_of(CM1).sigstop()

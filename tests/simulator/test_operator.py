@@ -1,4 +1,4 @@
-"""Days with a tired operator; and that their referees can fail."""
+"""Days with a careless operator pass, and their referees find deliberate faults."""
 
 from random import Random
 
@@ -23,7 +23,7 @@ from tests.simulator.world import Core, World, pool_of
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(100), 6))
-def test_a_day_with_an_operator(seed):
+def test_no_day_with_an_operator_breaks_a_promise(seed):
     bad_day(seed, kind="operator")
 
 
@@ -35,7 +35,7 @@ def test_status_shows_a_pause_that_only_its_holder_keeps(seed):
 
 @pytest.mark.full
 @pytest.mark.release
-def test_most_of_his_commands_are_done():
+def test_at_least_half_of_the_operators_commands_are_carried_out():
     days = [bad_day(seed, kind="operator").counters for seed in range(100, 160)]
     assert 2 * sum(day[DONE] for day in days) >= sum(day[TYPED] for day in days)
 

@@ -28,8 +28,7 @@ def leader_tree(world: World) -> tuple[Name, Term]:
     return name, tree.term
 
 
-def test_two_controllees_in_majority() -> None:
-    """Safety 1: a second tree anywhere is seen at the instant at which it starts."""
+def test_two_schedulers_in_mode_majority_are_a_violation() -> None:
     world = settled_world()
     other = world.machines[Name("cm3")]
     assert other.supervisor is not None
@@ -37,8 +36,7 @@ def test_two_controllees_in_majority() -> None:
         other.supervisor.init.start(Term(66), Millis(10**9))
 
 
-def test_two_controllees_without_a_partition() -> None:
-    """Safety 2: mode none allows two only while their machines are parted."""
+def test_two_schedulers_in_mode_none_without_a_split_are_a_violation() -> None:
     world = settled_world(Arbitration.NONE)
     other = world.machines[Name("cm3")]
     assert other.supervisor is not None
@@ -46,8 +44,7 @@ def test_two_controllees_without_a_partition() -> None:
         other.supervisor.init.start(Term(66), Millis(10**9))
 
 
-def test_an_overlap_that_lasts_longer_than_the_partition() -> None:
-    """Safety 2: two leaders that never step down after the partition has healed are seen."""
+def test_an_overlap_that_outlasts_the_split_is_a_violation() -> None:
     world = settled_world(Arbitration.NONE, core=Core(step=deaf_leader_step))
     world.cut([(Name("cm1"), Name(n)) for n in ("cm2", "cm3")])
     world.cut([(Name(n), Name("cm1")) for n in ("cm2", "cm3")])
@@ -58,11 +55,8 @@ def test_an_overlap_that_lasts_longer_than_the_partition() -> None:
         world.run_for(30_000)
 
 
-def test_who_was_killed_before_it_greeted_anybody() -> None:
-    """Safety 2: a leader that was frozen whenever it was dialled, and killed beside its frozen
-    supervisor, is parted from all until its tree's deadline: nobody can have heard of it. Its next
-    life is not.
-    """
+def test_an_overlap_is_excused_only_while_the_frozen_leader_could_not_be_reached() -> None:
+    """cm1 is frozen whenever cm2 dials, and is then killed, so cm2 cannot know of it."""
     world = World(pool_of(2, 0, Arbitration.NONE), 4, Faults())
     first, second = world.machines.values()
     first.power_on()
@@ -85,8 +79,7 @@ def test_who_was_killed_before_it_greeted_anybody() -> None:
         first.supervisor.init.start(Term(128), Millis(10**9))
 
 
-def test_one_term_led_twice() -> None:
-    """Safety 3: a core that takes any number it likes ends up with two leaders of one term."""
+def test_two_leaders_of_one_term_are_a_violation() -> None:
 
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         if isinstance(event, Tick) and now > state.since + 3500 and state.role is Role.PASSIVE:
@@ -101,8 +94,8 @@ def test_one_term_led_twice() -> None:
 
 
 @pytest.mark.parametrize("wiped", [2, 3])
-def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> None:
-    """Seed 419637: a pool that had lost all disks gave its seats to other members."""
+def test_a_term_may_be_used_again_only_if_all_disks_have_lost_it(wiped: int) -> None:
+    """A pool that has lost all disks may give its term offsets to other members."""
     world = settled_world()
     first, second, _ = machines = list(world.machines.values())
     led = first.daemon.state
@@ -119,8 +112,8 @@ def test_a_term_comes_again_only_where_no_trace_of_it_is_left(wiped: int) -> Non
         world.referees.role_changed(heir, led)
 
 
-def test_a_term_of_somebody_else() -> None:
-    """Safety 3: the remainder of a term names its leader."""
+def test_leading_a_term_of_another_member_is_a_violation() -> None:
+    """A term's remainder by TERM_STRIDE says which member may lead it."""
     world = settled_world()
     daemon = world.machines[Name("cm2")].daemon
     assert daemon is not None
@@ -130,16 +123,14 @@ def test_a_term_of_somebody_else() -> None:
         world.referees.role_changed(daemon, before)
 
 
-def test_a_vote_given_twice() -> None:
-    """Safety 3: two votes of one member in one term."""
+def test_two_votes_in_one_term_are_a_violation() -> None:
     world = settled_world()
     world.referees.persisted(Name("cm3"), Record(term=Term(640), vote=Name("cm1")))
     with pytest.raises(BrokenPromise, match="cm3 votes for cm1 and cm2 in term 640"):
         world.referees.persisted(Name("cm3"), Record(term=Term(640), vote=Name("cm2")))
 
 
-def test_a_token_that_goes_backwards() -> None:
-    """Safety 4: the scheduler is never handed a term below one that was handed out before."""
+def test_a_falling_fencing_token_is_a_violation() -> None:
     world = settled_world()
     name, term = leader_tree(world)
     tree = world.machines[name].tree
@@ -149,8 +140,7 @@ def test_a_token_that_goes_backwards() -> None:
         world.referees.term_changed(tree)
 
 
-def test_a_start_without_votes() -> None:
-    """Safety 5: a core that never writes its votes down starts a term that did not win."""
+def test_a_start_without_stored_votes_is_a_violation() -> None:
 
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         decided = member.step(rules, state, event, now)
@@ -167,8 +157,7 @@ def test_a_start_without_votes() -> None:
         world.run_for(SETTLE_MS)
 
 
-def test_a_start_by_a_member_that_does_not_lead() -> None:
-    """Safety 5: only who led a term may start it."""
+def test_a_start_by_a_member_that_does_not_lead_is_a_violation() -> None:
 
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         decided = member.step(rules, state, event, now)
@@ -181,19 +170,17 @@ def test_a_start_by_a_member_that_does_not_lead() -> None:
         world.run_for(3000)
 
 
-def test_a_tree_that_outlives_its_authority() -> None:
-    """Safety 5: an init that does not keep the deadline, and nobody else who does."""
+def test_a_scheduler_that_outlives_its_deadline_is_a_violation() -> None:
     world = settled_world()
     machine = world.machines[world.leaders()[0]]
     for process in (machine.tree, machine.daemon, machine.supervisor):
         assert process is not None
-        process.sigstop()  # All three: this is outside the promise.
+        process.sigstop()  # With all three frozen, nothing enforces the deadline.
     with pytest.raises(BrokenPromise, match="outlives its authority|two schedulers"):
         world.run_for(10_000)
 
 
-def test_a_secret_told_too_early() -> None:
-    """Safety 6: a death notice while the tree lives."""
+def test_a_death_notice_for_a_running_scheduler_is_a_violation() -> None:
     world = settled_world()
     name, term = leader_tree(world)
     with pytest.raises(BrokenPromise, match="its tree lives"):
@@ -209,15 +196,13 @@ def deaf(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
     return Decision(replace(state, now=now))
 
 
-def test_no_leader_after_healing() -> None:
-    """Liveness: a pool that never elects is reported, with who sees what."""
+def test_no_leader_after_healing_is_a_violation() -> None:
     world = booted_world(core=Core(step=deaf, wake_at=forever_passive))
     with pytest.raises(BrokenPromise, match="no agreement .* ms after healing: cm1 PRE"):
         wait_for_agreement(world)
 
 
-def test_a_bound_is_derived_from_the_rules() -> None:
-    """A longer lease or a larger pool may take longer, and nothing else."""
+def test_the_time_limit_grows_with_the_pool_and_the_lease() -> None:
     small, large = pool_of(3)[0], pool_of(9)[0]
     assert bound_ms(small, Faults()) < bound_ms(large, Faults())
     slow = replace(small, lease_ms=Millis(30_000))
@@ -232,8 +217,7 @@ def resigns_of_its_own(rules: Rules, state: State, event: Event, now: Millis) ->
     return decided
 
 
-def test_a_move_without_a_cause() -> None:
-    """Stability: a leader that stops its scheduler on a whim."""
+def test_a_stop_of_the_scheduler_without_a_cause_is_a_violation() -> None:
     world = settled_world(core=Core(step=resigns_of_its_own))
     with pytest.raises(BrokenPromise, match="without a cause: the scheduler of cm1"):
         world.run_for(30_000)
@@ -250,16 +234,14 @@ def restarts_on_a_standbys_death(rules: Rules, state: State, event: Event, now: 
     return decided
 
 
-def test_a_standby_is_no_cause() -> None:
-    """Stability: the crash of a standby that nobody needs moves nothing."""
+def test_the_loss_of_a_spare_standby_does_not_excuse_a_stop() -> None:
     world = settled_world(core=Core(step=restarts_on_a_standbys_death))
     world.machines[Name("cm3")].power_off()
     with pytest.raises(BrokenPromise, match="without a cause"):
         world.run_for(20_000)
 
 
-def test_a_mute_member_backs_nobody() -> None:
-    """Stability: the other standby is needed while one that was wiped may not promise anything."""
+def test_the_loss_of_a_standby_is_a_cause_while_the_other_may_not_vote_yet() -> None:
     world = settled_world()
     wiped, other = (world.machines[Name(name)] for name in ("cm2", "cm3"))
     wiped.power_off()
@@ -275,7 +257,7 @@ def test_a_mute_member_backs_nobody() -> None:
 
 
 def test_a_disk_that_works_again_may_make_a_leader() -> None:
-    """Stability: the pool is parted, and one part had nobody that could write down its vote."""
+    """cm3 is cut off in mode none, and could not store its vote. Its start is no violation."""
     world = settled_world(Arbitration.NONE)
     alone = world.machines[Name("cm3")]
     alone.disk.full = True
@@ -300,8 +282,9 @@ def test_a_disk_that_works_again_may_make_a_leader() -> None:
     ],
     ids=["standby lost", "standby crashes", "short pause", "one link cut", "slow disk"],
 )
-def test_what_is_harmless_moves_nothing(happens: Callable[[World], None]) -> None:
-    """Stability: the real core bears it, and the ledger names no cause for it."""
+def test_a_harmless_fault_is_no_cause_and_does_not_move_the_leader(
+    happens: Callable[[World], None],
+) -> None:
     world = settled_world()
     happens(world)
     world.run_for(1000)
@@ -312,7 +295,7 @@ def test_what_is_harmless_moves_nothing(happens: Callable[[World], None]) -> Non
 
 
 def test_a_primary_that_waits_may_return_after_the_pool_has_settled() -> None:
-    """Stability: the wait is a cause until it ends. All other causes are forgotten."""
+    """The primary's wait remains a cause of a move, while all other causes are forgotten."""
     world = World(
         pool_of(3, use_primary=True, restart_limit=1, unfit_cooldown_ms=9000), 4, Faults()
     )

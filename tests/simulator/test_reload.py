@@ -16,9 +16,8 @@ from tests.simulator.world import REAL_CORE, Core, World, pool_of
 
 LONG = (2000, 10_000, 1667)
 SHORT = (200, 1000, 250)
-SLOW = Faults(
-    delay_ms=(20, 20), one_way_streams=True
-)  # So that something is under way at every reload.
+# The delay keeps messages under way at every reload.
+SLOW = Faults(delay_ms=(20, 20), one_way_streams=True)
 
 
 def pool(core: Core, timing: tuple[int, int, int], mode: Arbitration, members: int = 3) -> World:
@@ -39,7 +38,7 @@ def reload(world: World, name: str, timing: tuple[int, int, int]) -> None:
 
 
 def cut_off_and_reloaded(core: Core, old: tuple[int, int, int], new: tuple[int, int, int]) -> None:
-    """An Alive is heard and acked; the leader is cut off and reloads before the ack comes."""
+    """Cut the leader off and reload it, while the acknowledgement of a heartbeat is under way."""
     world = pool(core, old, Arbitration.MAJORITY)
     leader = world.leaders()[0]
     daemon = world.machines[leader].daemon
@@ -53,22 +52,21 @@ def cut_off_and_reloaded(core: Core, old: tuple[int, int, int], new: tuple[int, 
 
 
 def short_promises(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
-    """Broken on purpose: a voter's promise is as long as its last Alive said, no longer."""
+    """Step with a bug: a voter forgets how long its earlier promise lasts."""
     held = state.promise
     lost = state if held is None else replace(state, promise=replace(held, until=Millis(0)))
     return member.step(rules, lost, event, now)
 
 
 @pytest.mark.parametrize("old, new", [(SHORT, LONG), (LONG, SHORT)])
-def test_a_leader_that_is_cut_off_and_reloads(
+def test_a_reload_of_a_cut_off_leader_never_gives_two_schedulers(
     old: tuple[int, int, int], new: tuple[int, int, int]
 ) -> None:
-    """Never two: what was acked before counts as it was promised."""
+    """The referees check this. An acknowledgement is valid only for the lease that it promised."""
     cut_off_and_reloaded(REAL_CORE, old, new)
 
 
-def test_a_voter_that_forgets_its_longer_promise_makes_two() -> None:
-    """The leader may count on the longer one: the referee sees who does not keep it."""
+def test_two_schedulers_run_only_if_a_voter_forgets_its_longer_promise() -> None:
 
     def shorten(core: Core) -> None:
         world = pool(core, LONG, Arbitration.MAJORITY)
@@ -84,10 +82,8 @@ def test_a_voter_that_forgets_its_longer_promise_makes_two() -> None:
         shorten(Core(step=short_promises))
 
 
-def test_an_ack_of_an_earlier_leadership_does_not_count() -> None:
-    """It promised a long lease and was held up while the leadership went away and came back. Once
-    the leader says that lease again, the voter is long free: two would run.
-    """
+def test_a_late_ack_from_an_earlier_leadership_does_not_extend_the_lease() -> None:
+    """The ack promises a long lease, but the voter has been released from that promise since."""
     world = pool(REAL_CORE, SHORT, Arbitration.MAJORITY)
     leader, other, voter = world.names
     world.network.longer[voter, leader] = 4000
@@ -109,10 +105,9 @@ def test_an_ack_of_an_earlier_leadership_does_not_count() -> None:
 @pytest.mark.parametrize("mode", list(Arbitration))
 @pytest.mark.parametrize("new", sorted(set(TIMINGS)))
 @pytest.mark.parametrize("old", few_first([LONG, SHORT, (500, 3000, 500)], 1))
-def test_a_rolling_change_moves_nothing(
+def test_a_rolling_change_of_the_timing_does_not_move_the_scheduler(
     old: tuple[int, int, int], new: tuple[int, int, int], mode: Arbitration
 ) -> None:
-    """From any timing to any other, leader first or last: same leader, term and scheduler."""
     for order in (1, -1):
         world = pool(REAL_CORE, old, mode)
         trees = [machine.tree for machine in world.machines.values()]
@@ -126,8 +121,7 @@ def test_a_rolling_change_moves_nothing(
 
 @pytest.mark.full
 @pytest.mark.parametrize("mode", list(Arbitration))
-def test_a_storm_of_reloads_moves_nothing(mode: Arbitration) -> None:
-    """Another timing every 7 ms at one member or another."""
+def test_a_storm_of_reloads_does_not_move_the_scheduler(mode: Arbitration) -> None:
     world = pool(REAL_CORE, (500, 3000, 500), mode)
     trees = [machine.tree for machine in world.machines.values()]
     for turn in range(15_000 // 7):

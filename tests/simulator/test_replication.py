@@ -1,4 +1,4 @@
-"""Replication beside the election: the real policy keeps its promises; each referee can fire."""
+"""The real policy of replication keeps its promises, and the referees find deliberate faults."""
 
 import pytest
 
@@ -36,27 +36,23 @@ from tests.simulator.world import REPLICATING
 
 @pytest.mark.ci
 @pytest.mark.parametrize("seed", few_first(range(8), 2))
-def test_a_day_with_replication(seed: int) -> None:
-    """Nothing is overwritten, lost unsaid, or left different, whatever happens on this day."""
+def test_no_day_with_replication_breaks_a_promise(seed: int) -> None:
     assert bad_day(seed, REPLICATING).counters["versions taken"]
 
 
 @pytest.mark.full
-def test_a_day_with_replication_is_one_day() -> None:
-    """The same seed lives the same day, to the last throw of the dice."""
+def test_a_seed_with_replication_always_gives_the_same_day() -> None:
     assert bad_day(1, REPLICATING).digest() == bad_day(1, REPLICATING).digest()
 
 
 def test_copies_follow_the_leader() -> None:
-    """What the scheduler writes is soon on every member."""
     pool = settled_pool()
     wait_for_equal_copies(pool.world)
     assert len({store.live for store in pool.stores.values()}) == 1
     assert pool.stores[CM3].live != NOTHING
 
 
-def test_a_crash_loses_no_more_than_the_lag() -> None:
-    """The next leader starts on what it has, and had said how old that may be."""
+def test_a_power_cut_of_the_leader_loses_at_most_the_last_write() -> None:
     pool = settled_pool()
     before = pool.stores[CM1].live
     pool.world.machines[CM1].power_off()
@@ -68,7 +64,7 @@ def test_a_crash_loses_no_more_than_the_lag() -> None:
 
 @pytest.mark.parametrize("frozen_ms", [1_300, 2_100])
 def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None:
-    """Seed 415403: its HAD had not missed it yet, and the leader had written on."""
+    """HAD has not declared the daemon dead yet, but the leader has written since its report."""
     pool = settled_pool()
     for name in (CM1, CM2, CM3):
         pool.daemon_of(name).sigstop()
@@ -81,7 +77,7 @@ def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None
 
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
 def test_copies_catch_up_with_a_leadership_that_all_hads_have_forgotten(mode: Arbitration) -> None:
-    """Seed 413787: they stayed "too old" for ever."""
+    """Otherwise the copies would be regarded as too old for ever."""
     pool = settled_pool(size=2, mode=mode, faults=ReplicaFaults(max_lag_ms=5_000))
     daemon = pool.daemon_of(CM2)
     present = daemon.state.had.update
@@ -103,8 +99,7 @@ def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:
     assert pool.world.machines[leader].tree is not None
 
 
-def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
-    """Seed 800885: nobody can have noticed. Nothing starts on nothing; it comes back first."""
+def test_a_state_that_is_deleted_just_before_a_start_is_repaired_first() -> None:
     pool = settled_pool()
     world = pool.world
     before = pool.stores[CM2].live
@@ -122,8 +117,7 @@ def test_the_state_is_deleted_in_the_moment_of_a_start() -> None:
     assert pool.referees.contents.first_missing(pool.stores[CM2].live, before) == NOTHING
 
 
-def test_nothing_is_installed_while_a_controllee_runs() -> None:
-    """The lock prevents it, and a referee would see it."""
+def test_store_and_referee_both_refuse_an_installation_under_a_running_scheduler() -> None:
     pool = settled_pool()
     store = pool.stores[CM1]
     assert store.held is not None
@@ -133,8 +127,7 @@ def test_nothing_is_installed_while_a_controllee_runs() -> None:
         pool.referees.replaced(pool.world.machines[CM1], store.live)
 
 
-def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
-    """Somebody wrote to a copy long ago, and the copy is replaced now."""
+def test_replacing_unsaved_writes_is_a_violation() -> None:
     pool = settled_pool()
     store = pool.stores[CM3]
     stranger = pool.referees.contents.write(store.live, pool.world.now)
@@ -142,8 +135,7 @@ def test_what_is_overwritten_and_kept_nowhere_is_seen() -> None:
         pool.referees.replaced(pool.world.machines[CM3], stranger)
 
 
-def test_a_policy_that_keeps_nothing_aside() -> None:
-    """Somebody writes to a copy; the policy repairs it and forgets what was there."""
+def test_a_policy_that_does_not_save_a_changed_copy_is_caught() -> None:
     pool = settled_pool(policy_with_changed(Install, save_live=None))
     pool.sides[CM3].writer.write()
     with pytest.raises(BrokenPromise, match="cm3: content .* is overwritten, and kept nowhere"):
@@ -161,8 +153,7 @@ def policy_with_changed(kind: type, **fields: object) -> Policy:
     return replace(REAL_POLICY, step=step)
 
 
-def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
-    """The leader's files are gutted, and only the leader saves the version before."""
+def test_a_standby_that_does_not_save_the_version_before_a_break_is_caught() -> None:
     pool = settled_pool(policy_with_changed(Install, save_held=None))
     accidents.strike(pool.sides[CM1], accidents.gutted)
     with pytest.raises(BrokenPromise, match="cm[23]: content .* is overwritten, and kept nowhere"):
@@ -170,8 +161,8 @@ def test_a_standby_that_does_not_save_what_a_break_replaces() -> None:
 
 
 @pytest.mark.full
-def test_a_long_line_that_is_saved_as_a_leftover() -> None:
-    """Such a copy alarms nobody, and is deleted in time."""
+def test_saving_many_writes_as_a_leftover_is_a_violation() -> None:
+    """A leftover has no alarm, and is deleted later."""
     pool = settled_pool(policy_with_changed(Install, save_held=Save("it lost", Concern.LEFTOVER)))
     pool.world.run_for(40_000)
     accidents.strike(pool.sides[CM1], accidents.gutted)
@@ -208,7 +199,7 @@ def test_a_crash_image_that_is_far_ahead_is_repaired() -> None:
     assert all(store.catalog.concerns == [Concern.ALARM] for store in pool.stores.values())
 
 
-def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
+def test_an_unrepaired_crash_image_as_a_version_is_a_violation() -> None:
     pool = settled_pool(policy_with_changed(Snapshot, gap=BreakCause.UNWATCHED))
     pool.stores[CM1].full = True
     pool.world.run_for(40_000)
@@ -218,8 +209,8 @@ def test_a_crash_image_that_becomes_a_version_is_seen() -> None:
 
 
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
-def test_a_lag_that_is_too_short_is_seen(mode: Arbitration) -> None:
-    """The leader cannot take versions, and its adverts say that all is there."""
+def test_a_reported_lag_that_is_too_short_is_a_violation(mode: Arbitration) -> None:
+    """The leader cannot take versions, but its adverts claim that its version is current."""
 
     def boasts(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
         if isinstance(event, Heard):
@@ -259,8 +250,7 @@ def daemon_of_had(pool: ReplicatedPool, name: Name = CM1) -> Daemon:
     return daemon
 
 
-def test_a_flush_that_is_confirmed_too_early() -> None:
-    """The last write is nowhere else."""
+def test_a_flush_that_is_confirmed_too_early_is_a_violation() -> None:
     pool = settled_pool()
     pool.sides[CM1].writer.write()
     daemon = pool.daemon_of(CM1)
@@ -271,8 +261,8 @@ def test_a_flush_that_is_confirmed_too_early() -> None:
         pool.referees.action_done(daemon, ActionDone(7, ok=True))
 
 
-def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:
-    """Seed 11000853: until a leader took it as it was, the pool's state was without it."""
+def test_a_foreign_write_is_dated_to_the_first_start_on_it() -> None:
+    """Until that start, the write was no part of the pool's state."""
     contents = Contents()
     strange, other = contents.write(NOTHING, 1_000), contents.write(NOTHING, 2_000)
     contents.strange |= {strange, other}
@@ -281,7 +271,7 @@ def test_what_a_stranger_wrote_counts_from_the_start_on_it() -> None:
     assert (contents.written_at(strange), contents.written_at(other)) == (5_000, 2_000)
 
 
-def test_one_place_with_two_digests() -> None:
+def test_one_version_number_with_two_digests_is_a_violation() -> None:
     pool = settled_pool()
     version = Version(Term(64), 1, digest_of(12345))
     with pytest.raises(BrokenPromise, match=r"takes 64\.1 with another content"):
@@ -289,22 +279,19 @@ def test_one_place_with_two_digests() -> None:
 
 
 def never_installs(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
-    """Never installs anything."""
     decided = policy.step(rules, state, event, now)
     kept = tuple(effect for effect in decided.effects if not isinstance(effect, Install))
     return Decision(decided.state, kept)
 
 
 @pytest.mark.full
-def test_copies_that_never_follow_are_seen() -> None:
-    """After healing, all copies are the leader's within the bound."""
+def test_copies_that_never_become_equal_are_a_violation() -> None:
     pool = settled_pool(replace(REAL_POLICY, step=never_installs))
     with pytest.raises(BrokenPromise, match="not the same everywhere"):
         wait_for_equal_copies(pool.world)
 
 
-def test_who_hangs_in_the_kernel_writes_no_more() -> None:
-    """Seed 696: the lag is judged by what was written until its SIGKILL, not until it is gone."""
+def test_the_loss_of_a_scheduler_in_state_d_is_measured_up_to_its_sigkill() -> None:
     pool = settled_pool()
     machine, store = pool.world.machines[CM1], pool.stores[CM1]
     store.full = True
@@ -316,8 +303,7 @@ def test_who_hangs_in_the_kernel_writes_no_more() -> None:
     assert 0 < pool.world.counters["loss at a start, worst ms"] <= 2_500
 
 
-def test_a_leader_that_only_a_witness_heard() -> None:
-    """It led on for a minute while the other member was cut off, and is gone when that is back."""
+def test_a_standby_does_not_start_if_the_witness_heard_the_leader_for_much_longer() -> None:
     pool = settled_pool(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
     world = pool.world
     others = [name for name in world.names if name != CM2]
@@ -331,10 +317,7 @@ def test_a_leader_that_only_a_witness_heard() -> None:
     assert "its lag is unknown or above" in world.log[-1]
 
 
-def test_a_witness_knows_who_led_while_we_were_away() -> None:
-    """Two members and a witness: the first was away for longer than REPLICATION_MAX_LAG, the second
-    led and is lost. The first one's state is not taken for the newest, though it wrote it.
-    """
+def test_a_former_leader_needs_consent_if_the_witness_knows_of_a_later_leader() -> None:
     pool = settled_pool(size=2, witnesses=1, faults=ReplicaFaults(max_lag_ms=Millis(10_000)))
     world = pool.world
     world.machines[CM1].power_off()
@@ -350,8 +333,7 @@ def test_a_witness_knows_who_led_while_we_were_away() -> None:
 
 
 @pytest.mark.ci
-def test_an_exec_that_fails_locks_nothing() -> None:
-    """Seed 97: its init is gone; what its member should install is installed."""
+def test_a_failed_exec_leaves_the_state_unlocked() -> None:
     pool = settled_pool()
     machine = pool.world.machines[CM1]
     machine.exec_failures = 100
@@ -363,8 +345,8 @@ def test_an_exec_that_fails_locks_nothing() -> None:
 
 
 @pytest.mark.ci
-def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
-    """What is written from its beginning on is counted, though the next one is long not due."""
+def test_the_lag_covers_the_writes_during_a_slow_snapshot() -> None:
+    """The referee of starts compares this large loss with the reported lag."""
     pool = settled_pool(faults=ReplicaFaults(write_ms=(100, 100), snapshot_ms=(2_500, 2_500)))
     pool.world.run_for(37_000)
     pool.world.machines[CM1].power_off()
@@ -372,8 +354,7 @@ def test_a_slow_snapshot_under_a_steady_writer_makes_nothing_younger() -> None:
     assert pool.world.counters["loss at a start, worst ms"] > 5_000
 
 
-def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
-    """Seed 5451: the leader's scheduler is dead, its replication daemon not yet there again."""
+def test_writes_that_are_deleted_before_any_version_has_them_are_excused() -> None:
     pool = settled_pool()
     pool.faults = replace(pool.faults, start_ms=(1_500, 1_500))
     side = pool.sides[CM1]
@@ -389,10 +370,7 @@ def test_what_is_deleted_before_a_version_has_it_is_no_members_loss() -> None:
 
 
 @pytest.mark.full
-def test_what_the_third_brings_back_is_no_ancestor() -> None:
-    """Two lose their disks while it is away, and the leader gets a term that it had before: what
-    the third has of that term is kept aside there, not continued.
-    """
+def test_a_returning_member_saves_its_state_if_the_wiped_others_reused_its_term() -> None:
     pool = settled_pool()
     world, machines = pool.world, pool.world.machines
     for name in (CM1, CM2):  # Then cm1 leads again, in a second term of its own.

@@ -1,4 +1,4 @@
-"""A member gives up a stream that losses keep silent, as a real one does."""
+"""A simulated member reconnects a stream that lost packets have stalled, as a real one does."""
 
 from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.network import TWO_LOOKS_MS
@@ -9,7 +9,7 @@ GIVEN_UP = "silent streams given up"
 
 
 def test_a_silent_stream_is_given_up() -> None:
-    """Two standbys send no probes. Their stream works again after a lease and two looks."""
+    """Standbys do not probe each other, so only this timeout can repair their stream."""
     world = settled_world(Arbitration.MAJORITY)
     lose_packet(world, "cm2", "cm3", 60_000)
     world.run_for(LEASE_MS + TWO_LOOKS_MS - 100)
@@ -22,7 +22,6 @@ def test_a_silent_stream_is_given_up() -> None:
 
 
 def test_a_stream_that_recovers_in_time_stays() -> None:
-    """A shorter stall loses no message."""
     world = settled_world(Arbitration.MAJORITY)
     lose_packet(world, "cm2", "cm3", LEASE_MS + TWO_LOOKS_MS - 100)
     world.run_for(4 * LEASE_MS)

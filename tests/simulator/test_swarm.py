@@ -1,6 +1,6 @@
-"""Promises under a seed: 1 000 bad days without a violation, and one seed reproduces everything.
+"""Random days break no promise, and a seed always gives the same day.
 
-A day that fails prints its seed: `python -m tests.simulator --seed N --verbose` lives it again.
+A day that fails prints its seed. `python -m tests.simulator --seed N --verbose` repeats it.
 """
 
 import json
@@ -25,9 +25,7 @@ ROOT = Path(__file__).parent.parent.parent
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("first", few_first(range(0, SEEDS, PART), 1))
 def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Safety, stability and liveness hold on every day of the swarm; whoever comes last sees that
-    everything that can happen has happened.
-    """
+    """The case that ends last also checks that all days together covered every required event."""
     totals: Counter[str] = Counter()
     for seed in range(first, min(first + PART, SEEDS)):
         coverage.summed(totals, bad_day(seed).counters)
@@ -52,10 +50,7 @@ def shared_directory(factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.full
 @pytest.mark.parametrize("hash_seed", ["1", "4711"])
-def test_a_seed_is_one_day(hash_seed: str) -> None:
-    """The same seed lives the same day, to the last throw of the dice, in another process, too. No
-    order in core or simulator comes from a set or a hash: any PYTHONHASHSEED, same day.
-    """
+def test_a_seed_gives_the_same_day_in_another_process_with_any_hash_seed(hash_seed: str) -> None:
     program = "from tests.simulator.swarm import bad_day; print(bad_day(8).digest())"
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
     done = subprocess.run(

@@ -19,11 +19,11 @@ def set_members(world: World, leader: Name, *members: Name) -> None:
     world.run_for(STEP_MS)
 
 
-def test_a_newcomer_does_not_get_the_seat_of_a_leader_beyond_a_split() -> None:
-    """cm1 is cut off and leads on. The others remove cm1 and add cm3, which then leads.
+def test_a_new_member_does_not_get_the_term_offset_of_a_leader_beyond_a_split() -> None:
+    """cm1 is cut off and still leads. The others remove cm1 and add cm3, which then leads.
 
-    With the seat of cm1, cm3 would lead under cm1's next term. Two different versions would then
-    have one number, and two schedulers would have one fencing token.
+    With cm1's offset, cm3 would lead under cm1's next term. Two different versions would then have
+    one number, and two schedulers would have one fencing token.
     """
     faults = ReplicaFaults(write_ms=(2_000, 2_000))
     world = World(replicated(pool_of(3, 0, Arbitration.NONE), faults), 4, Faults())

@@ -11,10 +11,8 @@ TRACES = sorted((Path(__file__).parent.parent / "traces").glob("*.trace"))
 
 
 @pytest.mark.parametrize("path", TRACES, ids=lambda path: path.stem)
-def test_a_recorded_trace_is_what_happens(path: Path) -> None:
-    """The pool says today what was recorded (after a change: `python -m tests.simulator.trace
-    --record FILE…`, and read the difference).
-    """
+def test_the_pool_logs_what_the_trace_has_recorded(path: Path) -> None:
+    """After an intended change, run `python -m tests.simulator.trace --record FILE…`."""
     found = difference(path)
     assert not found, f"\n{found}"
 
@@ -26,22 +24,19 @@ def test_every_row_and_case_has_its_trace() -> None:
     assert wanted <= names
 
 
-def test_every_trace_begins_with_the_sentence_it_proves() -> None:
-    """A trace opens with prose."""
+def test_every_trace_begins_with_a_comment() -> None:
     for path in TRACES:
         assert path.read_text().startswith("# "), path
 
 
 @pytest.mark.parametrize("line", ["fly cm1", "power-off cm9", "run"])
 def test_a_line_that_is_no_command_is_refused(line: str) -> None:
-    """A mistake in a trace file is an error, not silence."""
     script = Script()
     script.obey("pool 2 off")
     with pytest.raises((UnknownCommand, IndexError)):
         script.obey(line)
 
 
-def test_the_pool_comes_first() -> None:
-    """Without a pool there is nobody to obey."""
+def test_the_first_command_of_a_trace_must_be_pool() -> None:
     with pytest.raises(UnknownCommand, match="first command must be"):
         Script().obey("run 5s")

@@ -20,7 +20,7 @@ PART = 5
 
 @pytest.mark.ci
 @pytest.mark.parametrize("first", few_first(range(60, 260, PART), 1))
-def test_the_verdict_is_true(first: int) -> None:
+def test_a_pool_whose_status_is_ok_survives_the_loss_of_its_leader(first: int) -> None:
     totals: Counter[str] = Counter()
     for seed in range(first, first + PART):
         coverage.summed(totals, bad_day(seed, kind="verdict").counters)

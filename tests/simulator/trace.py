@@ -1,8 +1,8 @@
-"""Runs a .trace file: prose, a command, `----`, and what the pool then said.
+"""Runs a .trace file, which has comments, commands, and each command's log after `----`.
 
-`python -m tests.simulator.trace --record FILE…` writes what it says today; without --record it
-shows the difference and exits 1 if there is one. The commands are the rows of `COMMANDS` below;
-members are cm1 … and witnesses w1 …; times are `500ms`, `2s`, `2.5s`, `1h`.
+With --record, the file gets today's log. Otherwise the differences are printed, and the exit code
+is 1 if there are any. `COMMANDS` lists the commands. Head nodes are called cm1, cm2 and so on, and
+witnesses w1 and so on. Times are written as `500ms`, `2.5s` or `1h`.
 """
 
 import argparse
@@ -46,14 +46,14 @@ from tests.simulator.verdict_day import VerdictDay
 from tests.simulator.world import World, pool_of
 
 RULE = "----"
-STEADY = Faults(delay_ms=(2, 2), start_ms=(200, 200))  # No dice: recordings stay comparable.
+STEADY = Faults(delay_ms=(2, 2), start_ms=(200, 200))  # Fixed delays keep traces comparable.
 COPIES = ReplicaFaults(write_ms=(5_000, 5_000))
 APART_MS = 50  # Between the boots of two members.
 FOREVER_MS = 1 << 40  # A SIGSTOP without an end in sight.
 
 
 class Script:
-    """One trace file while it runs: the pool, and what it answered."""
+    """The simulated pool of one trace, with a method for each command."""
 
     def __init__(self) -> None:
         self._world: World | None = None
@@ -70,7 +70,7 @@ class Script:
         return Operator(self.world, self.world.dice)
 
     def obey(self, line: str) -> list[str]:
-        """Carry out one command; returns what was said meanwhile."""
+        """Run one command, and return the new lines of the log."""
         verb, *words = line.split()
         if verb not in COMMANDS:
             raise UnknownCommand(f"{verb}; there are: {', '.join(COMMANDS)}")
@@ -141,7 +141,7 @@ class Script:
             self.machine(name).power_off()
 
     def kill(self, words: list[str]) -> None:
-        """`kill MEMBER daemon|supervisor|init|scheduler …`."""
+        """`kill MEMBER daemon|supervisor|init|controllee …`."""
         machine = self.machine(words[0])
         kills = {
             "daemon": machine.kill_daemon,
@@ -186,7 +186,7 @@ class Script:
             self.world.say(machine.name, f"is configured with {word}")
 
     def reload(self, words: list[str]) -> None:
-        """`reload MEMBER lease=T|heartbeat=T|margin=T|primary=yes|actions=NAME,… …`: live."""
+        """`reload MEMBER lease=T|heartbeat=T|margin=T|primary=yes|actions=NAME,… …`."""
         machine = self.machine(words[0])
         rules = machine.rules
         for word in words[1:]:
@@ -265,7 +265,7 @@ class Script:
             accidents.strike(side, {one.__name__: one for one in accidents.ALL}[what])
 
     def no_tree(self, words: list[str]) -> None:
-        """`no-tree MEMBER`: once its scheduler has ended no new init can be raised there."""
+        """`no-tree MEMBER`: the supervisor cannot start another init after the present one."""
         self.machine(words[0]).treeless = True
 
     def foreign(self, words: list[str]) -> None:
@@ -283,7 +283,7 @@ class Script:
         daemon.feed(ActivationChanged(because, is_deactivated=words[1] == "deactivated"))
 
     def drift(self, words: list[str]) -> None:
-        """`drift MEMBER PPM`: the rate of its clock, such as chrony changes it to correct it."""
+        """`drift MEMBER PPM`: change the rate of its clock, as chrony does."""
         self.machine(words[0]).drift(int(words[1]))
 
     def set_clock(self, words: list[str]) -> None:
@@ -432,7 +432,7 @@ class Script:
         self.machine(words[0]).command(Retry(self._commands, "slurm.conf is corrected"))
 
     def restart(self, words: list[str]) -> None:
-        """Of the scheduler, by an operator."""
+        """`restart MEMBER`: an operator restarts the scheduler."""
         self._commands += 1
         self.machine(words[0]).command(Restart(self._commands, "it has new arguments"))
 
@@ -535,7 +535,7 @@ def blocks(text: str) -> Iterator[tuple[list[str], str]]:
 
 
 def difference(path: Path) -> str:
-    """What the pool says today against what is recorded; empty = the same."""
+    """Return the diff between the recorded log and today's, or "" if they are equal."""
     recorded = path.read_text()
     today = replay(recorded)
     lines = difflib.unified_diff(

@@ -1,4 +1,4 @@
-"""What a trace may configure anew while its pool lives: one member's rules, by name and value."""
+"""The settings of one member that a trace can change, by name and value."""
 
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Name, Rules
@@ -7,7 +7,7 @@ UNITS = {"ms": 1, "s": 1000, "h": 3_600_000}
 
 
 class UnknownCommand(Exception):
-    """A line of a trace file that is no command; says which are."""
+    """A line of a trace file is no valid command."""
 
 
 def millis(text: str) -> int:

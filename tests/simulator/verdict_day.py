@@ -54,8 +54,8 @@ POOLS = (  # Head nodes, witnesses and mode. Each of these survives a failure.
     (4, 1, Arbitration.MAJORITY),
     *[(size, 0, mode) for size in (2, 3) for mode in (Arbitration.NONE, Arbitration.LOCK)],
 )
-# The first would be a further fault at the start, and the second is a consent. A frozen init is
-# outside the promise with the tight margins that a reload may bring.
+# A failed exec would be a further fault during the trial, and "accepted" is a consent. A frozen
+# init is outside the promise with the tight margins that a reload may bring.
 LEFT_OUT = ("exec_failure", "accepted", "pause_init", "heal")
 BLOWS = tuple([name for name in (*EVENTS, *REPLICA_EVENTS) if name not in LEFT_OUT])
 
@@ -117,7 +117,7 @@ def report_ms(rules: Rules, faults: Faults) -> int:
 
 
 def survives_failure(view: StatusReply) -> bool:
-    """Return whether the pool is still set up for that. Members may have been removed."""
+    """Return whether the pool still has enough members to survive the loss of one."""
     heads = sum([not row.witness for row in view.members])
     needs_third = view.arbitration == Arbitration.MAJORITY.value
     return heads >= 2 and (len(view.members) >= 3 or not needs_third)
@@ -150,7 +150,7 @@ class VerdictDay:
         self._is_unrepaired = True
 
     def start_machines(self) -> bool:
-        """Repair only this much, so that cuts and full disks stay. Return whether any was down."""
+        """Start all machines, but repair nothing else. Return whether any was down."""
         down = [one for one in self.world.machines.values() if one.supervisor is None]
         for machine in down:
             machine.power_on()

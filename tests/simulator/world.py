@@ -1,9 +1,9 @@
-"""The pretend world: virtual time, dice, a log, and what is in it (machines, network, referees).
+"""The simulated world: its time, random numbers, log, machines, network and referees.
 
-1. All chance comes from one seed, all order from the queue: same seed, same log, whatever
-   PYTHONHASHSEED says. So nothing here ever iterates a set.
-2. Time is whole milliseconds and moves only in `run_until`. Members never see it: they see
-   their machine's CLOCK_BOOTTIME.
+1. A seed always gives the same log, whatever PYTHONHASHSEED is. So the order of events must never
+   depend on the order of a set.
+2. The true time is in whole milliseconds, and moves only in `run_until`. A member sees only its own
+   machine's clock.
 """
 
 import hashlib
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
 
 @frozen_struct
 class Core:
-    """What decides; the real one unless a test breaks it on purpose."""
+    """The code that decides: the real core, unless a test breaks it on purpose."""
 
     boot: Callable[[Rules, Record | None, bool, Millis], Decision] = member.boot
     step: Callable[[Rules, State, Event, Millis], Decision] = member.step
     wake_at: Callable[[Rules, State], Millis] = member.wake_at
     replication: Policy = REAL_POLICY
-    replicates: float = 3 / 7  # So many of the days with a small pool keep the scheduler's state.
+    replicates: float = 3 / 7  # The share of the days with a small pool that have replication.
 
 
 REAL_CORE = Core()
@@ -67,8 +67,8 @@ class World:
         self.faults = faults
         self.core = core
         self.now = 0
-        self.verbose = False  # Also whisper every message.
-        self.tell: Callable[[str], None] | None = None  # Hears every line as it is said.
+        self.verbose = False  # `tell` also gets every message.
+        self.tell: Callable[[str], None] | None = None  # Called with each new line of the log.
         self.steps = 0
         self.log: list[str] = []
         self.answers: dict[int, Answer] = {}  # To operators, by the number of the command.
@@ -99,13 +99,13 @@ class World:
         self.run_until(self.now + length_ms)
 
     def say(self, who: str, what: str) -> None:
-        """A line of the log."""
+        """Add a line to the log."""
         self.log.append(self._line(who, what))
         if self.tell is not None:
             self.tell(self.log[-1])
 
     def whisper(self, who: str, what: str) -> None:
-        """For who listens to every message; no part of the log."""
+        """Pass a line to `tell` without adding it to the log."""
         if self.tell is not None:
             self.tell(self._line(who, what))
 
@@ -124,7 +124,7 @@ class World:
         self.network.heal()
 
     def digest(self) -> str:
-        """Names everything that happened, down to the last throw of the dice."""
+        """Return a hash of the log, the step counts and the state of the dice."""
         said = hashlib.sha256("\n".join(self.log).encode())
         said.update(repr((self.now, self.steps, self._count, self.dice.getstate())).encode())
         return said.hexdigest()
