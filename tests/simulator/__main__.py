@@ -92,7 +92,7 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
             if outcome.counters[limit]:
                 print(f"seed {outcome.seed} reaches a stated {limit}", flush=True)
         (violations if outcome.violation else outcomes).append(outcome)
-        coverage.summed(totals, outcome.counters)
+        coverage.add_day(totals, outcome.counters)
         done = len(outcomes) + len(violations)
         if done % PROGRESS == 0 and done < len(seeds):
             so_far = f"seeds {seeds[0]} to {outcome.seed} in {time.monotonic() - began:.0f} s"

@@ -73,7 +73,7 @@ class Aim:
 
     def lure(self) -> None:
         """Move the leader's last voters to the other side of a split."""
-        backing = self._back_barely()
+        backing = self._leave_bare_majority()
         how = self.dice.choice(self.turns)
         self.world.counters[f"aimed: a voter {how}"] += 1
         for name in backing:
@@ -124,7 +124,7 @@ class Aim:
 
     # -- steps of the attacks --------------------------------------------------------------------
 
-    def _back_barely(self) -> list[Name]:
+    def _leave_bare_majority(self) -> list[Name]:
         """Leave the leader a bare majority, wait for other candidates, and return its voters."""
         backing = self.others[: self.rules.majority - 1]
         self._part(self.others[self.rules.majority - 1 :])

@@ -294,11 +294,11 @@ class Chaos:
 
     def files_hang(self) -> None:
         world = self.world
-        world.files.leaves(world.names, world.now + self.dice.randint(100, 20_000))
+        world.files.hangs_for(world.names, world.now + self.dice.randint(100, 20_000))
 
     def files_cut(self) -> None:
         name = self._leader_or_any().name
-        self.world.files.leaves((name,), self.world.now + self.dice.randint(100, 20_000))
+        self.world.files.hangs_for((name,), self.world.now + self.dice.randint(100, 20_000))
 
     def restart(self) -> None:
         self._restart(self._leader_or_any())

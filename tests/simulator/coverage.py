@@ -95,7 +95,7 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
 )
 
 
-def summed(totals: Counter[str], counters: Counter[str]) -> None:
+def add_day(totals: Counter[str], counters: Counter[str]) -> None:
     """Add one day's counters. A counter with "worst" in its name is a maximum."""
     for name, count in counters.items():
         totals[name] = max(totals[name], count) if "worst" in name else totals[name] + count

@@ -167,7 +167,7 @@ class Daemon(Sleeper):
         if self.rules.primary == self.name:
             self.world.referees.causes.note(f"{self.name} is fit again")
 
-    def wish(self) -> Millis:
+    def next_wake_time(self) -> Millis:
         return self._wake_at(self.own, self.state)
 
     def woken(self, due: Millis) -> None:
@@ -308,7 +308,7 @@ class Daemon(Sleeper):
 
     def send(self, effect: Send) -> None:
         if self.world.verbose:
-            self.world.whisper(self.name, sentences.line(effect))
+            self.world.say_verbose(self.name, sentences.line(effect))
         message = effect.message
         if type(message) is Resign:
             self.world.referees.secret_revealed(message.proof)

@@ -9,9 +9,9 @@ from hadelect.core.frozen import asdict, frozen_struct
 Range = tuple[int, int]
 
 # Up to these limits, the scheduler must not move.
-JITTER_BORNE_MS = 55
-LATENESS_BORNE_MS = 150
-LOSS_BORNE = 0.05
+TOLERATED_JITTER_MS = 55
+TOLERATED_LATENESS_MS = 150
+TOLERATED_LOSS = 0.05
 
 
 @frozen_struct
@@ -89,8 +89,10 @@ class Faults:
     @property
     def harsh(self) -> bool:
         """Whether the conditions are so bad that the scheduler may move without another cause."""
-        slow = self.delay_ms[1] > JITTER_BORNE_MS or self.tick_late_ms[1] > LATENESS_BORNE_MS
-        lossy = max(self.loss, self.datagram_loss, self.files_fail) > LOSS_BORNE
+        slow = (
+            self.delay_ms[1] > TOLERATED_JITTER_MS or self.tick_late_ms[1] > TOLERATED_LATENESS_MS
+        )
+        lossy = max(self.loss, self.datagram_loss, self.files_fail) > TOLERATED_LOSS
         return slow or self.reorder or lossy
 
     def __str__(self) -> str:

@@ -56,7 +56,7 @@ class FileServer:
         self._known: dict[Name, int] = {}  # A machine never sees an older name than it saw before.
         self._back_at: dict[Name, int] = {}  # When it answers this machine again.
 
-    def leaves(self, names: tuple[Name, ...], until: int) -> None:
+    def hangs_for(self, names: tuple[Name, ...], until: int) -> None:
         """Stop answering these machines until the time `until`."""
         for name in names:
             self._back_at[name] = max(until, self._back_at.get(name, 0))

@@ -12,7 +12,7 @@ from hadelect.core.texts.sentences import asked
 from hadelect.core.vocabulary import ActionKind, Role, Rules
 from tests.simulator.clock import BootClock
 from tests.simulator.disk import Disk
-from tests.simulator.faults import JITTER_BORNE_MS
+from tests.simulator.faults import TOLERATED_JITTER_MS
 from tests.simulator.process import Process
 from tests.simulator.replication_by_script import ReplicationByScript
 from tests.simulator.replication_interface import Replication
@@ -48,7 +48,7 @@ class SimulatedMachine:
         self.exec_failures = 0  # So many of the next starts fail.
         self.habits: dict[ActionKind, str] = {}  # "fails", "hangs" or "unknown".
         # The supervisor cannot start a new init, because it cannot record it.
-        self.treeless = False
+        self.cannot_start_init = False
         self.slow_quits = 0  # So many of the next graceful stops are ignored by the scheduler.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.
         # The processes and the length of the last freeze.
@@ -97,7 +97,7 @@ class SimulatedMachine:
     def power_off(self) -> None:
         if not self.up:
             return
-        self.suffers("loses power")
+        self.note_fault("loses power")
         self.up = False
         self.paused.clear()
         self.stuck_until = 0
@@ -150,7 +150,7 @@ class SimulatedMachine:
         daemon, supervisor = self.daemon, self.supervisor
         if daemon is None or supervisor is None:
             return
-        self.suffers("its daemon is killed")
+        self.note_fault("its daemon is killed")
         self.daemon = None
         daemon.end()
         self.replication.had_gone(daemon)
@@ -163,7 +163,7 @@ class SimulatedMachine:
         supervisor = self.supervisor
         if supervisor is None:
             return
-        self.suffers("its supervisor is killed")
+        self.note_fault("its supervisor is killed")
         supervisor.end()
         self._parent_death(supervisor)
         world = self.world
@@ -180,19 +180,19 @@ class SimulatedMachine:
 
     def kill_init(self) -> None:
         if self.tree is not None:
-            self.suffers("its init is killed")
+            self.note_fault("its init is killed")
             self.tree.kill("its init was killed")
 
     def controllee_exits(self) -> None:
         tree = self.tree
         if tree is not None:
-            self.suffers("its scheduler exits")
+            self.note_fault("its scheduler exits")
             tree.exits("it exited")
 
     def controllee_hangs(self) -> None:
         tree = self.tree
         if tree is not None:
-            self.suffers("its scheduler hangs")
+            self.note_fault("its scheduler hangs")
             tree.hung = True
 
     def pause(self, what: tuple[str, ...], length_ms: int) -> None:
@@ -218,8 +218,10 @@ class SimulatedMachine:
         """Return the longest freeze of these processes that must not move the scheduler."""
         rules = self.daemon.rules if self.daemon else self.rules
         if what == ("daemon",):
-            return rules.lease_ms - rules.margin_ms - 2 * rules.heartbeat_ms - 2 * JITTER_BORNE_MS
-        return max(rules.margin_ms // 2, rules.lease_ms // 4) - 2 * JITTER_BORNE_MS
+            return (
+                rules.lease_ms - rules.margin_ms - 2 * rules.heartbeat_ms - 2 * TOLERATED_JITTER_MS
+            )
+        return max(rules.margin_ms // 2, rules.lease_ms // 4) - 2 * TOLERATED_JITTER_MS
 
     def resume(self) -> None:
         """SIGCONT for all that `pause` stopped."""
@@ -264,7 +266,7 @@ class SimulatedMachine:
             if tree.killed:
                 self.world.at(self.world.now + 1, tree.vanish)
 
-    def suffers(self, what: str) -> None:
+    def note_fault(self, what: str) -> None:
         self.world.referees.causes.happened_to(self.name, what)
         self.world.say(self.name, what)
 

@@ -90,7 +90,7 @@ class Clone:
         self._apart.core = world.core
         self.machine = self._apart.machines[original.name]
         self.machine.disk.copy_of(original.disk)
-        self._apart.files.leaves(world.names, 1 << 40)
+        self._apart.files.hangs_for(world.names, 1 << 40)
         self.machine.power_on()
         world.say(original.name, "is cloned")
         self._look()

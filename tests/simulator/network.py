@@ -243,7 +243,7 @@ class Network:
         if isinstance(message, Probe) and self.world.now - stream.opened_at > FRESH_MS:
             stream.give_up()  # A probe also opens a new connection.
             self.dial(source, to)
-        self._throw(source, to, lambda daemon: daemon.feed(Received(source, message)))
+        self._transmit(source, to, lambda daemon: daemon.feed(Received(source, message)))
 
     def notify(self, source: Name, to: Name, proof: DeathProof) -> None:
         """Send a death notice."""
@@ -252,9 +252,9 @@ class Network:
         if self.deaf.get(to, False):
             self.world.counters["notices lost"] += 1
             return
-        self._throw(source, to, lambda daemon: daemon.feed(DeathNotice(proof)))
+        self._transmit(source, to, lambda daemon: daemon.feed(DeathNotice(proof)))
 
-    def _throw(self, source: Name, to: Name, work: "Callable[[Daemon], None]") -> None:
+    def _transmit(self, source: Name, to: Name, work: "Callable[[Daemon], None]") -> None:
         """A datagram reaches the process that owns the port when it arrives, if any."""
         world = self.world
         faults, dice = world.faults, world.dice
@@ -263,9 +263,9 @@ class Network:
             if (source, to) in self.cuts or dice.random() < faults.datagram_loss:
                 world.counters["datagrams lost"] += 1
                 continue
-            world.at(world.now + dice.randint(*faults.delay_ms), self._land, to, work)
+            world.at(world.now + dice.randint(*faults.delay_ms), self._deliver_datagram, to, work)
 
-    def _land(self, to: Name, work: Callable[..., Any]) -> None:
+    def _deliver_datagram(self, to: Name, work: Callable[..., Any]) -> None:
         daemon = self.world.machines[to].daemon
         if daemon is not None:
             daemon.run(work, daemon)

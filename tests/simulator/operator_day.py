@@ -139,7 +139,7 @@ class OperatorDay:
                 self.world.referees.broken(f"`{command}` was refused, and touched a scheduler")
             self.world.counters[JUDGED] += 1
 
-    def burn_some(self) -> list[Name]:
+    def destroy_some(self) -> list[Name]:
         """Switch random machines off, and return their names. At least one head node remains."""
         world = self.world
         configs = [one.daemon.state.record.config for one in world.machines.values() if one.daemon]
@@ -166,7 +166,7 @@ class OperatorDay:
                 told = "\n".join(self.operator.status(at))
                 world.referees.broken(f"no way out on {at}:\n{told}")
             for words in self.operator.advice(at):
-                if self._is_true(words, burnt) and not self._trees():
+                if self._is_safe_remedy(words, burnt) and not self._trees():
                     world.counters[WAYS_OUT] += self.operator.types(at, words) is Verdict.DONE
             world.run_for(3000)
 
@@ -175,7 +175,7 @@ class OperatorDay:
         members = [one.name for one in daemons if one.name in one.rules.identity.members]
         return self.dice.choice(members or self._living())
 
-    def _is_true(self, words: list[str], burnt: list[Name]) -> bool:
+    def _is_safe_remedy(self, words: list[str], burnt: list[Name]) -> bool:
         """Return whether the command is a remedy, and names only destroyed machines as lost."""
         lost = [words[n + 1] for n, word in enumerate(words) if word == "--lost"]
         helps = words[0] in {"resume", "enable", "undrain", "retry"} or words[1:2] == ["force"]

@@ -66,7 +66,7 @@ class Partitions:
                     self._apart.note(pair, now, holds=other not in linked)
                     self._ungreeted.note(pair, now, holds=other not in greeted)
 
-    def network_turned_kind(self) -> None:
+    def network_faults_ended(self) -> None:
         """Treat all pairs as separated until now, because a bad network may have split them."""
         for pair in combinations(sorted(self._world.names), 2):
             self._apart.move(pair, self._world.now)

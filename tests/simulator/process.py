@@ -77,7 +77,7 @@ class Process:
 
 
 NEVER = 1 << 62
-RESTLESS = 1000  # More wake-ups in one instant mean an endless loop.
+MAX_WAKES = 1000  # More wake-ups in one instant mean an endless loop.
 
 
 class Sleeper(Process, ABC):
@@ -91,7 +91,7 @@ class Sleeper(Process, ABC):
         self._rung = (0, 0)  # True time, number of wakes in that instant.
 
     @abstractmethod
-    def wish(self) -> Millis:
+    def next_wake_time(self) -> Millis:
         """Return when the process wants to be woken."""
 
     @abstractmethod
@@ -101,7 +101,7 @@ class Sleeper(Process, ABC):
         return self.machine.clock.read(self.world.now)
 
     def arm(self) -> None:
-        due = self.wish()
+        due = self.next_wake_time()
         if self._rings_at != NEVER and due >= self._due:
             self._due = due  # The pending timer sets itself again when it fires.
             return
@@ -121,7 +121,7 @@ class Sleeper(Process, ABC):
             return
         instant, count = self._rung
         self._rung = (self.world.now, count + 1 if instant == self.world.now else 1)
-        if count > RESTLESS:
+        if count > MAX_WAKES:
             who = f"{self.machine.name}: {type(self).__name__}"
             self.world.referees.broken(f"{who} asks to be woken for ever at {self._due}")
         self.woken(self._due)

@@ -99,14 +99,14 @@ class Referees:
         self.running.append(init)
         self.world.counters["schedulers started"] += 1
         if len(self.running) > 1:
-            self._two()
+            self._check_two_running()
         self._check_token(init)
         self._check_won(init)
         if init.machine.clock.read(self.world.now) >= init.latest_asked:
             self.broken(f"{init.name} starts term {init.term} after its deadline")
         # A lone start needs no cause, because the previous scheduler's end had one.
         if len(self.running) > 1:
-            self._unmoved(f"the scheduler moves to {init.name}, term {init.term}")
+            self._check_has_cause(f"the scheduler moves to {init.name}, term {init.term}")
         self._keep_looking()
 
     def term_changed(self, init: "Init") -> None:
@@ -124,7 +124,9 @@ class Referees:
 
     def _ended(self, init: "Init") -> None:
         self.running.remove(init)
-        self._unmoved(f"the scheduler of {init.name}, term {init.term}, ends: {init.ended_by}")
+        self._check_has_cause(
+            f"the scheduler of {init.name}, term {init.term}, ends: {init.ended_by}"
+        )
 
     def _check_token(self, init: "Init") -> None:
         if not self.majority:
@@ -173,7 +175,7 @@ class Referees:
         if init.machine.clock.read(now) > allowed:
             self.broken(f"the tree of {init.name}, term {init.term}, outlives its authority")
 
-    def _two(self) -> None:
+    def _check_two_running(self) -> None:
         """Judge an instant at which two trees run."""
         if self.majority:
             for tree in self.running:
@@ -222,7 +224,7 @@ class Referees:
             if state.term % TERM_STRIDE != daemon.rules.term_offset(daemon.name):
                 self.broken(f"term {state.term} is not one of {daemon.name}'s")
         elif before.role is Role.LEADER:
-            self._unmoved(f"{daemon.name} leaves term {before.term}")
+            self._check_has_cause(f"{daemon.name} leaves term {before.term}")
 
     def persisted(self, name: Name, record: Record) -> None:
         config = None if record.started_without_record else record.config
@@ -319,7 +321,7 @@ class Referees:
         """
         self.settled = True
 
-    def _unmoved(self, what: str) -> None:
+    def _check_has_cause(self, what: str) -> None:
         losses = self.world.faults.loss or self.world.faults.files_fail
         lossy = losses and self._shortest_lease_ms < LOSSY_LEASE_MS
         if not self.settled or lossy or self.world.faults.harsh:

@@ -71,7 +71,7 @@ class ReplicaClient:
         self._stand_in: ReplicationDaemon | None = None
         self._lingers = False  # As HAD's core was told last.
         self._had: Daemon | None = None
-        self._beside: ReplicationDaemon | None = None
+        self._replication_daemon: ReplicationDaemon | None = None
         self._serial = 0  # Counts the streams.
         self._open = False
         self._answers = False
@@ -90,7 +90,7 @@ class ReplicaClient:
         daemon.later(self._world.dice.randint(1, AGAIN_MS), self._dial, daemon)
 
     def replication_begins(self, daemon: "ReplicationDaemon") -> None:
-        self._beside = daemon
+        self._replication_daemon = daemon
         self._stand_in = daemon if self._stand_in_is_coming else None
         self._stand_in_is_coming = False
         had = self._had
@@ -98,7 +98,7 @@ class ReplicaClient:
             had.later(self._world.dice.randint(*DIAL_MS), self._dial, had)
 
     def _dial(self, had: "Daemon") -> None:
-        beside = self._beside
+        beside = self._replication_daemon
         if self._open or had is not self._had or beside is None:
             return
         if beside.stopped:  # A frozen daemon's socket accepts, but nothing answers.
@@ -116,16 +116,18 @@ class ReplicaClient:
         if daemon is not self._had:
             return
         self._had, self._stand_in_is_coming = None, False
-        if self._open and self._beside is not None:
+        if self._open and self._replication_daemon is not None:
             self._open = False
             delay = self._from_had.delay() + self._world.dice.randint(*EOF_MS)
-            self._beside.later(delay, self._beside.hear_from_had, self._serial, HadGone())
+            self._replication_daemon.later(
+                delay, self._replication_daemon.hear_from_had, self._serial, HadGone()
+            )
         self._end_stand_in(self._stand_in)
 
     def replication_gone(self, daemon: "ReplicationDaemon") -> None:
-        if daemon is not self._beside:
+        if daemon is not self._replication_daemon:
             return
-        self._beside = None
+        self._replication_daemon = None
         self._tell_lingering(lingers=False)
         if self._open and self._had is not None:
             self._open = False
@@ -135,7 +137,7 @@ class ReplicaClient:
     def replication_stopped(self, daemon: "ReplicationDaemon") -> None:
         """Start HAD's timeouts for a daemon that got SIGSTOP."""
         had = self._had
-        if had is not None and daemon is self._beside:
+        if had is not None and daemon is self._replication_daemon:
             quiet_ms = self._world.dice.randint(0, WORD_MS)
             had.later(OVERDUE_MS - quiet_ms, self._look_whether_overdue, had, daemon.stops)
             had.later(SILENT_MS - quiet_ms, self._look_whether_it_speaks, had, daemon.stops)
@@ -143,10 +145,10 @@ class ReplicaClient:
     def replication_goes_on(self) -> None:
         """Repeat the daemon's last report after SIGCONT."""
         if self._doubted is not None:
-            self._to_hads_ear(ReplicaChanged(self._doubted))
+            self._send_to_had(ReplicaChanged(self._doubted))
 
     def _is_still_stopped(self, stops: int) -> bool:
-        beside = self._beside
+        beside = self._replication_daemon
         return self._open and beside is not None and beside.stopped and beside.stops == stops
 
     def _look_whether_overdue(self, had: "Daemon", stops: int) -> None:
@@ -155,7 +157,7 @@ class ReplicaClient:
             self._changed(had, replace(self._replica, ready=False), silent=True)
 
     def _look_whether_it_speaks(self, had: "Daemon", stops: int) -> None:
-        beside = self._beside
+        beside = self._replication_daemon
         if beside is None or not self._is_still_stopped(stops):
             return
         self._open = False
@@ -181,7 +183,7 @@ class ReplicaClient:
             self._tell_lingering(lingers=False)
             self._follow_leaving(had)
         elif self._stand_in is not None and had is self._had:
-            self._tell_lingering(lingers=self._stand_in is self._beside)
+            self._tell_lingering(lingers=self._stand_in is self._replication_daemon)
             had.later(LINGER_MS, self._dismiss, had, self._stand_in)
 
     def _tell_lingering(self, *, lingers: bool) -> None:
@@ -192,7 +194,7 @@ class ReplicaClient:
             had.later(0, had.feed, ReadinessChanged(because, name=name))
 
     def _follow_leaving(self, had: "Daemon") -> None:
-        if self._beside is None and not self._stand_in_is_coming:
+        if self._replication_daemon is None and not self._stand_in_is_coming:
             self._stand_in_is_coming = True
             self._world.counters["replication: a stand-in is started"] += 1
             self._side.start_soon()
@@ -206,7 +208,7 @@ class ReplicaClient:
             self._end_stand_in(stand_in)
 
     def _end_stand_in(self, stand_in: "ReplicationDaemon | None") -> None:
-        if stand_in is not None and stand_in is self._beside:
+        if stand_in is not None and stand_in is self._replication_daemon:
             self._stand_in = None
             self._side.kill()
 
@@ -250,7 +252,7 @@ class ReplicaClient:
         return prepare(had.rules, had.state, run)
 
     def _say(self, word: "ReplicationEvent | Daemons") -> None:
-        beside = self._beside
+        beside = self._replication_daemon
         if self._open and beside is not None:
             delay = self._from_had.delay(self._faults().busy_ms)
             beside.later(delay, beside.hear_from_had, self._serial, word)
@@ -263,7 +265,9 @@ class ReplicaClient:
     def _look_again(self, had: "Daemon", number: int) -> None:
         if had is not self._had or self._answers or number not in self._asked:
             return
-        if self._stand_in_is_coming or (self._stand_in and self._stand_in is self._beside):
+        if self._stand_in_is_coming or (
+            self._stand_in and self._stand_in is self._replication_daemon
+        ):
             had.later(DIAL_MS[1], self._look_again, had, number)
         else:
             self._end(had, number, Outcome.UNKNOWN, SILENT)
@@ -276,16 +280,16 @@ class ReplicaClient:
     # -- the daemon's side -----------------------------------------------------------------------
 
     def report(self, replica: Replica) -> None:
-        self._to_hads_ear(ReplicaChanged(replica))
+        self._send_to_had(ReplicaChanged(replica))
 
     def action_done(self, done: ActionDone) -> None:
         outcome = Outcome.DONE if done.ok else Outcome.FAILED
-        self._to_hads_ear(ActionFinished(done.id, outcome, done.because))
+        self._send_to_had(ActionFinished(done.id, outcome, done.because))
 
-    def told_people(self, because: str, *, warning: bool) -> None:
-        self._to_hads_ear(ReplicationLogged(because, warning))
+    def log_through_had(self, because: str, *, warning: bool) -> None:
+        self._send_to_had(ReplicationLogged(because, warning))
 
-    def _to_hads_ear(self, word: Event) -> None:
+    def _send_to_had(self, word: Event) -> None:
         had = self._had
         if self._open and had is not None:
             had.later(self._to_had.delay() + 1, self._hear, had, self._serial, word)

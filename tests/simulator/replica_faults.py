@@ -67,7 +67,7 @@ REPLICA_EVENTS = tuple(
 )
 
 
-def kind(faults: ReplicaFaults) -> ReplicaFaults:
+def without_faults(faults: ReplicaFaults) -> ReplicaFaults:
     """Return the same configuration and scheduler without any faults."""
     return ReplicaFaults(
         max_lag_ms=faults.max_lag_ms,

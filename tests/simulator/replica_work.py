@@ -44,9 +44,9 @@ class Files:
             self._daemon.notice.take()
         match effect:
             case effects.Scan():
-                self._does(effect, self._draw(faults.look_ms), lambda: self._look(effect))
+                self._finish_after(effect, self._draw(faults.look_ms), lambda: self._look(effect))
             case effects.OpenTerm():
-                self._does(effect, 1, lambda: self._mark(effect))
+                self._finish_after(effect, 1, lambda: self._mark(effect))
             case effects.Snapshot():
                 self._snapshot(effect)
             case effects.Fetch():
@@ -60,7 +60,7 @@ class Files:
     def cancel(self, effect: effects.Cancel) -> None:
         if self._breakable and self._under_way and self._under_way[0].id == effect.id:
             self._breakable = False
-            self._does(self._under_way[0], 0, lambda: _fail(Failure.CANCELLED, "cancelled"))
+            self._finish_after(self._under_way[0], 0, lambda: _fail(Failure.CANCELLED, "cancelled"))
 
     def died(self) -> None:
         """Complete or drop the present work at random, because the daemon has died."""
@@ -79,7 +79,7 @@ class Files:
     def _draw(self, length: Range) -> int:
         return self._world.dice.randint(*length)
 
-    def _does(self, effect: effects.Work, length_ms: int, finish: Finish) -> None:
+    def _finish_after(self, effect: effects.Work, length_ms: int, finish: Finish) -> None:
         self._under_way = (effect, finish)
         self._daemon.later(length_ms, self._ends, effect, finish)
 
@@ -127,7 +127,7 @@ class Files:
             taken, saved = self._store.snapshot(content, self._next(effect), effect)
             return events.Snapped(effect.id, taken, in_use, saved)
 
-        self._does(effect, rest_ms, finish)
+        self._finish_after(effect, rest_ms, finish)
 
     # -- transfers -------------------------------------------------------------------------------
 
@@ -138,9 +138,11 @@ class Files:
         self._breakable = True
         self._under_way = (effect, lambda: _fail(Failure.CANCELLED, "cancelled"))
         life = self._side.pool.daemon_of(effect.source)
-        self._daemon.later(min(length, LOOK_MS), self._more, effect, life, (begun, length, 0))
+        self._daemon.later(
+            min(length, LOOK_MS), self._continue_fetch, effect, life, (begun, length, 0)
+        )
 
-    def _more(
+    def _continue_fetch(
         self, effect: effects.Fetch, life: "ReplicationDaemon | None", at: tuple[int, int, int]
     ) -> None:
         begun, length, idle = at
@@ -150,14 +152,16 @@ class Files:
         cut = self._world.network.is_cut(self._daemon.name, effect.source)
         if life is None or (not life.alive and not cut) or idle >= IDLE_MS:
             words = f"{effect.source} does not answer"
-            self._does(effect, 1, lambda: _fail(Failure.PEER, words))
+            self._finish_after(effect, 1, lambda: _fail(Failure.PEER, words))
         elif cut or life.stopped or not life.alive:
-            self._daemon.later(gap, self._more, effect, life, (begun, length + gap, idle + gap))
+            self._daemon.later(
+                gap, self._continue_fetch, effect, life, (begun, length + gap, idle + gap)
+            )
         elif self._world.now - begun < length:
-            self._daemon.later(gap, self._more, effect, life, (begun, length, 0))
+            self._daemon.later(gap, self._continue_fetch, effect, life, (begun, length, 0))
         else:
             self._breakable = False
-            self._does(effect, 1, lambda: self._fetched(effect))
+            self._finish_after(effect, 1, lambda: self._fetched(effect))
 
     def _fetched(self, effect: effects.Fetch) -> events.Event:
         if self._world.dice.random() < self._side.faults.transfer_fails:
@@ -170,7 +174,7 @@ class Files:
 
     def _switch(self, effect: effects.Install | effects.Restore, finish: Finish) -> None:
         if self._store.locked:
-            self._does(effect, 1, lambda: _fail(Failure.LOCKED, "a scheduler runs"))
+            self._finish_after(effect, 1, lambda: _fail(Failure.LOCKED, "a scheduler runs"))
             return
         self._side.switching = True
         self._daemon.notice.take()
@@ -179,7 +183,7 @@ class Files:
             self._side.switching = False
             return finish()
 
-        self._does(effect, self._draw(self._side.faults.switch_ms), switched)
+        self._finish_after(effect, self._draw(self._side.faults.switch_ms), switched)
 
     def _install(self, effect: effects.Install, *, is_late: bool) -> events.Event:
         return events.Installed(effect.id, self._store.install(effect, is_late=is_late))

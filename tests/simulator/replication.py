@@ -27,7 +27,7 @@ from tests.simulator.accidents import Damage
 from tests.simulator.process import Sleeper
 from tests.simulator.replica_chaos import ACCEPT_LOSS, ACCEPT_UNSAVED
 from tests.simulator.replica_client import Daemons, ReplicaClient
-from tests.simulator.replica_faults import ReplicaFaults, kind
+from tests.simulator.replica_faults import ReplicaFaults, without_faults
 from tests.simulator.replica_referees import ReplicaReferees
 from tests.simulator.replica_store import ReplicaStore
 from tests.simulator.replica_streams import ReplicaStreams
@@ -52,7 +52,7 @@ class ReplicatedPool:
         self.world = world
         self.policy = world.core.replication
         self.faults = faults
-        self.kind = kind(faults)  # The settings after all faults have ended.
+        self.kind = without_faults(faults)  # The settings after all faults have ended.
         self.quiet = False  # No scheduler writes.
         self.members = world.machines[world.names[0]].rules.identity.members
         self.referees = ReplicaReferees(self)
@@ -286,7 +286,7 @@ class ReplicationDaemon(Sleeper):
         self.side.client.replication_goes_on()
         super().sigcont()
 
-    def wish(self) -> Millis:
+    def next_wake_time(self) -> Millis:
         return self._policy.wake_at(self.rules, self.state)
 
     def woken(self, _: Millis) -> None:
@@ -361,7 +361,7 @@ class ReplicationDaemon(Sleeper):
         self.world.say(self.name, f"state: {effect.because}")
         self.side.pool.referees.emitted(self, effect)
         if self._serial and effect.matter in FOR_HAD:
-            self.side.client.told_people(effect.because, warning=effect.warning)
+            self.side.client.log_through_had(effect.because, warning=effect.warning)
 
 
 def rules_of(side: ReplicationSide) -> ReplicationRules:

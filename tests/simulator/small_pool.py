@@ -237,12 +237,12 @@ class _Life:
     # -- effects ---------------------------------------------------------------------------------
 
     def send(self, effect: Send) -> None:
-        self._throw(effect.to, effect.message)
+        self._transmit(effect.to, effect.message)
 
     def send_datagram(self, effect: SendDatagram) -> None:
-        self._throw(effect.to, effect.message)
+        self._transmit(effect.to, effect.message)
 
-    def _throw(self, to: Name, message: Message) -> None:
+    def _transmit(self, to: Name, message: Message) -> None:
         if isinstance(message, LOST):
             return
         me = self._rules.me

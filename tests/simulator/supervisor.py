@@ -44,7 +44,7 @@ class Supervisor(Process):
         self.machine = machine
         self.name = machine.name
         self.daemon: Daemon | None = None
-        self.init = self._warm()
+        self.init = self._start_spare_init()
         self.actions = Actions(self)
         self.term: Term = NO_TERM  # Of the leadership that started here and is not released.
         self.released: Term = NO_TERM
@@ -132,7 +132,7 @@ class Supervisor(Process):
         if term <= self.released:
             self._tell_over(term, "this term is over")
             return
-        if self.machine.treeless:
+        if self.machine.cannot_start_init:
             self._tell_ended(term, "the supervisor has no child process to start it")
             return
         self.term = term
@@ -152,22 +152,22 @@ class Supervisor(Process):
             self._await_switch(init, deadline)
             return
         if self.machine.clock.read(self.world.now) >= max(deadline, init.deadline):
-            self._comes_to_nothing(init, "too late to start it")
+            self._fail_start(init, "too late to start it")
             return
         if self.machine.replication.lacks_state():
-            self._comes_to_nothing(init, "the state is gone", lacks_state=True)
+            self._fail_start(init, "the state is gone", lacks_state=True)
             return
         if self.machine.exec_failures:
             self.machine.exec_failures -= 1
-            self.machine.suffers("NEGOTIATOR cannot be executed")
-            self._comes_to_nothing(init, "exec failed", exec_failed=True)
+            self.machine.note_fault("NEGOTIATOR cannot be executed")
+            self._fail_start(init, "exec failed", exec_failed=True)
             return
         self.actions.started()
         init.start(init.term, max(deadline, init.deadline))
         runs = ControlleeChanged(init.term, ControlleeState.RUNNING, pid=init.pid, since=SINCE)
         self._tell(runs)
 
-    def _comes_to_nothing(
+    def _fail_start(
         self, init: Init, because: str, *, exec_failed: bool = False, lacks_state: bool = False
     ) -> None:
         """End the init after a failed start, because each init serves only one start."""
@@ -178,7 +178,7 @@ class Supervisor(Process):
         """Delay the start for up to LOCK_LIMIT_MS while the state's files are switched."""
         since = self._waits_for_lock.setdefault(init.pid, self.world.now)
         if self.world.now - since > LOCK_LIMIT_MS:
-            self._comes_to_nothing(init, "the state files are being switched")
+            self._fail_start(init, "the state files are being switched")
         else:
             init.later(LOCK_LOOK_MS, self._exec, init, deadline)
 
@@ -243,7 +243,7 @@ class Supervisor(Process):
 
     def _tree_gone(self, init: Init) -> None:
         """Handle the end of an init and of all its processes."""
-        self.init = self._warm()
+        self.init = self._start_spare_init()
         if not init.term:
             return
         killed = "SIGKILL" if init.started and init.killed else ""
@@ -255,10 +255,10 @@ class Supervisor(Process):
             over = ControlleeChanged(init.term, STOPPED, because=init.ended_by, killed=killed)
             failed, lacks = init.exec_failed, init.lacks_state
             self._tell(replace(over, exec_failed=failed, lacks_state=lacks))
-        if self.machine.treeless and self.daemon is not None:
+        if self.machine.cannot_start_init and self.daemon is not None:
             self.daemon.told(OrphanStillRunning("tree.json: Read-only file system"))
 
-    def _warm(self) -> Init:
+    def _start_spare_init(self) -> Init:
         """Start an init in advance, for the next scheduler."""
         init = Init(self)
         self.machine.trees.append(init)

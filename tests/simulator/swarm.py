@@ -195,7 +195,7 @@ def run_operator_day(world: World, dice: Random) -> None:
     day.rest()
     day.check_twin_is_replaced()
     day.type_at_rest()
-    day.follow_status(day.burn_some())
+    day.follow_status(day.destroy_some())
 
 
 def run_verdict_day(world: World, dice: Random) -> None:
@@ -208,7 +208,7 @@ def run_verdict_day(world: World, dice: Random) -> None:
     if story < 0.35 and of_replication.max_lag_ms < 60_000:
         day.try_highest_lag()
         return
-    day.suffer()
+    day.cause_faults()
     day.try_first_ok(dice.choice((500, 3000)))
     if not day.is_over and day.start_machines():
         day.try_first_ok(dice.choice((0, 8000)))
@@ -237,7 +237,7 @@ def heal(world: World) -> None:
     """End all faults of processes, links and disks, and start all machines."""
     world.heal()
     world.faults = Faults(start_ms=world.faults.start_ms, unit_ms=world.faults.unit_ms)
-    world.referees.partitions.network_turned_kind()
+    world.referees.partitions.network_faults_ended()
     world.files.heal()
     if world.replicas is not None:
         heal_replication(world.replicas)

@@ -71,7 +71,7 @@ def test_a_long_run_fails_if_a_required_event_never_happened(
 
 def test_counters_add_up_and_worst_values_take_the_maximum() -> None:
     totals = Counter({"power": 1, "settled, worst ms": 10})
-    coverage.summed(totals, Counter({"power": 2, "settled, worst ms": 7}))
+    coverage.add_day(totals, Counter({"power": 2, "settled, worst ms": 7}))
     assert totals == {"power": 3, "settled, worst ms": 10}
 
 

@@ -150,7 +150,7 @@ def test_a_lock_that_lacks_the_hold_is_a_limit_only_if_nobody_could_write_it(
     )
     obey(script, "run 30s; power-off cm1; wipe cm1")
     script.world.files.heal()
-    script.world.files.leaves((Name("cm2"),), 1 << 40)
+    script.world.files.hangs_for((Name("cm2"),), 1 << 40)
     with pytest.raises(LimitReached if is_limit else BrokenPromise):
         obey(script, "power-on cm1; run 60s")
 

@@ -28,7 +28,7 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
     """The case that ends last also checks that all days together covered every required event."""
     totals: Counter[str] = Counter()
     for seed in range(first, min(first + PART, SEEDS)):
-        coverage.summed(totals, bad_day(seed).counters)
+        coverage.add_day(totals, bad_day(seed).counters)
     parts = shared_directory(tmp_path_factory) / "covered"
     parts.mkdir(exist_ok=True)
     draft = parts / f"{first}.new"
@@ -38,7 +38,7 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
     if SEEDS >= coverage.ENOUGH and len(done) == len(range(0, SEEDS, PART)):
         for part in done:
             if part.stem != str(first):
-                coverage.summed(totals, Counter(json.loads(part.read_text())))
+                coverage.add_day(totals, Counter(json.loads(part.read_text())))
         assert not coverage.missing(totals)
 
 

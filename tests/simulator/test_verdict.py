@@ -23,7 +23,7 @@ PART = 5
 def test_a_pool_whose_status_is_ok_survives_the_loss_of_its_leader(first: int) -> None:
     totals: Counter[str] = Counter()
     for seed in range(first, first + PART):
-        coverage.summed(totals, bad_day(seed, kind="verdict").counters)
+        coverage.add_day(totals, bad_day(seed, kind="verdict").counters)
     assert totals[TRIALS] > PART // 2
 
 

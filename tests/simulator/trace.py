@@ -266,7 +266,7 @@ class Script:
 
     def no_tree(self, words: list[str]) -> None:
         """`no-tree MEMBER`: the supervisor cannot start another init after the present one."""
-        self.machine(words[0]).treeless = True
+        self.machine(words[0]).cannot_start_init = True
 
     def foreign(self, words: list[str]) -> None:
         """`foreign MEMBER [gone]`: somebody starts a scheduler there by hand."""
@@ -329,7 +329,7 @@ class Script:
     def files_hang(self, words: list[str]) -> None:
         """`files-hang TIME [MEMBER …]`: the file server does not answer these, or anybody."""
         names = tuple([self.machine(name).name for name in words[1:]]) or self.world.names
-        self.world.files.leaves(names, self.world.now + millis(words[0]))
+        self.world.files.hangs_for(names, self.world.now + millis(words[0]))
         self.world.say("", f"the file server does not answer {' '.join(names)}")
 
     def mount(self, words: list[str]) -> None:

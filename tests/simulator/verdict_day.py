@@ -135,7 +135,7 @@ class VerdictDay:
 
     # -- what leads to the trial -----------------------------------------------------------------
 
-    def suffer(self) -> None:
+    def cause_faults(self) -> None:
         """Let some faults happen, and wait until the last one can have been noticed."""
         world, dice = self.world, self.dice
         gaps = [dice.randint(0, dice.choice((50, 3000))) for _ in range(dice.randint(0, 4))]
@@ -158,7 +158,7 @@ class VerdictDay:
         self._is_unrepaired = False
         return bool(down)
 
-    def await_ok(self, longest_ms: int) -> StatusReply | None:
+    def wait_for_ok(self, longest_ms: int) -> StatusReply | None:
         """Return the first status that is OK, on whatever member."""
         until = self.world.now + longest_ms
         while not self.is_over and self.world.now < until:
@@ -169,7 +169,7 @@ class VerdictDay:
         return None
 
     def try_first_ok(self, longest_ms: int) -> None:
-        if view := self.await_ok(longest_ms):
+        if view := self.wait_for_ok(longest_ms):
             self.world.counters[TURNED_OK] += not self._was_ok
             self.world.counters[UNREPAIRED] += self._is_unrepaired
             self.make_trial(view)
@@ -180,7 +180,7 @@ class VerdictDay:
 
     def settle(self) -> None:
         """Wait for the new pool's first good verdict, and a little longer."""
-        self._was_ok = self.await_ok(20_000) is not None
+        self._was_ok = self.wait_for_ok(20_000) is not None
         self.world.run_for(self.dice.randint(0, 1500))
 
     def try_highest_lag(self) -> None:

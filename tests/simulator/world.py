@@ -104,7 +104,7 @@ class World:
         if self.tell is not None:
             self.tell(self.log[-1])
 
-    def whisper(self, who: str, what: str) -> None:
+    def say_verbose(self, who: str, what: str) -> None:
         """Pass a line to `tell` without adding it to the log."""
         if self.tell is not None:
             self.tell(self._line(who, what))
