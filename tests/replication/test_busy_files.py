@@ -28,7 +28,7 @@ from tests.replication.stores import (
     replicate,
     write_sample_state,
 )
-from tests.waiting import async_wait_until
+from tests.waiting import async_wait_until, wait_until
 
 # Appends to two logs, and then overwrites a third file. At every instant, `first` is at most one
 # line ahead.
@@ -78,9 +78,13 @@ def source(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
 def writing(program: str, where: Path) -> Iterator[subprocess.Popen[bytes]]:
     first = where / "last", where / "state"
     with subprocess.Popen([sys.executable, "-c", program, where]) as writer:
+
+        def has_written() -> bool:
+            assert writer.poll() is None, "the writer has exited"
+            return any(begun.exists() and begun.stat().st_size for begun in first)
+
         try:
-            while not any(begun.exists() and begun.stat().st_size for begun in first):
-                assert writer.poll() is None
+            wait_until(has_written)
             yield writer
         finally:
             writer.kill()

@@ -31,19 +31,15 @@ class Forged(Seal):
         return b"\0" * SIZE
 
 
-def content(one: RunningDaemon) -> dict[str, bytes]:
-    return one.content()
-
-
 @pytest.mark.full
 async def test_the_leaders_writes_reach_the_standby(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "spool").mkdir()
         (leader.root / "spool/job.1").write_bytes(os.urandom(3 * MIB + 17))
         await had.report_leading(7)
-        await async_wait_until(lambda: content(standby) == content(leader) != {})
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
         (leader.root / "log").write_text("one\n")
-        await async_wait_until(lambda: content(standby) == content(leader))
+        await async_wait_until(lambda: standby.content() == leader.content())
         await async_wait_until(
             lambda: str(standby.store.held and standby.store.held.version) == "7.2"
         )
@@ -58,7 +54,7 @@ async def test_zstd_sends_fewer_bytes_and_the_same_content(tmp_path: Path) -> No
         (leader.root / "text").write_bytes(b"the same line\n" * 300_000)
         (leader.root / "noise").write_bytes(os.urandom(MIB))
         await had.report_leading(7)
-        await async_wait_until(lambda: content(standby) == content(leader) != {})
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
         assert standby.daemon.metrics.bytes_in < 2 * MIB
         now = b"hadelect_replica_lag_seconds 1.234\n"  # The value of small_policy.lag_at.
         await async_wait_until(lambda: now in standby.daemon._metrics_text())
@@ -72,7 +68,7 @@ async def test_an_altered_block_is_refused_and_counted(tmp_path: Path) -> None:
         await async_wait_until(lambda: standby.state.failures)
         assert standby.state.failures[0].failure is Failure.PEER
         assert "wrong checksum" in standby.state.failures[0].because
-        assert content(standby) == {}
+        assert standby.content() == {}
         assert b'replica_refused_total{what="transfer"} 1.0' in standby.daemon._metrics_text()
 
 
@@ -93,7 +89,7 @@ async def test_a_version_with_a_wrong_seal_is_refused(tmp_path: Path) -> None:
         await async_wait_until(lambda: standby.state.failures)
         assert "its signature is wrong" in standby.state.failures[0].because
         assert b'replica_refused_total{what="transfer"} 1.0' in standby.daemon._metrics_text()
-        assert content(standby) == {}
+        assert standby.content() == {}
 
 
 @pytest.mark.full
@@ -105,7 +101,7 @@ async def test_after_an_altered_transfer_the_version_is_fetched_from_another_mem
         leader.store.altered = lambda piece: next(nonsense, piece)
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.report_leading(7)
-        await async_wait_until(lambda: content(one) == content(other) == content(leader) != {})
+        await async_wait_until(lambda: one.content() == other.content() == leader.content() != {})
         assert len(one.state.failures + other.state.failures) == 1
 
 
@@ -116,7 +112,7 @@ async def test_nothing_is_installed_while_a_scheduler_runs(tmp_path: Path) -> No
             await had.report_leading(7)
             await async_wait_until(lambda: standby.state.failures)
         assert standby.state.failures[0].failure is Failure.LOCKED
-        assert content(standby) == {}
+        assert standby.content() == {}
 
 
 async def test_daemons_with_different_keys_do_not_connect_and_both_say_why(tmp_path: Path) -> None:
@@ -162,7 +158,7 @@ async def test_random_bytes_on_the_port_change_nothing(tmp_path: Path) -> None:
                 stranger.sendall(os.urandom(4096))
         (leader.root / "job").write_bytes(b"x")
         await had.report_leading(7)
-        await async_wait_until(lambda: content(standby) == content(leader) != {})
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
 
 
 @pytest.mark.ci
@@ -196,7 +192,7 @@ async def test_the_stream_of_a_restarted_had_replaces_the_old_stream(tmp_path: P
                     lambda: leader.state.leads == 71 and not leader.state.working
                 )
                 (leader.root / "job").write_bytes(b"x")
-                await async_wait_until(lambda: content(standby) == content(leader) != {})
+                await async_wait_until(lambda: standby.content() == leader.content() != {})
                 await second.wait_for_message(lambda word: word.replica.version.term == 71)
         await async_wait_until(lambda: not leader.daemon.local.connected)
 
@@ -216,9 +212,9 @@ async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: P
         await had.report_leading(7)
         shadow = standby.root.parent / f".{standby.root.name}.hadelect"
         await async_wait_until(
-            lambda: (shadow / "job").exists() and content(standby) == content(leader)
+            lambda: (shadow / "job").exists() and standby.content() == leader.content()
         )
-        await async_wait_until(lambda: (shadow / "job").read_bytes() == content(leader)["job"])
+        await async_wait_until(lambda: (shadow / "job").read_bytes() == leader.content()["job"])
 
 
 @pytest.mark.ci
@@ -298,26 +294,26 @@ async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> No
     ):
         (leader.root / "job").write_bytes(b"1")
         await had.report_leading(7)
-        await async_wait_until(lambda: content(standby) == content(leader) != {})
-        assert content(new) == {}
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
+        assert new.content() == {}
         for one in (had, beside):
             await one.say(daemons=member_list(leader, standby, new))
-        await async_wait_until(lambda: content(new) == content(leader))
+        await async_wait_until(lambda: new.content() == leader.content())
         assert standby.daemon.peers.connected(new.daemon.driver.rules.me)
         await had.say(daemons=member_list(leader, new))
         gone = standby.daemon.driver.rules.me
         await async_wait_until(lambda: not leader.daemon.peers.connected(gone))
         assert gone.encode() not in leader.daemon._metrics_text()
         (leader.root / "job").write_bytes(b"2")
-        await async_wait_until(lambda: content(new) == content(leader))
+        await async_wait_until(lambda: new.content() == leader.content())
         lead = leader.daemon.driver.rules.me
         await async_wait_until(lambda: "is not a member" in standby.daemon.peers.trouble(lead))
-        assert content(standby) == {"job": b"1"}
+        assert standby.content() == {"job": b"1"}
         await beside.say(daemons=member_list(leader, new))
         await async_wait_until(lambda: not standby.daemon.driver.rules.peers)
         await beside.say(daemons=member_list(leader, new, standby))
         await had.say(daemons=member_list(leader, new, standby))
-        await async_wait_until(lambda: content(standby) == content(leader))
+        await async_wait_until(lambda: standby.content() == leader.content())
 
 
 @pytest.mark.parametrize(

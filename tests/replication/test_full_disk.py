@@ -13,6 +13,7 @@ from hadelect.replication.__main__ import is_transient
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
 from tests import needs
+from tests.replication.small_disks import LIBC, run_in_mount_namespace
 from tests.replication.stores import (
     Member,
     have_same_files,
@@ -22,23 +23,15 @@ from tests.replication.stores import (
     write_sample_state,
 )
 
-CLONE_NEWNS = 0x00020000
-MS_RDONLY, MS_REMOUNT, MS_REC, MS_PRIVATE = 1, 32, 16384, 1 << 18
-_libc = ctypes.CDLL(None, use_errno=True)
+MS_RDONLY, MS_REMOUNT = 1, 32
 
 pytestmark = needs.NAMESPACES.mark
 
 
 def _mount(target: Path, flags: int = 0) -> None:
     kind = b"none", os.fsencode(target), b"tmpfs"
-    if _libc.mount(*kind, ctypes.c_ulong(flags), b"size=2m") != 0:
+    if LIBC.mount(*kind, ctypes.c_ulong(flags), b"size=2m") != 0:
         raise OSError(ctypes.get_errno(), "mount")
-
-
-def _in_a_namespace(disk: Path) -> None:
-    assert _libc.unshare(CLONE_NEWNS) == 0
-    _libc.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None)
-    _mount(disk)
 
 
 def _full(source: Member, disk: Path) -> None:
@@ -122,18 +115,10 @@ def test_a_full_or_read_only_disk_keeps_its_version_and_recovers(
     disk.mkdir()
     source = Member(tmp_path / "source")
     write_sample_state(source)
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            _in_a_namespace(disk)
-            story(source, disk)
-            code = 0
-        except BaseException:  # noqa: BLE001 - the child must print its own traceback.
-            import traceback  # noqa: PLC0415
 
-            traceback.print_exc()
-        finally:
-            os._exit(code)
-    source.store.close()
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+    def on_the_disk() -> None:
+        _mount(disk)
+        story(source, disk)
+
+    with contextlib.closing(source.store):
+        run_in_mount_namespace(on_the_disk)

@@ -66,7 +66,9 @@ def test_old_versions_can_be_restored_after_an_interrupted_transfer(
     for number in range(2):
         standby.queue.write_bytes(b"%d" % number * BLOCK + old[BLOCK:])
         standby.store.snapshot(standby.lineage_of(2))
-    for kept in standby.store.versions()[2:]:
+    older = standby.store.versions()[2:]
+    assert older, "no version is left to restore"
+    for kept in older:
         standby.store.restore(kept.lineage.version, standby.lineage_of(3))
         assert standby.queue.read_bytes() == old
 

@@ -271,7 +271,7 @@ async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
     limit[0] = 1
     small = [asyncio.create_task(rate.take(SMALL)) for _ in range(2 * MAX_BACKLOG // SMALL)]
     _, waiting = await asyncio.wait(small, timeout=0.1)
-    assert waiting, "many small ones are a large one"
+    assert waiting, "many small pieces must be limited like one large piece"
     limit[0] = 0
     await asyncio.wait_for(asyncio.gather(*small), 20)
 

@@ -12,6 +12,7 @@ from hadelect.core.vocabulary import Millis, Rules
 from tests.simulator import __main__ as swarm_command
 from tests.simulator import coverage, trace
 from tests.simulator.aimed import BLOWS, Aim
+from tests.simulator.chaos import Chaos
 from tests.simulator.faults import EVENTS, Faults
 from tests.simulator.swarm import bad_day
 from tests.simulator.world import Core
@@ -127,8 +128,7 @@ def test_faults_are_printed_without_their_default_values() -> None:
 
 
 def test_every_fault_event_has_a_method_in_chaos() -> None:
-    chaos = __import__("tests.simulator.chaos", fromlist=["Chaos"]).Chaos
-    assert [name for name in EVENTS if not hasattr(chaos, name)] == []
+    assert [name for name in EVENTS if not hasattr(Chaos, name)] == []
 
 
 def test_a_trace_is_recorded_and_compared(
