@@ -1,4 +1,4 @@
-"""Invariants: what is true of a member at every moment, whatever events it received."""
+"""What is true of a member at every moment, whatever events it has received."""
 
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.state import State
@@ -6,7 +6,7 @@ from hadelect.core.vocabulary import TERM_STRIDE, ControlleeState, Role, Rules
 
 
 def broken(rules: Rules, state: State) -> tuple[str, ...]:
-    """The invariants that this state breaks, in words; empty = none."""
+    """Return the descriptions of the invariants that this state breaks."""
     leads = state.role is Role.LEADER
     stands = state.role is Role.ELECTION
     record = state.record

@@ -1,4 +1,9 @@
-"""One member's core on a table: feed it events by hand and look at what it wants done."""
+"""The core of one member without any I/O: a test feeds it events, and looks at the effects.
+
+A, B, C and D are cm1 to cm4, in the order of their priority. A term belongs to one member: A leads
+the terms 64, 128 and so on, B leads 65 and 129, and C leads 66 and 130. The time is simulated, in
+milliseconds. By default, the lease is 3000, and the heartbeat and the margin are 500 each.
+"""
 
 import hashlib
 from dataclasses import dataclass, field
@@ -20,22 +25,14 @@ from hadelect.core.messages import (
 )
 from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.state import Draft, PeerView, State
-from hadelect.core.vocabulary import (
-    Arbitration,
-    Identity,
-    Millis,
-    Name,
-    Role,
-    Rules,
-    Term,
-)
+from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
 from tests.core.invariants import broken
 
 WITHOUT_LOCK = (Arbitration.NONE, Arbitration.MAJORITY)
 A, B, C, D = (Name(f"cm{i}:51450") for i in (1, 2, 3, 4))
 SECRETS = {name: hashlib.sha256(name.encode()).hexdigest() for name in (A, B, C, D)}
 CLEAN = Record(clean=True)
-LISTEN = 3180  # How long a member that starts listens: a promise and a stagger.
+LISTEN_MS = 3180  # How long a member that starts listens: a promise and a stagger.
 
 
 def hash_of(secret: str) -> str:
@@ -80,7 +77,7 @@ def peer_state(role: Role = Role.PASSIVE, **changes: object) -> PeerState:
 
 @dataclass
 class Member:
-    """Feeds the real core; every step's state is checked against the invariants."""
+    """The real core of one member. The invariants are asserted after each event."""
 
     rules: Rules
     found: Record | None = field(default_factory=lambda: CLEAN)
@@ -110,21 +107,21 @@ class Member:
         return self.feed(Received(sender, message))
 
     def follow(self, leader: Name, term: int) -> tuple[Effect, ...]:
-        """Hear an Alive, and the disk takes what is promised for it."""
-        told = self.hear(leader, say_alive(leader, term))
-        return told + self.feed(Persisted(self.state.record.serial))
+        """Receive a heartbeat, and complete the write of the promise to that leader."""
+        effects = self.hear(leader, say_alive(leader, term))
+        return effects + self.feed(Persisted(self.state.record.serial))
 
     def wait(self, length_ms: int) -> tuple[Effect, ...]:
-        """Let time go by, waking the member whenever it asks for it."""
-        until, told = self.now + length_ms, ()
+        """Advance the simulated time, with a Tick whenever the member asks for one."""
+        until, effects = self.now + length_ms, ()
         while (due := max(wake_at(self.rules, self.state), self.now + 1)) <= until:
             self.now = Millis(due)
-            told += self.feed(Tick(self.now))  # type: ignore[assignment]
+            effects += self.feed(Tick(self.now))  # type: ignore[assignment]
         self.now = Millis(until)
-        return told
+        return effects
 
-    def late(self, length_ms: int) -> tuple[Effect, ...]:
-        """The member was not scheduled for so long; then its overdue tick comes."""
+    def stall(self, length_ms: int) -> tuple[Effect, ...]:
+        """Advance the time as if the process were frozen, and then feed its overdue Tick."""
         due = max(wake_at(self.rules, self.state), self.now + 1)
         self.now = Millis(self.now + length_ms)
         return self.feed(Tick(Millis(due)))
@@ -133,14 +130,14 @@ class Member:
 T = TypeVar("T")
 
 
-def of(effects: tuple[Effect, ...], kind: type[T]) -> list[T]:
+def of_type(effects: tuple[Effect, ...], kind: type[T]) -> list[T]:
     return [effect for effect in effects if isinstance(effect, kind)]
 
 
 def sent(effects: tuple[Effect, ...], kind: type[T], to: Name | None = None) -> list[T]:
-    """The messages of one kind that were sent (to one peer), also those that wait for the disk."""
-    sends = of(effects, Send)
-    for persist in of(effects, Persist):
+    """Return the sent messages of one kind, including those that still wait for the disk."""
+    sends = of_type(effects, Send)
+    for persist in of_type(effects, Persist):
         sends += persist.then
     return [
         send.message
@@ -149,13 +146,13 @@ def sent(effects: tuple[Effect, ...], kind: type[T], to: Name | None = None) -> 
     ]
 
 
-def reasons(effects: tuple[Effect, ...]) -> str:
-    """Everything it told the humans."""
-    return "; ".join(told.because for told in of(effects, Emit))
+def log_text(effects: tuple[Effect, ...]) -> str:
+    """Return the sentences that these effects write to the log."""
+    return "; ".join(told.because for told in of_type(effects, Emit))
 
 
 def say_alive(name: Name, term: int, sent_at: int = 7, **changes: object) -> Alive:
-    """A leader's heartbeat."""
+    """Return a heartbeat of that leader."""
     own = Term(term)
     leads: dict[str, Any] = {"term": own, "leader": name, "known_term": own, **changes}
     return Alive(
@@ -168,11 +165,11 @@ def say_alive(name: Name, term: int, sent_at: int = 7, **changes: object) -> Ali
 
 
 def leader_of(rules: Rules, *voters: Name, found: Record | None = CLEAN) -> Member:
-    """A member that has been elected by these peers at a cold start; its record is durable."""
+    """Return a member that these voters have elected at a cold start."""
     member = Member(rules, found)
     for peer in voters:
         member.hear(peer, Report(peer_state()))
-    member.wait(LISTEN - 1 if voters else 1)
+    member.wait(LISTEN_MS - 1 if voters else 1)
     for peer in voters:
         member.hear(peer, Report(peer_state()))
     member.wait(500 if voters else 0)
@@ -189,7 +186,7 @@ def leader_of(rules: Rules, *voters: Name, found: Record | None = CLEAN) -> Memb
 
 
 def ack(member: Member, peer: Name, **changes: object) -> tuple[Effect, ...]:
-    """A follower acks the newest Alive."""
+    """Let a peer acknowledge a heartbeat that was sent at this moment."""
     state = member.state
     follows: dict[str, Any] = {"term": state.term, "leader": member.rules.me, **changes}
     said = peer_state(follows.pop("role", Role.PASSIVE), **follows)

@@ -5,8 +5,8 @@ from hadelect.core.messages import Report
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
-from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of
-from tests.core.test_voter import claim, refusals
+from tests.core.member import A, B, C, Member, leader_of, log_text, peer_state, rules_of
+from tests.core.test_voter import refusals, vote_request
 
 WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off", True)
 
@@ -16,12 +16,12 @@ def test_a_candidate_withdraws_and_stands_again_when_it_is_activated():
     member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:
         member.wait(100)
-    assert "it waits" in reasons(member.feed(WAITS))
-    assert not reasons(member.feed(WAITS))
+    assert "it waits" in log_text(member.feed(WAITS))
+    assert not log_text(member.feed(WAITS))
     for _ in range(100):
         member.wait(100)
         assert member.role() is Role.PASSIVE
-    assert "is activated" in reasons(member.feed(ActivationChanged("")))
+    assert "is activated" in log_text(member.feed(ActivationChanged("")))
     assert any(member.wait(100) and member.role() is Role.ELECTION for _ in range(100))
 
 
@@ -36,7 +36,7 @@ def test_only_a_deactivated_voter_refuses():
     for event in (WAITS, DEACTIVATED):
         voter = Member(rules_of(B))
         voter.feed(event)
-        answers.append(refusals(voter.hear(A, claim(A, 64))))
+        answers.append(refusals(voter.hear(A, vote_request(A, 64))))
     assert answers == [[], [VoteDenial.DEACTIVATED]]
 
 

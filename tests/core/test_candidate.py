@@ -1,4 +1,4 @@
-"""Silence, turn, probe, pre-vote, vote: how a member comes to lead, and what holds it back."""
+"""How a member notices a silent leader, asks for pre-votes and votes, and wins or withdraws."""
 
 import pytest
 
@@ -46,7 +46,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import (
-    LISTEN,
+    LISTEN_MS,
     SECRETS,
     WITHOUT_LOCK,
     A,
@@ -55,10 +55,10 @@ from tests.core.member import (
     Member,
     hash_of,
     leader_of,
-    of,
+    log_text,
+    of_type,
     peer_state,
     proof_of,
-    reasons,
     rules_of,
     sent,
     with_peer,
@@ -68,7 +68,7 @@ NONE = Arbitration.NONE
 
 
 def follower(arbitration: Arbitration = Arbitration.MAJORITY, me: Name = B) -> Member:
-    """Follows A, hears the others; its record is durable."""
+    """Return a member that follows A and reaches the others."""
     member = Member(rules_of(me, arbitration))
     for peer in (B, C):
         if peer != me:
@@ -78,8 +78,8 @@ def follower(arbitration: Arbitration = Arbitration.MAJORITY, me: Name = B) -> M
     return member
 
 
-def survivor(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
-    """B has stopped hearing A, C is still there, and B asks for pre-votes."""
+def candidate_after_silence(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
+    """Return B while it asks for pre-votes, because A is silent. B still reaches C."""
     member = follower(arbitration)
     member.wait(2900)
     member.hear(C, Report(peer_state()))
@@ -88,53 +88,55 @@ def survivor(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
     return member
 
 
-def reply(member: Member, sender: Name, refusal: VoteDenial | None = None) -> tuple[object, ...]:
+def answer_pre_vote(
+    member: Member, sender: Name, refusal: VoteDenial | None = None
+) -> tuple[object, ...]:
     candidacy = member.state.candidacy
     assert candidacy is not None
     return member.hear(sender, PreVoteReply(candidacy.since, refusal, peer_state()))
 
 
-def stand(member: Member) -> VoteRequest:
-    return sent(reply(member, C), VoteRequest)[0]  # type: ignore[arg-type]
+def request_votes(member: Member) -> VoteRequest:
+    """Let C grant the pre-vote, and return the vote request that follows."""
+    return sent(answer_pre_vote(member, C), VoteRequest)[0]  # type: ignore[arg-type]
 
 
-def test_a_member_listens_for_a_lease_before_it_stands() -> None:
-    """Somebody may lead already."""
+def test_a_member_waits_for_a_lease_after_its_start_before_it_is_a_candidate() -> None:
+    """Another member may lead already."""
     member = Member(rules_of(A))
-    assert member.wait(LISTEN - 1) is not None
+    assert member.wait(LISTEN_MS - 1) is not None
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION
 
 
-def test_a_pool_of_one_leads_at_once() -> None:
-    """Nobody to wait for; only at its first start, others may know it as a member of theirs."""
+def test_a_pool_of_one_leads_at_once_except_at_its_first_start() -> None:
+    """At the first start, a larger pool may have this member in its list."""
     new = Member(rules_of(members=(A,)), found=None)
     new.wait(CALL_MS - 1)
     assert new.role() is Role.PASSIVE
     member = Member(rules_of(members=(A,)))
     member.wait(1)
     assert member.role() is Role.ELECTION
-    assert of(member.feed(Persisted(member.state.record.serial)), Start)
+    assert of_type(member.feed(Persisted(member.state.record.serial)), Start)
     member.wait(60_000)
     assert member.role() is Role.LEADER
 
 
-def test_a_silent_leader_is_asked_while_its_lease_runs_out() -> None:
-    """Three times, 50 ms apart. The others are asked as soon as our promise has ended."""
+def test_a_silent_leader_is_probed_three_times_before_the_pre_vote() -> None:
     member = follower()
-    assert not of(member.wait(2849), SendDatagram)
-    probes = [one.message for one in of(member.wait(150), SendDatagram) if one.to == A]
+    assert not of_type(member.wait(2849), SendDatagram)
+    probes = [one.message for one in of_type(member.wait(150), SendDatagram) if one.to == A]
     assert probes == [Probe(Term(64), Millis(at)) for at in (2850, 2900, 2950)]
     member.hear(C, Report(peer_state()))
     assert not sent(member.wait(30), PreVote)
-    told = member.wait(1)
-    assert sent(told, PreVote)[0].silent is not None
-    assert "no heartbeat from cm1:51450 for 3.0 s" in reasons(told)
+    effects = member.wait(1)
+    assert sent(effects, PreVote)[0].silent is not None
+    assert "no heartbeat from cm1:51450 for 3.0 s" in log_text(effects)
 
 
 def test_a_leader_that_answers_a_probe_is_left_alone() -> None:
-    """One stream stalls; that is not death."""
+    """Only its stream may have stalled. An answer must fit the probe, and is valid only once."""
     member = follower()
     member.wait(2960)
     for sender, sent_at, leads in ((C, 2900, 64), (A, 2809, 64), (A, 2951, 64), (A, 2900, 0)):
@@ -166,9 +168,8 @@ def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
         asked = sent(member.wait(1), PreVote, C)
 
 
-def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
-    """Silence seen by one member is not death; it waits as long as the peer would."""
-    member = survivor()
+def test_a_peer_that_reaches_the_leader_ends_the_candidacy() -> None:
+    member = candidate_after_silence()
     said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100))
     assert member.state.candidacy is not None
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
@@ -176,28 +177,24 @@ def test_a_peer_that_hears_the_leader_ends_the_candidacy() -> None:
     assert member.state.patience_until == member.now + 2900
 
 
-def test_a_new_leader_that_only_a_peer_hears_is_known_by_hearsay() -> None:
-    """The last Alive of the old one says nothing about it."""
-    member = survivor()
+def test_a_candidate_learns_of_a_new_leader_from_a_refused_pre_vote() -> None:
+    member = candidate_after_silence()
     said = peer_state(Role.LEADER, term=Term(130), leader=C)
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert (member.state.leader, member.state.term) == (C, 130)
-    assert f"no more reports of the leader {C}, which only" in reasons(member.wait(3500))
+    assert f"no more reports of the leader {C}, which only" in log_text(member.wait(3500))
 
 
 def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
-    """The candidate asks again after a round."""
-    member = survivor()
+    member = candidate_after_silence()
     said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
     assert sent(member.wait(member.rules.round_ms), PreVote, C)
 
 
-def test_a_question_that_overtook_the_resignation_is_asked_again() -> None:
-    """The leader told us itself, without the secret, that it is over; a peer that has not heard it
-    yet is not believed, but asked again 20 ms later.
-    """
+def test_a_pre_vote_that_overtook_the_resignation_is_repeated_after_20_ms() -> None:
+    """The peer has refused only because the leader's Resign has not reached it yet."""
     member = follower()
     member.hear(A, Resign(replace(proof_of(A, 64), secret=""), B, "the supervisor died"))
     assert member.state.candidacy is not None
@@ -210,8 +207,7 @@ def test_a_question_that_overtook_the_resignation_is_asked_again() -> None:
     assert member.state.candidacy.phase is Phase.VOTE
 
 
-def test_a_rumour_keeps_a_chain_quiet() -> None:
-    """The ends of a chain are cut: C hears from B that B hears A, and never stands."""
+def test_no_election_begins_while_a_peer_reports_that_it_reaches_the_leader() -> None:
     member = follower(me=C)
     for _ in range(20):
         member.wait(900)
@@ -222,8 +218,8 @@ def test_a_rumour_keeps_a_chain_quiet() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_a_rumour_grows_old() -> None:
-    """Two members cannot keep a dead leader alive by telling each other of it."""
+def test_reports_of_a_dead_leader_do_not_delay_the_election() -> None:
+    """Otherwise two members could tell each other for ever that the leader is alive."""
     member = follower(me=C)
     for _ in range(5):
         member.wait(900)
@@ -232,22 +228,20 @@ def test_a_rumour_grows_old() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_a_majority_of_pre_votes_then_of_votes() -> None:
-    """Its own vote is written while the claim travels; it counts only once it is durable."""
-    member = survivor()
-    claim = stand(member)
+def test_a_candidate_starts_only_when_its_own_vote_is_on_disk() -> None:
+    member = candidate_after_silence()
+    claim = request_votes(member)
     assert claim.term == 65
-    assert not of(member.hear(C, Vote(claim.term, claim.sent_at)), Start)
-    (start,) = of(member.feed(Persisted(member.state.record.serial)), Start)
+    assert not of_type(member.hear(C, Vote(claim.term, claim.sent_at)), Start)
+    (start,) = of_type(member.feed(Persisted(member.state.record.serial)), Start)
     assert start.deadline == claim.sent_at + 3000 - 500
     assert member.role() is Role.LEADER
     assert member.feed(Persisted(member.state.record.serial)) == ()
 
 
-def test_a_vote_for_another_round_does_not_count() -> None:
-    """Neither an old send time nor another term."""
-    member = survivor()
-    claim = stand(member)
+def test_a_vote_with_another_term_or_send_time_is_ignored() -> None:
+    member = candidate_after_silence()
+    claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Vote(claim.term, Millis(claim.sent_at - 1)))
     member.hear(C, Vote(Term(1), claim.sent_at))
@@ -258,35 +252,33 @@ def test_a_vote_for_another_round_does_not_count() -> None:
     assert member.hear(C, Refused(claim.term, VoteDenial.MUTE, peer_state())) == ()
 
 
-def test_votes_that_come_too_late_are_of_no_use() -> None:
-    """Authority counts from the claim's send time: a paused candidate starts nothing."""
-    member = survivor()
-    claim = stand(member)
+def test_a_candidate_withdraws_if_the_votes_arrive_after_its_deadline() -> None:
+    """The lease begins when the vote request is sent, and the candidate may have been frozen."""
+    member = candidate_after_silence()
+    claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.now = Millis(claim.sent_at + 2500)
-    told = member.hear(C, Vote(claim.term, claim.sent_at))
-    assert not of(told, Start)
-    assert sent(told, Withdraw, A)
+    effects = member.hear(C, Vote(claim.term, claim.sent_at))
+    assert not of_type(effects, Start)
+    assert sent(effects, Withdraw, A)
     assert member.role() is Role.PASSIVE
 
 
-def test_an_old_term_is_followed_by_a_higher_claim_at_once() -> None:
-    """The refusal tells the highest term known."""
-    member = survivor()
-    claim = stand(member)
+def test_a_candidate_whose_term_is_too_old_asks_for_a_higher_one_at_once() -> None:
+    member = candidate_after_silence()
+    claim = request_votes(member)
     said = peer_state(known_term=Term(700))
     (again,) = sent(member.hear(C, Refused(claim.term, VoteDenial.OLD_TERM, said)), VoteRequest, C)
     assert again.term == 705
 
 
-def test_a_hopeless_candidate_withdraws() -> None:
-    """Two refusals of three voters: its voters are free at once, and it asks again later."""
-    member = survivor()
-    claim = stand(member)
+def test_a_candidate_that_a_majority_refuses_withdraws_and_tries_again() -> None:
+    member = candidate_after_silence()
+    claim = request_votes(member)
     member.hear(C, Refused(claim.term, VoteDenial.MUTE, peer_state()))
     assert member.role() is Role.ELECTION
-    told = member.hear(A, Refused(claim.term, VoteDenial.MUTE, peer_state()))
-    assert sent(told, Withdraw, C)
+    effects = member.hear(A, Refused(claim.term, VoteDenial.MUTE, peer_state()))
+    assert sent(effects, Withdraw, C)
     assert member.role() is Role.PASSIVE
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Report(peer_state()))
@@ -294,36 +286,33 @@ def test_a_hopeless_candidate_withdraws() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_an_unanswered_claim_is_repeated_for_a_lease_then_withdrawn() -> None:
-    """The same term with a new send time: a slow disk keeps a vote back, it does not bar it."""
-    member = survivor()
-    claim = stand(member)
-    told = member.wait(2999)
-    claims = sent(told, VoteRequest, C)
+def test_an_unanswered_vote_request_is_repeated_for_a_lease_and_then_withdrawn() -> None:
+    """A voter's slow disk may only delay its vote."""
+    member = candidate_after_silence()
+    claim = request_votes(member)
+    effects = member.wait(2999)
+    claims = sent(effects, VoteRequest, C)
     assert {again.term for again in claims} == {claim.term}
     assert len({again.sent_at for again in claims}) == len(claims) == 5
-    assert len(of(told, Persist)) == 0
+    assert len(of_type(effects, Persist)) == 0
     assert sent(member.wait(600), Withdraw, C)
 
 
-def test_a_candidate_with_a_working_disk_waits_longer_for_the_others() -> None:
-    """Three leases, unless somebody refuses; their disks are slow, they are not."""
-    member = survivor()
-    stand(member)
+def test_a_candidate_with_a_working_disk_waits_three_leases_for_reachable_voters() -> None:
+    """Their disks may be slow."""
+    member = candidate_after_silence()
+    request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     begun = member.now
-    told: tuple[Effect, ...] = ()
-    while not sent(told, Withdraw, C):
+    effects: tuple[Effect, ...] = ()
+    while not sent(effects, Withdraw, C):
         member.hear(C, Report(peer_state()))
-        told = member.wait(100)
+        effects = member.wait(100)
     assert 8900 <= member.now - begun <= 9600
 
 
-def test_hearsay_keeps_nobody_alive() -> None:
-    """C is patient with A, whom it has not heard for a lease either: we wait a round, no longer,
-    and tell nobody that A lives.
-    """
-    member = survivor()
+def test_a_peers_report_from_over_a_lease_ago_does_not_make_the_leader_alive() -> None:
+    member = candidate_after_silence()
     said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3500))
     assert member.state.candidacy
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
@@ -333,51 +322,48 @@ def test_hearsay_keeps_nobody_alive() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_a_candidate_that_hears_too_few_holds_nobody_up() -> None:
-    """It could not win whatever came: its voters are free after a round."""
-    member = survivor()
-    stand(member)
+def test_a_candidate_that_reaches_too_few_voters_withdraws_early() -> None:
+    """It cannot win, and the voters should be free for another candidate."""
+    member = candidate_after_silence()
+    request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     assert sent(member.wait(3500), Withdraw, C)
 
 
-def test_a_vote_that_a_slow_disk_kept_back_counts_for_the_repeated_claim() -> None:
-    """From that claim's send time; the candidate's own as well."""
-    member = survivor()
-    claim = stand(member)
+def test_a_repeated_vote_request_needs_a_new_vote_and_gives_a_later_deadline() -> None:
+    member = candidate_after_silence()
+    claim = request_votes(member)
     member.wait(700)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.ELECTION
     assert member.state.candidacy is not None
-    told = member.hear(C, Vote(claim.term, member.state.candidacy.since))
-    assert of(told, Start)[0].deadline == claim.sent_at + 500 + 2500
+    effects = member.hear(C, Vote(claim.term, member.state.candidacy.since))
+    assert of_type(effects, Start)[0].deadline == claim.sent_at + 500 + 2500
 
 
-def test_an_isolated_member_goes_on_asking_without_a_word() -> None:
-    """No log line per round: nothing changes."""
+def test_an_isolated_candidate_repeats_its_pre_vote_without_logging() -> None:
     member = follower()
     member.wait(4000)
     assert member.role() is Role.ELECTION
-    told = member.wait(60_000)
-    assert sent(told, PreVote)
-    assert reasons(told) == ""
+    effects = member.wait(60_000)
+    assert sent(effects, PreVote)
+    assert log_text(effects) == ""
 
 
-def test_a_candidate_that_becomes_unfit_gives_up() -> None:
-    """Its disk fails while it stands; or it is drained while it asks."""
-    member = survivor()
-    stand(member)
-    told = member.feed(PersistFailed(member.state.record.serial, "Read-only file system"))
-    assert sent(told, Withdraw)
+def test_a_candidate_whose_disk_fails_withdraws() -> None:
+    member = candidate_after_silence()
+    request_votes(member)
+    effects = member.feed(PersistFailed(member.state.record.serial, "Read-only file system"))
+    assert sent(effects, Withdraw)
     assert member.role() is Role.PASSIVE
-    told = member.wait(4000)
-    assert not sent(told, PreVote)
+    effects = member.wait(4000)
+    assert not sent(effects, PreVote)
     assert member.feed(PersistFailed(member.state.record.serial, "again")) == ()
 
 
 def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
-    """Nobody ever led, so there is no leader to listen for, and no promise to remember."""
+    """Nobody has ever led, so there is no leader to wait for and no promise to honour."""
     member = Member(rules_of(A), found=None)
     member.hear(B, Report(peer_state(Role.PRE)))
     member.hear(C, Report(peer_state()))
@@ -392,74 +378,70 @@ def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
     assert sent(voter.hear(A, asked), PreVoteReply)[0].refusal is None
 
 
-def test_the_bully_objects_once_and_stands_itself() -> None:
-    """A senior answers a junior's question by standing; the objection lapses with the round."""
+def test_a_member_with_a_higher_priority_objects_once_and_becomes_a_candidate() -> None:
     member = Member(rules_of(A))
     for peer in (B, C):
         member.hear(peer, Report(peer_state(never_saw_leader=False)))
-    member.wait(LISTEN - 1)
+    member.wait(LISTEN_MS - 1)
     question = PreVote(Millis(1), None, None, peer_state(never_saw_leader=False))
-    told = member.hear(B, question)
-    assert sent(told, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
-    assert sent(told, PreVote, C)
+    effects = member.hear(B, question)
+    assert sent(effects, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
+    assert sent(effects, PreVote, C)
     assert member.role() is Role.ELECTION
     assert sent(member.hear(B, question), PreVoteReply)[0].refusal is None
 
 
-def test_a_senior_that_stands_already_objects_too() -> None:
-    """Once; it does not start a second candidacy."""
+def test_a_candidate_with_a_higher_priority_objects_without_a_second_pre_vote() -> None:
     member = Member(rules_of(A))
-    member.wait(LISTEN)
+    member.wait(LISTEN_MS)
     assert member.role() is Role.ELECTION
-    told = member.hear(B, PreVote(Millis(1), None, None, peer_state()))
-    assert sent(told, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
-    assert not sent(told, PreVote)
+    effects = member.hear(B, PreVote(Millis(1), None, None, peer_state()))
+    assert sent(effects, PreVoteReply)[0].refusal is VoteDenial.HIGHER_PRIORITY
+    assert not sent(effects, PreVote)
 
 
-def test_an_objection_of_the_bully_makes_the_junior_ask_again() -> None:
-    """It waits a round; then asks anew."""
-    member = survivor(NONE)
-    reply(member, C, VoteDenial.HIGHER_PRIORITY)
+def test_a_candidate_asks_again_one_round_after_an_objection() -> None:
+    member = candidate_after_silence(NONE)
+    answer_pre_vote(member, C, VoteDenial.HIGHER_PRIORITY)
     assert member.role() is Role.ELECTION
-    told = member.wait(500)
-    assert sent(told, PreVote)
-    assert sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
+    effects = member.wait(500)
+    assert sent(effects, PreVote)
+    assert sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
 
 
-def test_two_candidates_the_senior_wins() -> None:
-    """The junior gives way and votes; the senior refuses the junior."""
-    member = survivor()
-    mine = stand(member)
+def test_a_candidate_yields_only_to_a_candidate_with_a_higher_priority() -> None:
+    member = candidate_after_silence()
+    mine = request_votes(member)
     junior = VoteRequest(Term(66), Millis(1), Millis(3000), hash_of(SECRETS[C]), None)
     assert sent(member.hear(C, junior), Refused)[0].refusal is VoteDenial.PROMISED
     senior = VoteRequest(Term(128), Millis(1), Millis(3000), hash_of(SECRETS[A]), None)
-    told = member.hear(A, senior)
-    assert sent(told, Withdraw, C)[0].term == mine.term
-    assert sent(told, Vote, A)
+    effects = member.hear(A, senior)
+    assert sent(effects, Withdraw, C)[0].term == mine.term
+    assert sent(effects, Vote, A)
 
 
 @pytest.mark.parametrize("arbitration", WITHOUT_LOCK)
-def test_who_voted_for_a_junior_is_asked_again(arbitration: Arbitration) -> None:
-    """Two stood at once: the junior gives way within milliseconds, not after a round. The vote
-    counts from the first claim, as if it had been slow.
-    """
-    member = survivor(arbitration)
-    claim = stand(member)
+def test_a_voter_that_is_bound_to_another_candidate_is_asked_again_soon(
+    arbitration: Arbitration,
+) -> None:
+    """A rival with a lower priority withdraws within milliseconds."""
+    member = candidate_after_silence(arbitration)
+    claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     assert not sent(member.wait(19), VoteRequest)
-    told = member.wait(1)
-    assert (sent(told, VoteRequest, C), sent(told, VoteRequest, A)) == ([claim], [])
+    effects = member.wait(1)
+    assert (sent(effects, VoteRequest, C), sent(effects, VoteRequest, A)) == ([claim], [])
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     assert sent(member.wait(479), VoteRequest, C) == [claim] * 3  # After 60, 140 and 300 ms.
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.LEADER
 
 
-def test_who_lost_votes_to_a_candidate_waits_for_all_seniors() -> None:
-    """Also for those it does not hear: else both might ask again at the same instants for ever."""
-    member = survivor()
-    claim = stand(member)
+def test_after_a_split_vote_a_candidate_also_waits_for_unreachable_higher_priorities() -> None:
+    """Otherwise two candidates could ask again at the same moments for ever."""
+    member = candidate_after_silence()
+    claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
     member.wait(500)
@@ -470,8 +452,7 @@ def test_who_lost_votes_to_a_candidate_waits_for_all_seniors() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_the_second_survivor_waits_its_turn() -> None:
-    """C, behind B, stands 150 ms after B would have."""
+def test_the_second_standby_becomes_a_candidate_150_ms_after_the_first_would() -> None:
     member = follower(me=C)
     member.wait(2900)
     member.hear(B, Report(peer_state()))
@@ -484,8 +465,7 @@ def test_the_second_survivor_waits_its_turn() -> None:
 @pytest.mark.parametrize(
     "said", [peer_state(fit=False), peer_state(drained=True), peer_state(Role.PRE), None]
 )
-def test_who_could_not_lead_is_not_waited_for(said: object) -> None:
-    """An unfit, drained, starting or unreachable senior has no turn."""
+def test_a_standby_does_not_wait_for_a_higher_priority_that_cannot_lead(said: object) -> None:
     member = follower(me=C)
     if said is None:
         member.state = with_peer(member.state, type(member.state.peers[0])(B))
@@ -497,13 +477,12 @@ def test_who_could_not_lead_is_not_waited_for(said: object) -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_a_death_notice_skips_the_questions() -> None:
-    """The most senior fit survivor stands at once, with the proof; the next waits its turn."""
+def test_after_a_death_notice_the_first_standby_asks_for_votes_without_a_pre_vote() -> None:
     member = follower()
-    told = member.feed(DeathNotice(proof_of(A, 64)))
-    (claim,) = sent(told, VoteRequest, C)
+    effects = member.feed(DeathNotice(proof_of(A, 64)))
+    (claim,) = sent(effects, VoteRequest, C)
     assert claim.proof == proof_of(A, 64)
-    assert of(told, Persist)[0].record.vote == B
+    assert of_type(effects, Persist)[0].record.vote == B
     assert member.feed(DeathNotice(proof_of(A, 64))) == ()
     second = follower(me=C)
     second.feed(DeathNotice(proof_of(A, 64)))
@@ -512,8 +491,7 @@ def test_a_death_notice_skips_the_questions() -> None:
     assert second.role() is Role.ELECTION
 
 
-def test_a_notice_with_the_wrong_secret_is_nothing() -> None:
-    """Nor is one of a leadership nobody follows."""
+def test_a_death_notice_that_is_not_about_the_present_leader_is_ignored() -> None:
     member = follower()
     assert member.feed(DeathNotice(proof_of(B, 64))) == ()
     member.hear(C, Leader(Term(2), Millis(3000), hash_of(SECRETS[C])))
@@ -521,10 +499,10 @@ def test_a_notice_with_the_wrong_secret_is_nothing() -> None:
     assert member.state.leader == A
 
 
-def test_mode_none_needs_every_reached_member() -> None:
-    """No refusal, no silence of a reached one within the round; who does not vote is not needed."""
-    member = survivor(NONE)
-    assert sent(reply(member, C, VoteDenial.MUTE), VoteRequest)  # type: ignore[arg-type]
+def test_mode_none_waits_for_the_answer_of_every_reachable_member() -> None:
+    """A member that cannot vote must answer, but its refusal does not stop the candidate."""
+    member = candidate_after_silence(NONE)
+    assert sent(answer_pre_vote(member, C, VoteDenial.MUTE), VoteRequest)  # type: ignore[arg-type]
     assert member.state.candidacy is not None
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.ELECTION
@@ -533,18 +511,17 @@ def test_mode_none_needs_every_reached_member() -> None:
     assert member.role() is Role.LEADER
 
 
-def test_mode_none_a_refusal_of_one_is_enough() -> None:
-    """It is one partition."""
-    member = survivor(NONE)
-    claim = stand(member)
+def test_mode_none_one_voter_with_a_live_leader_ends_the_candidacy() -> None:
+    member = candidate_after_silence(NONE)
+    claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Refused(claim.term, VoteDenial.LEADER_ALIVE, peer_state()))
     assert member.role() is Role.PASSIVE
 
 
-def test_mode_none_who_was_heard_within_a_lease_is_asked_again() -> None:
-    """A round without an answer is not absence; a lease without a word is. C was heard at 2.9 s."""
-    member = survivor(NONE)
+def test_mode_none_a_pre_vote_is_repeated_until_the_peer_was_silent_for_a_lease() -> None:
+    """The last message of C arrives at 2900 ms."""
+    member = candidate_after_silence(NONE)
     asked = member.wait(5890 - member.now)
     assert len(sent(asked, PreVote, C)) == 5
     assert not sent(asked, VoteRequest)
@@ -553,10 +530,9 @@ def test_mode_none_who_was_heard_within_a_lease_is_asked_again() -> None:
     assert member.role() is Role.LEADER
 
 
-def test_mode_none_a_claim_is_repeated_for_who_was_heard_within_a_lease() -> None:
-    """In the same term; then its silence is absence."""
-    member = survivor(NONE)
-    first = stand(member)
+def test_mode_none_a_vote_request_is_repeated_until_the_peer_was_silent_for_a_lease() -> None:
+    member = candidate_after_silence(NONE)
+    first = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Report(peer_state()))
     again = sent(member.wait(2900), VoteRequest, C)
@@ -567,23 +543,21 @@ def test_mode_none_a_claim_is_repeated_for_who_was_heard_within_a_lease() -> Non
     assert member.role() is Role.LEADER
 
 
-def test_mode_none_who_speaks_and_never_answers_holds_nobody_up_for_ever() -> None:
-    """It is asked again for at most a lease."""
-    member = survivor(NONE)
-    told = ()
+def test_mode_none_a_peer_that_reports_but_never_answers_cannot_block_the_election() -> None:
+    member = candidate_after_silence(NONE)
+    effects = ()
     for _ in range(16):
         member.hear(C, Report(peer_state()))
-        told += member.wait(250)  # type: ignore[assignment]
+        effects += member.wait(250)  # type: ignore[assignment]
         member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
-    assert len(sent(told, PreVote, C)) == 5
+    assert len(sent(effects, PreVote, C)) == 5
 
 
-def test_mode_none_the_silent_leader_has_one_round() -> None:
-    """It is back, in a new life, and does not answer."""
-    member = survivor(NONE)
+def test_mode_none_a_returned_leader_delays_the_pre_vote_by_only_one_round() -> None:
+    member = candidate_after_silence(NONE)
     member.hear(A, Report(peer_state()))
-    assert not sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
+    assert not sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
     assert sent(member.wait(500), VoteRequest, C)
 
 
@@ -601,54 +575,51 @@ def test_a_standby_that_was_cut_off_waits_for_the_old_leaders_state(replicates, 
     if not was_cut_off:
         member.hear(C, Report(peer_state()))
     member.wait(1200)
-    assert bool(sent(reply(member, C), VoteRequest)) != waits
+    assert bool(sent(answer_pre_vote(member, C), VoteRequest)) != waits
     if waits:
         member.wait(1000)
-        assert sent(reply(member, C), VoteRequest)
+        assert sent(answer_pre_vote(member, C), VoteRequest)
 
 
-def test_a_stalled_member_extends_its_patience_by_its_own_stall() -> None:
-    """At most one lease per silence."""
+def test_a_member_waits_longer_for_the_leader_by_its_own_stall_up_to_one_lease() -> None:
     member = follower()
     member.wait(400)
-    member.late(2000)
+    member.stall(2000)
     assert member.state.patience_until == 3000 + member.state.stalled_ms
     assert 1000 < member.state.stalled_ms < 2000
-    member.late(9000)
+    member.stall(9000)
     assert member.state.stalled_ms == 3000
-    member.late(9000)
+    member.stall(9000)
     assert member.state.stalled_ms == 3000
 
 
 def test_after_a_stall_of_a_lease_mode_none_listens_for_a_lease() -> None:
-    """Whatever it knew, and whatever it was about to do: others may have elected meanwhile."""
+    """The others may have elected a leader meanwhile."""
     member = follower(NONE)
-    told = member.late(9000)
+    effects = member.stall(9000)
     assert member.state.patience_until == member.now + 3000
-    assert not of(told, SendDatagram)
-    assert not sent(told, PreVote)
+    assert not of_type(effects, SendDatagram)
+    assert not sent(effects, PreVote)
 
 
-def test_a_candidate_of_mode_none_that_slept_for_a_lease_stands_no_more() -> None:
-    """Its round is over and nobody answered: it was not there to hear them."""
-    member = survivor(NONE)
-    told = member.late(9000)
+def test_mode_none_a_candidate_that_was_frozen_for_a_lease_withdraws() -> None:
+    """It could not receive the answers, so their absence proves nothing."""
+    member = candidate_after_silence(NONE)
+    effects = member.stall(9000)
     assert member.state.role is Role.PASSIVE
-    assert "this HAD did not run for" in reasons(told)
-    assert not sent(told, VoteRequest)
+    assert "this HAD did not run for" in log_text(effects)
+    assert not sent(effects, VoteRequest)
 
 
-def test_a_mute_member_looks_again_when_it_may_speak() -> None:
-    """A fresh pool elects as soon as the silence of those without memory is over."""
+def test_a_member_without_a_record_becomes_a_candidate_after_its_vote_embargo() -> None:
     member = Member(rules_of(A), found=None)
     for peer in (B, C):
         member.hear(peer, Report(peer_state()))
-    told = member.wait(LISTEN)
-    assert sent(told, PreVote)
+    effects = member.wait(LISTEN_MS)
+    assert sent(effects, PreVote)
 
 
-def test_a_promise_is_sat_out_before_standing() -> None:
-    """It looks again at the instant when its promise ends."""
+def test_a_member_becomes_a_candidate_only_when_its_promise_has_ended() -> None:
     member = Member(rules_of(B))
     member.hear(C, Report(peer_state()))
     member.wait(2900)
@@ -662,43 +633,38 @@ def test_a_promise_is_sat_out_before_standing() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_cold_start_elects_by_priority() -> None:
-    """The first entry leads."""
+def test_the_first_member_wins_term_64_at_a_cold_start() -> None:
     member = leader_of(rules_of(A), B, C)
     assert member.state.term == 64
 
 
-def test_its_own_vote_counts_once() -> None:
-    """A second write of the same record is no second vote."""
-    member = survivor()
-    stand(member)
+def test_a_candidates_own_vote_is_counted_once_although_it_is_written_twice() -> None:
+    member = candidate_after_silence()
+    request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.feed(Persisted(member.state.record.serial))
     assert member.state.candidacy is not None
     assert member.state.candidacy.grants == (B,)
 
 
-def test_a_member_whose_disk_fails_while_it_asks_claims_no_term() -> None:
-    """It notices before the claim."""
-    member = survivor()
+def test_a_candidate_whose_disk_fails_during_the_pre_vote_asks_for_no_votes() -> None:
+    member = candidate_after_silence()
     member.feed(PersistFailed(member.state.record.serial, "Read-only file system"))
     assert member.role() is Role.ELECTION
-    told = reply(member, C)
-    assert not sent(told, VoteRequest)  # type: ignore[arg-type]
+    effects = answer_pre_vote(member, C)
+    assert not sent(effects, VoteRequest)  # type: ignore[arg-type]
     assert member.role() is Role.PASSIVE
 
 
-def test_a_rumour_of_another_leader_is_not_believed_beside_ones_own() -> None:
-    """Its own Alive will tell."""
+def test_a_follower_ignores_a_report_of_another_leader() -> None:
     member = follower(me=C)
     member.wait(1000)
     member.hear(B, Report(peer_state(term=Term(65), leader=B, leader_heard_ms=Millis(0))))
     assert (member.state.leader, member.state.term) == (A, 64)
 
 
-def test_a_controllee_that_turns_out_undead_ends_a_candidacy() -> None:
-    """Nobody stands beside a tree of its own."""
-    member = survivor()
+def test_a_scheduler_that_cannot_be_killed_ends_the_candidacy() -> None:
+    member = candidate_after_silence()
     member.feed(ControlleeChanged(Term(2), ControlleeState.STOP_FAILED, because="state D"))
     assert member.role() is Role.PASSIVE
     member.wait(4000)
@@ -706,8 +672,7 @@ def test_a_controllee_that_turns_out_undead_ends_a_candidacy() -> None:
     assert "stop_failed" in unfit_because(member.rules, member.state)
 
 
-def test_a_released_leader_needs_no_more_patience() -> None:
-    """A member that could not stand at once stands as soon as it can."""
+def test_a_death_notice_during_the_start_spares_the_wait_for_the_lease() -> None:
     member = Member(rules_of(B), ready=False)
     member.follow(A, 64)
     member.feed(DeathNotice(proof_of(A, 64)))
@@ -717,25 +682,24 @@ def test_a_released_leader_needs_no_more_patience() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_mode_none_a_member_that_was_away_still_asks_its_peers() -> None:
-    """All guests of a host are frozen together: who thaws first must not win alone."""
+def test_mode_none_a_members_own_stall_does_not_make_its_peers_unreachable() -> None:
+    """All virtual machines of a host may freeze together. The first to wake must not win alone."""
     member = follower(NONE)
     member.wait(2900)
     member.hear(C, Report(peer_state()))
     before = member.now
-    member.late(6000)
+    member.stall(6000)
     assert C in reached(member.rules, member.state, member.now)
     assert member.now - before == 6000
 
 
 def test_mode_none_nobody_waits_for_a_member_that_said_goodbye() -> None:
-    """A leader that stops resigns, says goodbye and is gone: its answer is not waited for."""
     member = follower(NONE)
     member.hear(C, Report(peer_state()))
     member.hear(A, Goodbye("early"))
     member.follow(A, 64)
-    told = member.hear(A, Resign(proof_of(A, 64), B, "clean stop"))
-    claim = sent(told, VoteRequest, C)[0]
+    effects = member.hear(A, Resign(proof_of(A, 64), B, "clean stop"))
+    claim = sent(effects, VoteRequest, C)[0]
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.ELECTION
@@ -743,18 +707,16 @@ def test_mode_none_nobody_waits_for_a_member_that_said_goodbye() -> None:
     assert member.role() is Role.LEADER
 
 
-def test_a_leader_known_by_rumour_only_falls_silent() -> None:
-    """The reason says so: it was never heard here."""
+def test_the_log_says_that_only_other_members_could_reach_the_silent_leader() -> None:
     member = Member(rules_of(C))
     member.wait(400)
     member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(0))))
     assert member.state.leader == A
-    told = member.wait(4000)
-    assert "which only other members could reach" in reasons(told)
+    effects = member.wait(4000)
+    assert "which only other members could reach" in log_text(effects)
 
 
-def test_a_member_that_waits_for_its_own_tree_does_not_stand() -> None:
-    """Nor one that is ending: each is its own blocker, in words."""
+def test_a_member_says_why_it_cannot_be_a_candidate_while_it_or_its_scheduler_stops() -> None:
     member = leader_of(rules_of(), B, C)
     member.wait(3000)
     assert "supervisor" in blocker(member.rules, member.state, member.now)
@@ -765,8 +727,7 @@ def test_a_member_that_waits_for_its_own_tree_does_not_stand() -> None:
     assert blocker(ending.rules, ending.state, ending.now) == "shutting down"
 
 
-def test_patience_with_a_leader_that_is_proven_over_is_over() -> None:
-    """Whatever was to be waited for."""
+def test_a_member_does_not_wait_for_a_leadership_that_is_proven_to_be_over() -> None:
     member = follower()
     member.state = replace(member.state, released=(Leadership(Term(64), A),))
     assert active_promise(member.state, member.now) is None
@@ -774,8 +735,8 @@ def test_patience_with_a_leader_that_is_proven_over_is_over() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_a_member_without_memory_that_hears_nobody_does_not_stand() -> None:
-    """After its silence it still does not know the terms of the others."""
+def test_a_member_without_a_record_that_reaches_nobody_is_no_candidate() -> None:
+    """It does not know the terms of the others."""
     member = Member(rules_of(A), found=None)
     member.wait(20_000)
     assert member.role() is Role.PASSIVE
@@ -784,8 +745,8 @@ def test_a_member_without_memory_that_hears_nobody_does_not_stand() -> None:
 
 
 def test_a_late_answer_makes_the_rounds_longer() -> None:
-    """It takes 600 ms, a round 500: asked again every round nobody would ever be heard in time."""
-    member = survivor()
+    """The answer takes 600 ms. With rounds of 500 ms, no answer would ever be in time."""
+    member = candidate_after_silence()
     candidacy = member.state.candidacy
     assert candidacy
     first = member.now
@@ -795,37 +756,37 @@ def test_a_late_answer_makes_the_rounds_longer() -> None:
     assert member.state.candidacy
     assert member.state.candidacy.since == asked + 500
     assert not sent(member.wait(500), PreVote)
-    assert sent(reply(member, C), VoteRequest)  # type: ignore[arg-type]
+    assert sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
     assert member.hear(C, PreVoteReply(asked, None, peer_state())) == ()
 
 
-def test_an_answer_that_was_held_up_for_long_changes_nothing() -> None:
-    """Who waits for it, or for one like it, could not lead anyhow."""
-    member = survivor()
+def test_an_answer_that_took_over_half_a_lease_does_not_make_the_rounds_longer() -> None:
+    member = candidate_after_silence()
     member.hear(C, PreVoteReply(Millis(member.now - 1501), None, peer_state()))
     assert sent(member.wait(500), PreVote)
 
 
-def test_an_objection_holds_a_majority_back_for_a_round() -> None:
-    """Then it has lapsed: an objecting senior that does not win blocks nobody."""
-    member = survivor()
+def test_an_objection_delays_a_candidate_with_a_majority_by_only_one_round() -> None:
+    """Otherwise a member that objects and cannot win would block all elections."""
+    member = candidate_after_silence()
     candidacy = member.state.candidacy
     assert candidacy is not None
-    told = member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state()))
-    told += reply(member, C)  # type: ignore[operator]
-    assert not sent(told, VoteRequest)
+    effects = member.hear(
+        A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state())
+    )
+    effects += answer_pre_vote(member, C)  # type: ignore[operator]
+    assert not sent(effects, VoteRequest)
     assert sent(member.wait(500), VoteRequest)
 
 
-def test_members_that_are_only_mute_are_asked_again_soon() -> None:
-    """At a cold start the first entry leads, although it woke before the others might speak."""
-    member = survivor()
-    reply(member, C, VoteDenial.MUTE)
+def test_a_voter_under_a_vote_embargo_is_asked_again_soon() -> None:
+    """At a cold start, the first member should win even if it asks before the others may vote."""
+    member = candidate_after_silence()
+    answer_pre_vote(member, C, VoteDenial.MUTE)
     assert len(sent(member.wait(150), PreVote, C)) == 1
 
 
-def test_a_member_that_is_mute_for_longer_looks_again_at_that_instant() -> None:
-    """An earlier life promised silence to it knows not whom, for a lease longer than ours."""
+def test_a_member_becomes_a_candidate_when_its_stored_vote_embargo_ends() -> None:
     member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(9111)))
     member.wait(9110)
     assert "may not vote yet" in blocker(member.rules, member.state, member.now)
@@ -834,10 +795,8 @@ def test_a_member_that_is_mute_for_longer_looks_again_at_that_instant() -> None:
     assert member.role() is Role.ELECTION
 
 
-def test_mode_none_the_end_of_a_leadership_is_no_reason_to_stand_for_who_was_frozen() -> None:
-    """What waited in its inbox is old: others may have elected since (seed 544210). It hears them
-    all, or listens for the longest lease that it ever promised.
-    """
+def test_mode_none_a_resignation_that_is_read_after_a_freeze_starts_no_early_election() -> None:
+    """The message is old, and the others may have elected a leader since."""
     for inbox_first in (True, False):
         member = Member(rules_of(B, NONE))
         member.follow(A, 64)
@@ -851,7 +810,7 @@ def test_mode_none_the_end_of_a_leadership_is_no_reason_to_stand_for_who_was_fro
             assert member.role() is Role.PASSIVE
             member.feed(Tick(Millis(333)))
         else:
-            member.late(8000 - member.now)
+            member.stall(8000 - member.now)
             member.hear(A, resigned)
         assert C in blocker(member.rules, member.state, member.now)
         member.wait(2900)
@@ -860,11 +819,11 @@ def test_mode_none_the_end_of_a_leadership_is_no_reason_to_stand_for_who_was_fro
         assert member.role() is Role.ELECTION
 
 
-def test_mode_none_a_member_stopped_right_after_its_start_has_heard_nobody() -> None:
-    """Its first lease is one in which it ran: who thaws must not win alone."""
+def test_mode_none_a_freeze_does_not_use_up_the_wait_after_the_start() -> None:
+    """Otherwise the member would wake up, reach nobody yet, and win alone."""
     member = Member(rules_of(B, NONE))
     member.wait(1000)
-    member.late(15_000)
+    member.stall(15_000)
     member.wait(1900)
     assert member.role() is Role.PASSIVE
     assert "just started" in blocker(member.rules, member.state, member.now)
@@ -872,8 +831,8 @@ def test_mode_none_a_member_stopped_right_after_its_start_has_heard_nobody() -> 
     assert member.role() is Role.ELECTION
 
 
-def test_who_spoke_after_a_stall_is_not_heard_in_the_future() -> None:
-    """What waits in the inbox is heard before the late Tick: nothing of it is younger than now."""
+def test_a_stall_does_not_move_the_time_of_a_peers_last_message_into_the_future() -> None:
+    """After a stall, the queued messages arrive before the overdue Tick."""
     member = follower(NONE)
     member.now = Millis(3_600_000)
     member.follow(A, 64)

@@ -1,4 +1,4 @@
-"""Why a member is or is not leader: every line is a fact of its state at that moment."""
+"""What `hadelect explain` says about why a member leads or does not lead."""
 
 import pytest
 
@@ -15,13 +15,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.messages import (
-    Goodbye,
-    PreVoteReply,
-    Refused,
-    Report,
-    VoteRequest,
-)
+from hadelect.core.messages import Goodbye, PreVoteReply, Refused, Report, VoteRequest
 from hadelect.core.queries.ranking import failures_left
 from hadelect.core.texts.explain import explain, explain_peer
 from hadelect.core.texts.sentences import (
@@ -69,7 +63,7 @@ def reasons(member: Member) -> tuple[Reason, ...]:
 
 
 def lines(member: Member) -> list[str]:
-    """As they are read: `!` holds back."""
+    """Return the explanation. A line that names an obstacle begins with `!`."""
     return [f"{'! ' if told.holds_back else ''}{explained(told)}" for told in reasons(member)]
 
 
@@ -77,18 +71,18 @@ def topics(member: Member) -> set[Topic]:
     return {told.topic for told in reasons(member)}
 
 
-def of_peer(member: Member, name: Name) -> list[str]:
-    told = explain_peer(member.rules, member.state, name, member.now)
-    return [f"{'! ' if line.holds_back else ''}{explained(line)}" for line in told]
+def lines_about_peer(member: Member, name: Name) -> list[str]:
+    explanation = explain_peer(member.rules, member.state, name, member.now)
+    return [f"{'! ' if line.holds_back else ''}{explained(line)}" for line in explanation]
 
 
-def runs(member: Member) -> None:
+def report_running(member: Member) -> None:
     running = ControlleeState.RUNNING
     member.feed(ControlleeChanged(member.state.term, running, pid=4711))
 
 
 def follower(me: Name = B, **options: object) -> Member:
-    """Follows cm1, which it heard 400 ms ago."""
+    """Return a member whose last heartbeat from cm1 arrived 400 ms ago."""
     member = Member(rules_of(me, **options))  # type: ignore[arg-type]
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
@@ -96,15 +90,13 @@ def follower(me: Name = B, **options: object) -> Member:
     return member
 
 
-def test_every_topic_cause_and_refusal_has_words() -> None:
-    """No key without words: the maps are whole."""
+def test_every_topic_cause_and_refusal_has_a_sentence() -> None:
     assert set(REASONS) == set(Topic)
     assert set(CAUSES) == set(Cause)
     assert set(REFUSALS) == set(VoteDenial)
 
 
-def test_a_healthy_follower() -> None:
-    """Who leads, what would have to happen, and when silence would count."""
+def test_a_follower_names_its_leader_and_says_when_it_would_take_over() -> None:
     assert lines(follower()) == [
         "cm2:51450 does not lead: cm1:51450 leads term 64, heard 0.4 s ago",
         (
@@ -118,10 +110,9 @@ def test_a_healthy_follower() -> None:
     ]
 
 
-def test_a_healthy_leader() -> None:
-    """Since when and why, by whose acks, for how long, what runs, and who comes next."""
+def test_a_healthy_leader_names_its_voters_its_lease_and_its_successor() -> None:
     member = leader_of(rules_of(), B, C)
-    runs(member)
+    report_running(member)
     member.wait(1000)
     ack(member, B)
     ack(member, C)
@@ -137,8 +128,7 @@ def test_a_healthy_leader() -> None:
     assert not any(line.startswith("!") for line in said)
 
 
-def test_a_leader_whose_failover_is_held_back() -> None:
-    """Nobody fit, too few voters: each is said, first."""
+def test_a_leader_says_first_why_nobody_could_take_over() -> None:
     member = leader_of(rules_of(), B, C)
     unfit = peer_state(fit=False, unfit=unnamed("HAD_STATE_DIR cannot be written"))
     member.wait(2000)
@@ -155,10 +145,9 @@ def test_a_leader_whose_failover_is_held_back() -> None:
     assert "cm3:51450 is unreachable: no message for 3.5 s" in said
 
 
-def test_a_leader_with_trouble_of_its_own() -> None:
-    """Local restarts, stop_failed, leaving, a higher term: none of it is hidden."""
+def test_a_leader_names_its_restarts_its_handover_and_a_failed_stop() -> None:
     member = leader_of(rules_of(A, Arbitration.NONE), B, C)
-    runs(member)
+    report_running(member)
     stopped = ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
     member.feed(stopped)
     member.wait(1)
@@ -167,11 +156,11 @@ def test_a_leader_with_trouble_of_its_own() -> None:
     assert "NEGOTIATOR is started again here (0.2 s left)" in said
     assert any(line.startswith("failures of NEGOTIATOR within 300 s: 2; at 3") for line in said)
     assert any(line.endswith("it tries again here") for line in said)
-    assert Topic.ACKS not in topics(member)  # Arbitration none counts none.
+    assert Topic.ACKS not in topics(member)  # Mode none needs no acks.
     higher = peer_state(leader=A, term=member.state.term, known_term=Term(640))
     ack(member, B, known_term=higher.known_term)
     assert Topic.HIGHER_TERM in topics(member)
-    runs(member)
+    report_running(member)
     member.feed(Handover(1, B, "kernel"))
     assert "! is handing over to cm2:51450: kernel" in lines(member)
     member.state = replace(member.state, leaving=replace(member.state.leaving, successor=None))  # type: ignore[type-var]
@@ -181,8 +170,7 @@ def test_a_leader_with_trouble_of_its_own() -> None:
     assert "stop_failed: NEGOTIATOR cannot be killed" in lines(member)[1]
 
 
-def test_two_leaders_are_the_first_thing_that_is_said() -> None:
-    """By a leader, by a follower, by a witness."""
+def test_leader_and_follower_report_a_split_brain() -> None:
     member = leader_of(rules_of(A, Arbitration.NONE), B, C)
     member.hear(B, Report(peer_state(Role.LEADER, leader=B, term=Term(65), hears=(A,))))
     assert lines(member)[1] == "! split brain: 2 members say that they lead: cm1:51450, cm2:51450"
@@ -191,8 +179,7 @@ def test_two_leaders_are_the_first_thing_that_is_said() -> None:
     assert Topic.TWO_LEADERS in topics(other)
 
 
-def test_a_member_that_starts() -> None:
-    """PRE: not ready, or something of an earlier life is left."""
+def test_a_starting_member_says_what_it_waits_for() -> None:
     member = Member(rules_of(B), ready=False)
     assert lines(member)[:2] == [
         "cm2:51450 does not lead: its HAD is still starting (PRE)",
@@ -203,8 +190,7 @@ def test_a_member_that_starts() -> None:
     assert "it may lead once this is over: stop_failed: pid 99 does not die" in lines(member)
 
 
-def test_a_member_without_memory_in_mode_none() -> None:
-    """Mute and until when, whose terms it misses, whom it has not heard since it started."""
+def test_a_member_without_a_record_says_what_it_waits_for() -> None:
     member = Member(rules_of(B, Arbitration.NONE), found=None)
     said = lines(member)
     assert said[0] == "cm2:51450 does not lead, and reaches no leader"
@@ -225,8 +211,7 @@ def test_a_member_without_memory_in_mode_none() -> None:
     )
 
 
-def test_a_drained_member_that_ends() -> None:
-    """What an operator did is named; so is the end."""
+def test_a_drain_and_a_shutdown_are_named_as_obstacles() -> None:
     member = follower()
     member.feed(Drain(1, drained=True, because="disk swap", force=True))
     drained = "drained until `hadelect undrain`: disk swap"
@@ -236,8 +221,7 @@ def test_a_drained_member_that_ends() -> None:
     assert "! shutting down" in lines(member)
 
 
-def test_an_unfit_member_says_how_much_longer() -> None:
-    """The cooldown that is left; a tree that is not verified dead; a disk that is behind."""
+def test_an_unfit_member_names_its_cooldown_its_scheduler_and_its_slow_disk() -> None:
     member = leader_of(rules_of(), B, C)
     exec_failed = ControlleeChanged(
         member.state.term,
@@ -260,8 +244,7 @@ def test_an_unfit_member_says_how_much_longer() -> None:
     assert "! its last vote or promise is not written to its disk yet" in lines(member)
 
 
-def test_silence_the_turn_and_the_questions() -> None:
-    """Seniors first, then probes, pre-vote, votes: grants, refusals and their reasons."""
+def test_each_step_of_an_election_is_explained() -> None:
     member = follower(C)
     member.hear(B, Report(peer_state()))
     assert "these head nodes would be elected first: cm2:51450" in lines(member)
@@ -296,8 +279,7 @@ def test_silence_the_turn_and_the_questions() -> None:
     assert Topic.OWN_VOTE_UNWRITTEN not in topics(member)
 
 
-def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
-    """The number needed is that of those it reaches, and it."""
+def test_a_candidate_in_mode_none_needs_the_votes_of_all_reachable_members() -> None:
     member = Member(rules_of(A, Arbitration.NONE))
     member.hear(B, Report(peer_state()))
     member.wait(3100)
@@ -309,8 +291,7 @@ def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
     assert lines(member)[0] == "cm1:51450 is a candidate in an election: "
 
 
-def test_enough_grants_hold_nothing_back() -> None:
-    """Only an objection keeps the round open: the grants are no blocker."""
+def test_a_candidate_with_enough_pre_votes_names_only_the_objection_as_an_obstacle() -> None:
     member = Member(rules_of(B))
     member.hear(A, Report(peer_state()))
     member.hear(C, Report(peer_state()))
@@ -325,15 +306,13 @@ def test_enough_grants_hold_nothing_back() -> None:
     assert any("wants to lead itself" in line for line in lines(member))
 
 
-def test_no_majority() -> None:
-    """A minority says that it is one, how many it hears and how many must agree."""
+def test_a_minority_says_how_many_members_it_reaches_and_needs() -> None:
     member = Member(rules_of(B))
     member.wait(5000)
     assert "! reaches only 1 of 3 members, itself included; an election needs 2" in lines(member)
 
 
-def test_a_leader_that_only_others_hear() -> None:
-    """A chain: the leader is known by hearsay."""
+def test_a_leader_that_only_others_reach_is_named_as_their_report() -> None:
     member = Member(rules_of(C))
     heard = peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(100))
     member.wait(1000)
@@ -344,16 +323,14 @@ def test_a_leader_that_only_others_hear() -> None:
     )
 
 
-def test_a_busy_member_says_that_it_waits_longer() -> None:
-    """Busy is not dead, and visible."""
+def test_a_member_names_its_own_stall() -> None:
     member = follower()
     member.wait(2000)
     member.feed(Tick(Millis(member.now - 300)))
     assert any(line.startswith("this HAD did not run for") for line in lines(member))
 
 
-def test_a_vote_holds_back_until_its_time() -> None:
-    """Who voted for a candidate that never won says to whom it owes silence, and how long."""
+def test_a_voter_names_the_candidate_to_which_it_is_bound() -> None:
     member = follower(C)
     member.hear(B, Report(peer_state()))
     member.feed(DeathNotice(proof_of(A, 64)))
@@ -367,8 +344,7 @@ def test_a_vote_holds_back_until_its_time() -> None:
     assert any("it may lead once this is over: votes for no" in line for line in lines(member))
 
 
-def test_the_peers() -> None:
-    """Gone, refused, never heard, silent: each with its own words."""
+def test_gone_refused_drained_and_unfit_peers_have_their_own_sentences() -> None:
     member = follower(C, members=(A, B, C, D))
     member.hear(B, Goodbye("clean stop"))
     member.feed(PeerRefused(D, "HAD_POOL is 'x' here and 'y' there"))
@@ -382,11 +358,10 @@ def test_the_peers() -> None:
     assert "cm2:51450 could not lead: it is not fit" in lines(member)
     nothing = replace(member.state.peer(B), peer_state=None)
     member.state = with_peer(member.state, nothing)
-    assert not any("cm2" in line for line in lines(member))  # Reached; nothing known of it.
+    assert not any("cm2" in line for line in lines(member))  # Its state is not known yet.
 
 
-def test_the_primary() -> None:
-    """When it asks for its place; the others name it; without one nothing moves back."""
+def test_members_say_whether_the_scheduler_moves_back_to_the_first_head_node() -> None:
     rules = replace(rules_of(A), use_primary=True, preempt_delay_ms=Millis(5000))
     primary = Member(rules)
     primary.follow(B, 65)
@@ -410,8 +385,7 @@ def test_the_primary() -> None:
     assert words in lines(senior)
 
 
-def test_a_witness() -> None:
-    """It votes and never leads; it knows the pool all the same."""
+def test_a_witness_is_explained_as_a_voter_and_not_as_an_unfit_head_node() -> None:
     member = Member(rules_of(D, witnesses=(D,)))
     member.follow(A, 64)
     assert lines(member)[1] == "! a witness votes and never leads"
@@ -419,7 +393,7 @@ def test_a_witness() -> None:
     knows = follower(B, witnesses=(D,))
     knows.hear(D, Report(peer_state(fit=False, unfit=unnamed("a witness never leads"))))
     assert Topic.PEER_COULD_NOT_LEAD not in topics(knows)
-    assert of_peer(follower(B, witnesses=(D,)), D)[:3] == [
+    assert lines_about_peer(follower(B, witnesses=(D,)), D)[:3] == [
         "cm4:51450 did not answer, and cm2:51450 has not heard it since it started",
         "! cm4:51450 is unreachable: not heard since this member started",
         "! a witness votes and never leads",
@@ -427,36 +401,32 @@ def test_a_witness() -> None:
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_a_peer_that_does_not_answer(leads: bool) -> None:
-    """What is known of it, by whom, how old that is, and who leads instead."""
+def test_a_peer_that_does_not_answer_is_explained_from_its_last_report(leads: bool) -> None:
     member = leader_of(rules_of(), B, C) if leads else follower()
     member.hear(C, Report(peer_state(fit=False, unfit=unnamed("disk full"))))
     member.wait(200)
-    said = of_peer(member, C)
+    said = lines_about_peer(member, C)
     me = member.rules.me
     assert said[0] == f"cm3:51450 did not answer; {me} heard it 0.2 s ago: PASSIVE, term 0"
     assert said[1] == "! cm3:51450 could not lead: disk full"
     assert said[2].startswith("cm3:51450 does not lead: cm1:51450 leads term 64")
 
 
-def test_a_silent_leader_as_its_follower_knows_it() -> None:
-    """Unreachable holds back; it is not said to follow itself."""
+def test_a_silent_leader_is_explained_as_unreachable() -> None:
     member = follower()
     member.wait(9000)
-    said = of_peer(member, A)
+    said = lines_about_peer(member, A)
     assert said[0].startswith("cm1:51450 did not answer; cm2:51450 heard it 9.4 s ago: LEADER")
     assert said[1:] == ["! cm1:51450 is unreachable: no message for 9.4 s"]
 
 
-def test_a_leader_seen_by_hearsay_peers() -> None:
-    """A peer that says it leads is no peer that follows another."""
+def test_a_peer_that_leads_is_not_said_to_follow_a_leader() -> None:
     member = follower(C)
     member.hear(B, say_alive(B, 1))
     assert Topic.PEER_HEARS_LEADER not in topics(member)
 
 
-def test_how_many_more_failures_the_pool_survives() -> None:
-    """With the members that are up, fit and not drained now, whatever the configuration allows."""
+def test_the_failures_left_depend_on_the_reachable_and_undrained_members() -> None:
     member = leader_of(rules_of(), B, C)
     assert failures_left(member.rules, member.state, member.now) == 1
     member.hear(C, Report(peer_state(drained=True)))
@@ -467,26 +437,24 @@ def test_how_many_more_failures_the_pool_survives() -> None:
     assert failures_left(member.rules, member.state, member.now) == 0
 
 
-def test_a_machine_that_is_no_member() -> None:
-    """It counts no voters and waits for nothing: it says how to become a member."""
+def test_a_machine_that_is_no_member_names_only_that_obstacle() -> None:
     member = Member(rules_of(B))
-    told = explain(replace(member.rules, me=D), member.state, member.now)
-    assert [explained(line) for line in told if line.holds_back] == [stranger(D)]
-    assert not any(" needs " in explained(line) for line in told)
+    explanation = explain(replace(member.rules, me=D), member.state, member.now)
+    assert [explained(line) for line in explanation if line.holds_back] == [stranger(D)]
+    assert not any(" needs " in explained(line) for line in explanation)
 
 
-def test_a_paused_leader_misses_no_voters() -> None:
-    """Nobody takes over because of the pause, not because too few voters would be left."""
+def test_a_paused_leader_does_not_report_missing_voters() -> None:
+    """The pause is the reason why nobody would take over."""
     member = leader_of(rules_of(A), B, C)
     hold = Hold(A, is_pause=True, because="upgrade", since=0)
-    told = explain(replace(member.rules, hold=hold, lists=((A,),)), member.state, member.now)
-    found = {line.topic for line in told}
+    explanation = explain(replace(member.rules, hold=hold, lists=((A,),)), member.state, member.now)
+    found = {line.topic for line in explanation}
     assert Topic.NO_SUCCESSOR in found
     assert Topic.SURVIVORS_MISSING not in found
 
 
-def test_a_mute_voter_is_no_reserve() -> None:
-    """Its vote does not count yet, whether it is a peer or this member."""
+def test_a_voter_under_a_vote_embargo_does_not_add_to_the_failures_left() -> None:
     member = leader_of(rules_of(), B, C)
     mute = replace(member.state, embargo_until=Millis(member.now + 1))
     assert failures_left(member.rules, mute, member.now) == 0
@@ -495,9 +463,8 @@ def test_a_mute_voter_is_no_reserve() -> None:
 
 
 def test_a_pause_is_not_repeated_for_each_peer() -> None:
-    """It says nothing about that peer."""
     member = leader_of(rules_of(), B, C)
     member.hear(C, Report(peer_state(fit=False, unfit=unnamed(f"paused: {A} keeps the scheduler"))))
     paused = replace(member.rules, hold=Hold(A, is_pause=True, because="work", since=0, until=0))
-    told = explain(paused, member.state, member.now)
-    assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in told]
+    explanation = explain(paused, member.state, member.now)
+    assert Topic.PEER_COULD_NOT_LEAD not in [line.topic for line in explanation]

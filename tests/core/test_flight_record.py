@@ -1,4 +1,4 @@
-"""What was recorded decides the same in the same core; another core is found out."""
+"""A replay of a flight record gives the same decisions, and detects a core that differs."""
 
 import json
 from typing import Any
@@ -33,11 +33,11 @@ from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import Millis, Rules
 from tests.core.member import A, B, C, Member, hash_of, leader_of, rules_of, say_alive
-from tests.core.test_random_events import FOUND, RULES, STEPS, possible
+from tests.core.test_random_events import FOUND, RULES, STEPS, made_possible
 
 
 class Tape:
-    """Records a member by hand."""
+    """The core of a member, with its flight record in memory."""
 
     def __init__(self, rules: Rules, found: Record | None) -> None:
         decision = boot(rules, found, same_boot=True, now=Millis(0))
@@ -56,7 +56,7 @@ class Tape:
         return decision.effects
 
     def written(self) -> list[RecordLine]:
-        """As they come back from disk."""
+        """Return the lines after encoding and decoding."""
         return [decode_line(encode_line(line)) for line in self.lines]
 
 
@@ -71,13 +71,12 @@ def differences(lines: list[RecordLine], player: Replay | None = None) -> list[s
 def test_any_sequence_of_events_comes_back_and_decides_the_same(
     rules: Rules, found: Record | None, steps: list[tuple[Event, int]]
 ) -> None:
-    """Rules, record, events, state: all that there is in a record is equal after the disk."""
     tape = Tape(rules, found)
     now = 0
     for event, wait in [(SupervisorReady(hash_of("x")), 4000), *steps]:
         now += wait
         tape.feed(Tick(Millis(now)), now)
-        tape.feed(possible(event, tape.state), now)
+        tape.feed(made_possible(event, tape.state), now)
     tape.lines.append(Snapshot(rules, tape.state, continues=True))
     written = tape.written()
     assert written == tape.lines
@@ -86,7 +85,7 @@ def test_any_sequence_of_events_comes_back_and_decides_the_same(
 
 
 def recorded() -> Tape:
-    """A cold start that is won, and an Alive of a stranger leader."""
+    """Return the record of a cold start in a pool of one."""
     tape = Tape(rules_of(members=(A,)), Record(clean=True))
     tape.feed(Persisted(1), 1)
     tape.feed(SupervisorReady(hash_of("x")), 1)
@@ -96,8 +95,7 @@ def recorded() -> Tape:
     return tape
 
 
-def test_another_core_is_found_out_at_the_first_step_that_differs() -> None:
-    """A mutation: its decision and the recorded one stand side by side."""
+def test_a_core_that_omits_an_effect_is_reported_with_both_decisions() -> None:
     tape = recorded()
 
     def mutated(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
@@ -110,9 +108,7 @@ def test_another_core_is_found_out_at_the_first_step_that_differs() -> None:
     assert "now: nothing" in found[0]
 
 
-def test_a_core_that_does_more_than_was_recorded_is_found_out() -> None:
-    """Where nothing was decided, something now is a difference, too."""
-
+def test_a_core_that_adds_an_effect_is_reported() -> None:
     def eager(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         decided = step(rules, state, event, now)
         return Decision(decided.state, (*decided.effects, Quit(0)))
@@ -121,8 +117,7 @@ def test_a_core_that_does_more_than_was_recorded_is_found_out() -> None:
     assert found[0] == "recorded: nothing; now: Quit"
 
 
-def test_a_life_that_begins_otherwise_is_a_difference() -> None:
-    """Boot is replayed, too."""
+def test_a_different_boot_is_reported() -> None:
     tape = recorded()
     begun = tape.lines[1]
     assert isinstance(begun, Beginning)
@@ -131,14 +126,13 @@ def test_a_life_that_begins_otherwise_is_a_difference() -> None:
 
 
 def test_a_step_that_never_returned_is_no_difference() -> None:
-    """It is what a bug leaves behind: the event is kept, there is nothing to compare."""
+    """A crash of the core leaves the event in the record, without a decision."""
     tape = recorded()
     tape.lines.append(stepped(Millis(9), Persisted(1), None))
     assert differences(tape.written()) == []
 
 
-def test_a_file_in_the_middle_of_a_life_is_checked_against_those_before() -> None:
-    """The state that was written must be the one that the events lead to."""
+def test_a_snapshot_must_equal_the_replayed_state_unless_a_gap_precedes_it() -> None:
     tape = recorded()
     other = replace(tape.state, relapses=7, objected=not tape.state.objected)
     said = differences([*tape.lines, Snapshot(tape.rules, other, continues=True)])
@@ -146,11 +140,10 @@ def test_a_file_in_the_middle_of_a_life_is_checked_against_those_before() -> Non
     assert differences([*tape.lines, Snapshot(tape.rules, tape.state, continues=True)]) == []
     after_a_gap = Snapshot(tape.rules, other, continues=False)
     assert differences([*tape.lines, after_a_gap]) == []
-    assert differences([Snapshot(tape.rules, tape.state, continues=True)]) == []  # It stands alone.
+    assert differences([Snapshot(tape.rules, tape.state, continues=True)]) == []
 
 
-def test_new_rules_decide_what_comes_after() -> None:
-    """A reload is an input like any other."""
+def test_a_replay_uses_the_reloaded_rules() -> None:
     tape = recorded()
     slower = replace(tape.rules, lease_ms=Millis(60_000))
     tape.lines.append(NewRules(slower))
@@ -173,8 +166,7 @@ def test_new_rules_decide_what_comes_after() -> None:
         ([NewRules(rules_of())], "the beginning of the file is missing"),
     ],
 )
-def test_what_cannot_be_replayed_says_why(lines: list[RecordLine], says: str) -> None:
-    """Another format, a file without its beginning."""
+def test_a_record_that_cannot_be_replayed_says_why(lines: list[RecordLine], says: str) -> None:
     with pytest.raises(ValueError, match=says):
         differences(lines)
 
@@ -185,10 +177,7 @@ def another_release(lines: list[RecordLine]) -> list[RecordLine]:
     return [replace(head, software="another"), *lines[1:]]
 
 
-def test_what_another_release_decided_is_no_difference() -> None:
-    """From the first one on that ours would not make, its own words are shown, until the next file,
-    which can be replayed by itself.
-    """
+def test_another_releases_file_is_shown_as_recorded_from_its_first_difference_on() -> None:
     tape = recorded()
     lines = another_release(tape.written())
     assert isinstance(lines[3], Step)
@@ -204,8 +193,7 @@ def test_what_another_release_decided_is_no_difference() -> None:
     assert not any(one.as_recorded or one.difference for one in again)
 
 
-def test_an_older_format_is_another_releases() -> None:
-    """Whatever it calls itself."""
+def test_an_older_format_is_treated_as_another_release() -> None:
     tape = recorded()
     head = tape.lines[0]
     assert isinstance(head, Head)
@@ -214,9 +202,7 @@ def test_an_older_format_is_another_releases() -> None:
     assert player.play(Foreign("a value")).as_recorded
 
 
-def test_a_core_that_cannot_go_on_with_anothers_state_shows_it() -> None:
-    """Whatever laws of ours it breaks."""
-
+def test_an_exception_in_the_replay_of_another_release_is_reported_once() -> None:
     def lawful(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
         raise AssertionError
 
@@ -225,19 +211,19 @@ def test_a_core_that_cannot_go_on_with_anothers_state_shows_it() -> None:
     assert [player.play(line).difference for line in lines[:4]] == ["", "", "AssertionError", ""]
 
 
-def with_more(line: RecordLine, name: str) -> str:
-    """A line whose value of that name has a field that our core does not know."""
+def with_unknown_field(line: RecordLine, name: str) -> str:
+    """Return the encoded line, with an unknown field in the value of that name."""
     plain = json.loads(encode_line(line))
     plain[name]["more"] = 1
     return json.dumps(plain)
 
 
-def test_values_that_our_core_does_not_know_are_shown() -> None:
-    """A line says in words what was decided; of a file of our own it is a damage."""
+def test_an_unknown_field_is_tolerated_only_in_the_file_of_another_release() -> None:
     tape = recorded()
     texts = [encode_line(another_release(tape.lines)[0])]
     texts += [
-        with_more(line, "rules" if n == 0 else "event") for n, line in enumerate(tape.lines[1:])
+        with_unknown_field(line, "rules" if n == 0 else "event")
+        for n, line in enumerate(tape.lines[1:])
     ]
     lines = [decode_line(text) for text in texts]
     assert [type(line) for line in lines] == [Head] + [Foreign] * (len(texts) - 1)
@@ -252,7 +238,6 @@ def test_values_that_our_core_does_not_know_are_shown() -> None:
 
 
 def test_a_newer_format_says_the_remedy() -> None:
-    """Whatever else stands in its first line."""
     with pytest.raises(NewerFormat, match="install the release that wrote it"):
         decode_line(json.dumps({"is": "Head", "format": FORMAT + 1, "software": "9", "more": 1}))
 
@@ -261,14 +246,12 @@ def test_a_newer_format_says_the_remedy() -> None:
     "text",
     ['{"is":"Head","format":2}', '{"is":"Step","now":1,"event":{"is":"X"},"said":[1]}', "[]"],
 )
-def test_what_no_release_writes_is_an_error(text: str) -> None:
-    """It is not shown as if it were another release's."""
+def test_a_line_that_no_release_writes_is_an_error(text: str) -> None:
     with pytest.raises(NotPlain):
         decode_line(text)
 
 
-def test_every_state_comes_back() -> None:
-    """A leader's, a candidate's, a follower's: what a file that goes on begins with."""
+def test_the_state_of_each_role_survives_encoding_and_decoding() -> None:
     follower = Member(rules_of(B))
     follower.hear(A, say_alive(A, 64))
     candidate = Member(rules_of(C))
@@ -277,8 +260,7 @@ def test_every_state_comes_back() -> None:
         assert decode(State, encode(State, member.state)) == member.state
 
 
-def test_a_record_is_readable() -> None:
-    """Names and words, not bytes: JSON with the fields' own names."""
+def test_a_line_is_json_with_the_names_of_the_fields() -> None:
     event = Received(A, say_alive(A, 64))
     told: Any = encode_line(stepped(Millis(5), event, ()))
     assert told.startswith('{"is":"Step","now":5,"event":{"is":"Received","sender":"cm1:51450"')

@@ -1,4 +1,4 @@
-"""The codec: complete, strict, and generic."""
+"""The codec of the flight record writes every field, and refuses what does not fit the type."""
 
 from enum import Enum
 from typing import Any, NewType
@@ -48,7 +48,7 @@ PLAIN: dict[str, Any] = {
 
 
 def test_every_field_is_written_and_read() -> None:
-    """Defaults, too: what a later version makes a default changes no old record."""
+    """Defaults are written too, so that a new default does not change an old record."""
     assert encode(Tree, TREE) == PLAIN
     assert decode(Tree, PLAIN) == TREE
     bare = Tree((), ("", 0), Leaf())
@@ -70,21 +70,18 @@ def test_every_field_is_written_and_read() -> None:
         ({"more": 1}, "missing or unknown here: more"),
     ],
 )
-def test_what_does_not_fit_is_named_with_its_place(changes: dict[str, Any], says: str) -> None:
-    """Strict: nothing is guessed."""
+def test_a_wrong_value_is_named_with_its_place(changes: dict[str, Any], says: str) -> None:
     with pytest.raises(NotPlain) as refused:
         decode(Tree, {**PLAIN, **changes})
     assert says in str(refused.value)
 
 
-def test_the_place_of_the_whole_is_named_too() -> None:
-    """Not a value at all."""
+def test_a_wrong_value_at_the_top_is_named_too() -> None:
     with pytest.raises(NotPlain, match="it is 5, not str"):
         decode(str, 5)
 
 
 @pytest.mark.parametrize("kind", [float, dict[str, int], int | bool, Leaf | int])
-def test_a_type_without_a_codec_is_our_mistake(kind: Any) -> None:
-    """Found when the codec is made, not when a value comes by."""
+def test_a_type_without_a_codec_raises_a_type_error(kind: Any) -> None:
     with pytest.raises(TypeError, match="no codec for"):
         encode(kind, None)

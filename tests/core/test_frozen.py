@@ -1,4 +1,4 @@
-"""Frozen values are what dataclasses(frozen=True) promises, and cost less."""
+"""A frozen struct behaves like a frozen dataclass."""
 
 import pickle
 from functools import cached_property
@@ -10,7 +10,7 @@ from hadelect.core.events import Tick
 from hadelect.core.frozen import as_stored, asdict, frozen_struct, is_frozen, names_of, replace
 from hadelect.core.member import step
 from hadelect.core.state import State
-from tests.core.member import LISTEN, Member, rules_of
+from tests.core.member import LISTEN_MS, Member, rules_of
 
 
 @frozen_struct
@@ -24,8 +24,6 @@ class Point:
 
 @frozen_struct
 class Line:
-    """With something that is computed once."""
-
     ends: tuple[Point, ...]
 
     @cached_property
@@ -39,8 +37,7 @@ class Place:
     y: int = 0
 
 
-def test_a_value_is_its_fields() -> None:
-    """Equal, and equally hashed, by type and fields; shown with their names."""
+def test_a_value_is_compared_hashed_printed_and_pickled_by_its_type_and_fields() -> None:
     assert Point(1) == Point(x=1, y=0)
     assert hash(Point(1)) == hash(Point(1, 0))
     assert Point(1) != Point(1, 1)
@@ -60,23 +57,22 @@ def test_a_value_does_not_change() -> None:
     assert point == Point(1)
 
 
-def test_a_copy_computes_anew() -> None:
+def test_a_changed_copy_does_not_inherit_a_cached_property() -> None:
     line = Line((Point(1), Point(4)))
     assert line.length == 3
     assert replace(line, ends=(Point(1), Point(9))).length == 8
 
 
-def test_what_it_is_made_of() -> None:
+def test_the_fields_of_a_frozen_struct_can_be_listed() -> None:
     assert names_of(Point) == ("x", "y")
     assert asdict(Line((Point(1),))) == {"ends": (Point(1),)}
     assert is_frozen(Point)
     assert not is_frozen(int)
 
 
-def test_the_working_copy_never_leaves_a_step() -> None:
-    """The state that goes in stays as it is, and the one that comes out is frozen again."""
+def test_a_step_leaves_the_old_state_unchanged_and_returns_a_frozen_one() -> None:
     member = Member(rules_of())
-    before, copy, now = member.state, replace(member.state), member.now + LISTEN
+    before, copy, now = member.state, replace(member.state), member.now + LISTEN_MS
     after = step(member.rules, before, Tick(now), now).state
     assert before == copy != after
     assert type(before) is type(after) is State

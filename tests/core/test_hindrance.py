@@ -12,8 +12,8 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import B, C, Member, peer_state, sent
-from tests.core.replication.test_saving import stopped
-from tests.core.test_start_gate import RULES, copy_of, refusal, running, standby
+from tests.core.replication.test_saving import stopped_pool
+from tests.core.test_start_gate import RULES, copy_of, refusal, running_leader, standby
 from tests.unnamed_faults import unnamed
 
 WHY = "/jail is a bind mount"
@@ -27,8 +27,8 @@ def explained(member: Member) -> str:
 
 
 def test_the_first_text_of_a_warning_that_hinders_is_reported() -> None:
-    """It hinders before it is shown, it keeps no scheduler from starting, and it can end."""
-    daemon, *_ = stopped().daemons.values()
+    """Such a warning hinders even before it is shown, but the copy stays ready."""
+    daemon, *_ = stopped_pool().daemons.values()
     daemon.feed(Warned.about("saved", ("a copy",)))
     assert daemon.replica.hindrance == ""
     daemon.feed(Warned.about("view", (WHY, "more"), hinders=True, shown=False))
@@ -44,7 +44,7 @@ def test_the_first_text_of_a_warning_that_hinders_is_reported() -> None:
 
 
 def test_a_move_from_a_hindered_leader_needs_force() -> None:
-    member = running(HINDERED, said=copy_of(5))
+    member = running_leader(HINDERED, said=copy_of(5))
     for move in MOVES:
         assert f"could not be handed over: {WHY}; --force" in refusal(member, move)
     member.feed(Handover(1, B, "upgrade", force=True))
@@ -52,7 +52,7 @@ def test_a_move_from_a_hindered_leader_needs_force() -> None:
 
 
 def test_a_move_to_a_hindered_standby_needs_force() -> None:
-    member = running(copy_of(5), said=HINDERED)
+    member = running_leader(copy_of(5), said=HINDERED)
     for move in MOVES:
         assert f"{B} may not start on the state: {WHY}; --force" in refusal(member, move)
     member.feed(Handover(1, B, "upgrade", force=True))
@@ -60,21 +60,21 @@ def test_a_move_to_a_hindered_standby_needs_force() -> None:
 
 
 def test_sigterm_is_not_refused() -> None:
-    member = running(HINDERED, said=HINDERED)
+    member = running_leader(HINDERED, said=HINDERED)
     member.feed(Shutdown("SIGTERM"))
     assert member.state.leaving is not None
     assert member.state.leaving.successor == B
 
 
 def test_a_move_goes_past_a_hindered_standby() -> None:
-    hindered, member = standby(HINDERED), running(copy_of(5))
+    hindered, member = standby(HINDERED), running_leader(copy_of(5))
     says = peer_state_of(hindered.rules, hindered.state, hindered.now).unready.text
     member.hear(B, Report(peer_state(replica=HINDERED, unready=unnamed(says))))
     member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert successor(member.rules, member.state) == C
 
 
-def test_a_hindered_member_stands_last_and_says_so() -> None:
+def test_a_hindered_member_is_the_last_candidate_and_says_so() -> None:
     member = standby(copy_of(5))
     member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert seniors_ahead(member.rules, member.state, B, member.now) == 0
@@ -84,7 +84,7 @@ def test_a_hindered_member_stands_last_and_says_so() -> None:
 
 
 def test_a_hindered_member_leads_if_nobody_else_can() -> None:
-    assert running(HINDERED).state.controllee.state is ControlleeState.RUNNING
+    assert running_leader(HINDERED).state.controllee.state is ControlleeState.RUNNING
 
 
 def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
@@ -97,9 +97,11 @@ def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
 
 def test_a_hindered_primary_is_told_the_real_blocker() -> None:
     """It would not take its place back, so the refusal must not advise a drain."""
-    member = running(HINDERED, said=copy_of(5), rules=PRIMARY)
+    member = running_leader(HINDERED, said=copy_of(5), rules=PRIMARY)
     assert WHY in refusal(member, Handover(1, B, "upgrade"))
 
 
 def test_a_hindered_leader_explains_why_it_stays() -> None:
-    assert f"a planned move needs --force: {WHY}" in explained(running(HINDERED, said=copy_of(5)))
+    assert f"a planned move needs --force: {WHY}" in explained(
+        running_leader(HINDERED, said=copy_of(5))
+    )

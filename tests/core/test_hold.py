@@ -1,4 +1,4 @@
-"""`hadelect pause` and `disable`: one member keeps the scheduler, and nobody else may lead."""
+"""Holds, which are `hadelect pause` and `disable`: only one member, the holder, may lead."""
 
 import pytest
 
@@ -38,47 +38,47 @@ from tests.core.member import (
     C,
     Member,
     ack,
-    of,
+    log_text,
+    of_type,
     peer_state,
-    reasons,
     rules_of,
     say_alive,
     with_peer,
 )
-from tests.core.test_pool_config import agree, agreed, config_of
+from tests.core.test_pool_config import accept_offers, config_of, leader_with_config
 
 PAUSE = Hold(A, is_pause=True, because="a new slurm.conf", since=1)
-MINUTE = replace(PAUSE, until=61)
+TIMED_PAUSE = replace(PAUSE, until=61)
 DISABLE = Hold(A, is_pause=False, because="a quiet weekend", since=1)
 
 
-def held_by(hold, *members, term=64, number=3):
+def config_with_hold(hold, *members, term=64, number=3):
     config = config_of(*members, term=term, number=number)
     return replace(config, now=replace(config.now, hold=hold))
 
 
-def holding(hold, **options):
-    """A leader whose pool is held, with a running scheduler."""
-    leader = agreed(replace(rules_of(), **options), B, C)
+def leader_with_hold(hold, **options):
+    """Return a leader whose scheduler runs, and whose pool has agreed on this hold."""
+    leader = leader_with_config(replace(rules_of(), **options), B, C)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
     leader.feed(HoldPool(1, hold, "an operator asks"))
-    told = agree(leader, B, C)
-    assert [(answer.id, answer.ok) for answer in of(told, Answer)] == [(1, True)]
+    effects = accept_offers(leader, B, C)
+    assert [(answer.id, answer.ok) for answer in of_type(effects, Answer)] == [(1, True)]
     return leader
 
 
 def resume(leader):
     leader.hear(B, Report(peer_state()))
     leader.feed(HoldPool(2, None, "done"))
-    return agree(leader, B, C)
+    return accept_offers(leader, B, C)
 
 
 @pytest.mark.parametrize("hold", [PAUSE, DISABLE])
 def test_the_holder_leads_though_it_hears_nobody(hold):
-    leader = holding(hold)
+    leader = leader_with_hold(hold)
     leader.wait(10 * LONGEST_LEASE_MS)
     assert leader.role() is Role.LEADER
-    assert not of(leader.wait(1000), Answer)
+    assert not of_type(leader.wait(1000), Answer)
 
 
 @pytest.mark.parametrize("length", [92, 93, 500])
@@ -89,60 +89,60 @@ def test_a_long_reason_keeps_the_operators_name(length):
     assert (len(stored), stored[-8:], "…" in stored) == (100, " (alice)", length > 92)
 
 
-def test_nobody_else_stands_and_nobody_is_elected():
-    other = Member(replace(rules_of(), me=B), Record(config=held_by(PAUSE, A, B, C)))
+def test_no_other_member_is_a_candidate_during_a_pause():
+    other = Member(replace(rules_of(), me=B), Record(config=config_with_hold(PAUSE, A, B, C)))
     other.wait(10 * LONGEST_LEASE_MS)
     assert other.role() is Role.PASSIVE
     rules = rules_in_force(other.rules, other.state)
     assert unfit_because(rules, other.state) == f"paused: {A} keeps the scheduler"
     assert not rules.has_majority((B, C))
     topics = {line.topic for line in explain(rules, other.state, other.now)}
-    assert Topic.MAJORITY_MISSING not in topics  # It needs none.
+    assert Topic.MAJORITY_MISSING not in topics  # Only the holder may lead.
 
 
 def test_a_paused_scheduler_is_left_alone_until_the_pause_is_over():
-    leader = holding(PAUSE)
+    leader = leader_with_hold(PAUSE)
     ended = ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="exit code 1")
-    told = leader.feed(ended) + leader.wait(LONGEST_LEASE_MS)
-    assert "not started again while paused" in reasons(told)
-    assert not of(told, Start)
+    effects = leader.feed(ended) + leader.wait(LONGEST_LEASE_MS)
+    assert "not started again while paused" in log_text(effects)
+    assert not of_type(effects, Start)
     assert leader.role() is Role.LEADER
     topics = {line.topic for line in explain(leader.rules, leader.state, leader.now)}
     assert Topic.LEFT_ALONE in topics
-    told = resume(leader) + leader.wait(1000)
-    assert of(told, Start)
+    effects = resume(leader) + leader.wait(1000)
+    assert of_type(effects, Start)
 
 
 def test_a_paused_scheduler_may_be_started_by_hand():
-    leader = holding(PAUSE)
+    leader = leader_with_hold(PAUSE)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
-    told = leader.feed(Restart(5, "try the new file")) + leader.wait(100)
-    assert of(told, Answer)[0].ok
-    assert of(told, Start)
+    effects = leader.feed(Restart(5, "try the new file")) + leader.wait(100)
+    assert of_type(effects, Answer)[0].ok
+    assert of_type(effects, Start)
 
 
 def test_a_paused_scheduler_that_cannot_be_started_costs_nobody_the_lead():
-    leader = holding(PAUSE)
+    leader = leader_with_hold(PAUSE)
     failed = ControlleeChanged(
         leader.state.term, ControlleeState.STOPPED, because="no such file", exec_failed=True
     )
-    told = leader.feed(failed) + leader.wait(LONGEST_LEASE_MS)
+    effects = leader.feed(failed) + leader.wait(LONGEST_LEASE_MS)
     assert leader.role() is Role.LEADER
-    assert not of(told, Start)
+    assert not of_type(effects, Start)
 
 
 def test_a_pause_stops_the_probe_and_its_end_begins_it_again():
-    leader = agreed(replace(rules_of(), actions=(ActionKind.CHECK,)), B, C)
+    leader = leader_with_config(replace(rules_of(), actions=(ActionKind.CHECK,)), B, C)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
-    assert of(leader.wait(10), Run)
+    assert of_type(leader.wait(10), Run)
     leader.feed(HoldPool(1, PAUSE, "an operator asks"))
-    agree(leader, B, C)
-    assert not of(leader.wait(LONGEST_LEASE_MS), Run)
-    assert of(resume(leader) + leader.wait(100), Run)
+    accept_offers(leader, B, C)
+    assert not of_type(leader.wait(LONGEST_LEASE_MS), Run)
+    assert of_type(resume(leader) + leader.wait(100), Run)
 
 
 def test_a_disable_and_its_end_leave_the_probe_as_it_is():
-    leader = holding(DISABLE, actions=(ActionKind.CHECK,))
+    leader = leader_with_hold(DISABLE, actions=(ActionKind.CHECK,))
     grace_until = leader.state.check.grace_until
     leader.wait(100)
     resume(leader)
@@ -150,38 +150,38 @@ def test_a_disable_and_its_end_leave_the_probe_as_it_is():
 
 
 def test_a_scheduler_that_starts_in_a_pause_is_not_probed():
-    leader = holding(PAUSE, actions=(ActionKind.CHECK,))
+    leader = leader_with_hold(PAUSE, actions=(ActionKind.CHECK,))
     term = leader.state.term
     leader.feed(ControlleeChanged(term, ControlleeState.STOPPED, because="killed"))
     leader.feed(Restart(5, "again"))
-    told = leader.feed(ControlleeChanged(term, ControlleeState.RUNNING, pid=8))
-    assert not of(told + leader.wait(LONGEST_LEASE_MS), Run)
+    effects = leader.feed(ControlleeChanged(term, ControlleeState.RUNNING, pid=8))
+    assert not of_type(effects + leader.wait(LONGEST_LEASE_MS), Run)
 
 
 def test_without_high_availability_the_scheduler_is_restarted_for_ever():
-    leader = holding(DISABLE, restart_limit=1)
+    leader = leader_with_hold(DISABLE, restart_limit=1)
     term = leader.state.term
     for _ in range(3):
         ended = ControlleeChanged(term, ControlleeState.STOPPED, because="exit code 1")
-        told = leader.feed(ended)
+        effects = leader.feed(ended)
         for _ in range(50):
-            told += leader.wait(100)
-        assert of(told, Start)
+            effects += leader.wait(100)
+        assert of_type(effects, Start)
     assert leader.role() is Role.LEADER
 
 
-def test_a_veto_without_high_availability_is_asked_again():
+def test_a_failed_pre_start_is_repeated_while_the_pool_is_disabled():
     rules = replace(rules_of(), actions=(ActionKind.PRE_START,))
-    member = Member(rules, Record(config=held_by(DISABLE, A, B, C)))
-    told = member.wait(4000) + member.feed(Persisted(member.state.record.serial))
-    asked = of(told, Run)[0]
+    member = Member(rules, Record(config=config_with_hold(DISABLE, A, B, C)))
+    effects = member.wait(4000) + member.feed(Persisted(member.state.record.serial))
+    asked = of_type(effects, Run)[0]
     member.feed(ActionFinished(asked.id, Outcome.FAILED, "not yet"))
     assert member.role() is Role.LEADER
-    assert of(member.wait(5000), Run)
+    assert of_type(member.wait(5000), Run)
 
 
 def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
-    member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C), clean=True))
+    member = Member(rules_of(), Record(config=config_with_hold(PAUSE, A, B, C), clean=True))
     member.hear(B, Report(peer_state()))
     assert member.role() is Role.PASSIVE
     member.hear(C, Report(peer_state()))
@@ -191,7 +191,7 @@ def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
 
 
 def test_the_holder_that_restarts_alone_leads_after_it_has_listened():
-    member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C), clean=True))
+    member = Member(rules_of(), Record(config=config_with_hold(DISABLE, A, B, C), clean=True))
     member.wait(2000)
     assert member.role() is Role.PASSIVE
     member.wait(2000)
@@ -199,8 +199,8 @@ def test_the_holder_that_restarts_alone_leads_after_it_has_listened():
     assert member.role() is Role.LEADER
 
 
-def test_the_holder_that_boots_alone_waits_like_a_member_without_memory():
-    member = Member(rules_of(), Record(config=held_by(DISABLE, A, B, C)), current=False)
+def test_the_holder_that_boots_alone_waits_for_the_longest_possible_lease():
+    member = Member(rules_of(), Record(config=config_with_hold(DISABLE, A, B, C)), current=False)
     member.hear(B, Report(peer_state()))
     member.wait(LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
@@ -211,68 +211,70 @@ def test_the_holder_that_boots_alone_waits_like_a_member_without_memory():
 
 @pytest.mark.parametrize("order", [Handover(3, B, "why"), Drain(3, drained=True, because="why")])
 def test_the_holder_cannot_give_its_place_away(order):
-    leader = holding(PAUSE)
-    answer = of(leader.feed(order), Answer)[0]
+    leader = leader_with_hold(PAUSE)
+    answer = of_type(leader.feed(order), Answer)[0]
     assert not answer.ok
     assert answer.text == f"paused: {A} keeps the scheduler; first run `hadelect resume`"
 
 
-def refused(member, asked):
-    answer = of(member.feed(asked), Answer)[0]
+def assert_refused(member, asked):
+    """Assert that the member refuses this command, and return its reason."""
+    answer = of_type(member.feed(asked), Answer)[0]
     assert not answer.ok
     return answer.text
 
 
-def test_what_is_refused():
-    leader = agreed(rules_of(), B, C)
-    assert "neither paused nor" in refused(leader, HoldPool(1, None, "why"))
-    assert "neither paused nor" in refused(leader, HoldPool(1, None, "why", lost=B))
+def test_a_refused_pause_or_resume_says_why():
+    leader = leader_with_config(rules_of(), B, C)
+    assert "neither paused nor" in assert_refused(leader, HoldPool(1, None, "why"))
+    assert "neither paused nor" in assert_refused(leader, HoldPool(1, None, "why", lost=B))
     leader.feed(HoldPool(1, PAUSE, "why"))
-    assert "a change of the pool's settings is under way" in refused(
+    assert "a change of the pool's settings is under way" in assert_refused(
         leader, HoldPool(2, PAUSE, "why")
     )
-    agree(leader, B, C)
-    assert "already" in refused(leader, HoldPool(3, DISABLE, "why"))
-    assert "type `hadelect resume`" in refused(leader, HoldPool(3, None, "why", lost=B))
+    accept_offers(leader, B, C)
+    assert "already" in assert_refused(leader, HoldPool(3, DISABLE, "why"))
+    assert "type `hadelect resume`" in assert_refused(leader, HoldPool(3, None, "why", lost=B))
     standby = Member(rules_of())
-    assert "does not lead" in refused(standby, HoldPool(1, PAUSE, "why"))
-    leader = agreed(rules_of(), B, C)
+    assert "does not lead" in assert_refused(standby, HoldPool(1, PAUSE, "why"))
+    leader = leader_with_config(rules_of(), B, C)
     leader.feed(Handover(4, B, "why"))
-    assert "the leader is handing over" in refused(leader, HoldPool(5, PAUSE, "why"))
+    assert "the leader is handing over" in assert_refused(leader, HoldPool(5, PAUSE, "why"))
 
 
 def test_a_pause_does_not_end_beside_a_scheduler_that_was_started_by_hand():
-    leader = holding(PAUSE)
+    leader = leader_with_hold(PAUSE)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
     leader.feed(ForeignControllee("somebody runs slurmctld, pid 9"))
-    assert "stop that process first" in refused(leader, HoldPool(2, None, "done"))
+    assert "stop that process first" in assert_refused(leader, HoldPool(2, None, "done"))
 
 
 def test_others_go_on_without_a_holder_that_is_lost():
-    other = Member(replace(rules_of(), me=B), Record(config=held_by(PAUSE, A, B, C)))
-    assert "may still run the scheduler: ask again in 15 s" in refused(
+    other = Member(replace(rules_of(), me=B), Record(config=config_with_hold(PAUSE, A, B, C)))
+    assert "may still run the scheduler: ask again in 15 s" in assert_refused(
         other, HoldPool(1, None, "why", lost=A)
     )
-    assert f"{A} keeps the scheduler, not {C}" in refused(other, HoldPool(1, None, "why", lost=C))
+    assert f"{A} keeps the scheduler, not {C}" in assert_refused(
+        other, HoldPool(1, None, "why", lost=C)
+    )
     other.hear(A, Report(peer_state()))
-    assert "it is not lost" in refused(other, HoldPool(1, None, "why", lost=A))
+    assert "it is not lost" in assert_refused(other, HoldPool(1, None, "why", lost=A))
     other.wait(2 * LONGEST_LEASE_MS)
-    assert "too few members answer" in refused(other, HoldPool(1, None, "why", lost=A))
+    assert "too few members answer" in assert_refused(other, HoldPool(1, None, "why", lost=A))
     other.hear(C, Report(peer_state(term=64, leader=A)))
-    assert f"other members report that {A} leads" in refused(
+    assert f"other members report that {A} leads" in assert_refused(
         other, HoldPool(1, None, "why", lost=A)
     )
     other.wait(4000)
     other.hear(C, Report(peer_state()))
-    told = other.feed(HoldPool(1, None, "its board has burnt", lost=A))
-    assert of(told, Answer)[0].ok
+    effects = other.feed(HoldPool(1, None, "its board has burnt", lost=A))
+    assert of_type(effects, Answer)[0].ok
     assert other.state.record.config.now.hold is None
     assert other.state.record.config.id > (Term(64), 3)
 
 
-def test_who_was_lost_and_returns_leads_no_more():
-    """Its hold is over: it learns that before it leads."""
-    member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C)), current=False)
+def test_a_lost_holder_that_returns_and_learns_that_its_hold_has_ended_does_not_lead():
+    member = Member(rules_of(), Record(config=config_with_hold(PAUSE, A, B, C)), current=False)
     member.hear(B, OffersConfig(config_of(A, B, C, term=65, number=4)))
     member.feed(Persisted(member.state.record.serial))
     member.wait(4000)
@@ -280,7 +282,7 @@ def test_who_was_lost_and_returns_leads_no_more():
 
 
 def test_the_end_of_a_hold_that_was_changing_members_keeps_both_lists():
-    config = held_by(PAUSE, A, B)
+    config = config_with_hold(PAUSE, A, B)
     config = replace(config, before=replace(config_of(A, B, C).now, hold=PAUSE))
     other = Member(replace(rules_of(), me=B), Record(config=config))
     other.wait(2 * LONGEST_LEASE_MS)
@@ -290,49 +292,49 @@ def test_the_end_of_a_hold_that_was_changing_members_keeps_both_lists():
 
 
 def test_a_restart_that_waits_when_the_pause_begins_waits_for_its_end():
-    leader = agreed(rules_of(), B, C)
+    leader = leader_with_config(rules_of(), B, C)
     term = leader.state.term
     for _ in range(2):
         leader.feed(ControlleeChanged(term, ControlleeState.RUNNING, pid=7))
         leader.feed(ControlleeChanged(term, ControlleeState.STOPPED, because="exit code 1"))
         leader.feed(Tick(leader.now))
     leader.feed(HoldPool(1, PAUSE, "why"))
-    agree(leader, B, C)
-    assert not of(leader.wait(LONGEST_LEASE_MS), Start)
-    assert of(resume(leader) + leader.wait(100), Start)
+    accept_offers(leader, B, C)
+    assert not of_type(leader.wait(LONGEST_LEASE_MS), Start)
+    assert of_type(resume(leader) + leader.wait(100), Start)
 
 
-def test_a_hold_waits_for_who_knows_none():
-    leader = agreed(rules_of(), B, C)
+def test_a_hold_is_refused_while_a_member_of_the_first_release_runs():
+    leader = leader_with_config(rules_of(), B, C)
     leader.state = with_peer(leader.state, replace(leader.state.peer(B), agrees=False))
-    assert "upgrade it first" in refused(leader, HoldPool(1, PAUSE, "why"))
+    assert "upgrade it first" in assert_refused(leader, HoldPool(1, PAUSE, "why"))
 
 
 def test_an_acknowledged_alive_ends_no_hold():
-    leader = holding(PAUSE)
+    leader = leader_with_hold(PAUSE)
     leader.wait(1000)
     ack(leader, B)
     assert leader.state.record.config.now.hold.because == PAUSE.because
 
 
 def test_a_scheduler_starts_again_though_another_member_ends_the_pause():
-    """Mode none: the other side of a split was not paused, and has the newer list."""
-    leader = holding(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
+    """In mode none, the other side of a split was not paused, and has the newer configuration."""
+    leader = leader_with_hold(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
-    told = leader.hear(B, OffersConfig(config_of(A, B, C, term=129)))
-    assert of(told + leader.wait(100), Start)
+    effects = leader.hear(B, OffersConfig(config_of(A, B, C, term=129)))
+    assert of_type(effects + leader.wait(100), Start)
 
 
 def test_a_scheduler_starts_again_though_a_refused_hello_ends_the_pause():
-    leader = holding(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
+    leader = leader_with_hold(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
     hello = Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, config_of(A, B, term=129))
-    assert of(leader.feed(PeerRefused(C, "", hello)) + leader.wait(100), Start)
+    assert of_type(leader.feed(PeerRefused(C, "", hello)) + leader.wait(100), Start)
 
 
 def test_a_paused_holder_that_boots_asks_a_majority():
-    """An operator may have given it up while it was off."""
-    member = Member(rules_of(), Record(config=held_by(PAUSE, A, B, C)), current=False)
+    """An operator may have declared it lost while it was off."""
+    member = Member(rules_of(), Record(config=config_with_hold(PAUSE, A, B, C)), current=False)
     member.wait(10 * LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
     member.hear(B, Report(peer_state()))
@@ -341,10 +343,10 @@ def test_a_paused_holder_that_boots_asks_a_majority():
     assert member.role() is Role.LEADER
 
 
-def test_a_member_that_is_refused_does_not_keep_the_holder_away():
-    """Mode none: otherwise nobody is elected beside one that might lead."""
+def test_an_incompatible_member_does_not_block_the_holder_in_mode_none():
+    """Without a hold, nobody is elected beside an incompatible member that might lead."""
     rules = rules_of(arbitration=Arbitration.NONE)
-    member = Member(rules, Record(config=held_by(DISABLE, A, B, C), clean=True))
+    member = Member(rules, Record(config=config_with_hold(DISABLE, A, B, C), clean=True))
     other = Hello(replace(rules.identity, controllee="SCHEDD"), "1", "its life", Role.LEADER)
     member.feed(PeerRefused(C, "it has another scheduler", other))
     member.hear(B, Report(peer_state()))
@@ -353,40 +355,39 @@ def test_a_member_that_is_refused_does_not_keep_the_holder_away():
 
 
 def test_in_mode_lock_a_holder_is_given_up_only_if_the_lock_answers():
-    other = Member(rules_of(B, Arbitration.LOCK), Record(config=held_by(PAUSE, A, B, C)))
+    other = Member(rules_of(B, Arbitration.LOCK), Record(config=config_with_hold(PAUSE, A, B, C)))
     other.wait(2 * LONGEST_LEASE_MS)
-    assert "HAD_LOCK_FILE must answer" in refused(other, HoldPool(1, None, "why", lost=A))
+    assert "HAD_LOCK_FILE must answer" in assert_refused(other, HoldPool(1, None, "why", lost=A))
 
 
 def test_a_holder_whose_disk_is_full_does_not_begin_to_end_its_hold():
-    leader = holding(DISABLE)
+    leader = leader_with_hold(DISABLE)
     leader.feed(PersistFailed(leader.state.record.serial, "No space left on device"))
-    assert "No space left" in refused(leader, HoldPool(2, None, "done"))
+    assert "No space left" in assert_refused(leader, HoldPool(2, None, "done"))
 
 
 # --- All voters ---
 
 
-@pytest.mark.parametrize("hold", [PAUSE, DISABLE, MINUTE])
+@pytest.mark.parametrize("hold", [PAUSE, DISABLE, TIMED_PAUSE])
 def test_a_hold_begins_only_when_all_voters_have_it(hold):
-    """The ordinary lease goes on meanwhile; the answer names the missing one."""
-    leader = agreed(rules_of(), B, C)
-    told = leader.feed(HoldPool(1, hold, "why"))
-    while not of(told, Answer):
-        told = leader.wait(500) + ack(leader, B)
-        told += leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
+    leader = leader_with_config(rules_of(), B, C)
+    effects = leader.feed(HoldPool(1, hold, "why"))
+    while not of_type(effects, Answer):
+        effects = leader.wait(500) + ack(leader, B)
+        effects += leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
         assert leader.state.record.config.hold is None
-    assert of(told, Answer)[0].text.startswith(f"not changed: no answer from {C}")
-    agree(leader, B)
-    assert f"{C} does not answer: start it" in refused(leader, HoldPool(2, hold, "why"))
+    assert of_type(effects, Answer)[0].text.startswith(f"not changed: no answer from {C}")
+    accept_offers(leader, B)
+    assert f"{C} does not answer: start it" in assert_refused(leader, HoldPool(2, hold, "why"))
 
 
 # --- A time limit ---
 
 
-def waiting(record=None, *, current=True):
-    """A standby that knows of a pause of one minute."""
-    record = record or Record(config=held_by(MINUTE, A, B, C))
+def paused_standby(record=None, *, current=True):
+    """Return a standby that knows of a pause of one minute."""
+    record = record or Record(config=config_with_hold(TIMED_PAUSE, A, B, C))
     return Member(rules_of(me=B), record, current=current)
 
 
@@ -394,26 +395,26 @@ def is_held(member):
     return rules_in_force(member.rules, member.state).hold is not None
 
 
-def test_the_scheduler_of_a_holder_that_is_cut_off_ends_with_its_time():
-    leader = holding(MINUTE)
+def test_a_holder_that_is_cut_off_kills_its_scheduler_before_the_pause_expires():
+    leader = leader_with_hold(TIMED_PAUSE)
     end = leader.state.record.config.hold.asked_at + 60_000
-    last = max(extend.deadline for extend in of(leader.wait(70_000), Extend))
+    last = max(extend.deadline for extend in of_type(leader.wait(70_000), Extend))
     assert end - 1000 <= last <= end - leader.rules.margin_ms
     assert leader.role() is not Role.LEADER
 
 
 def test_others_wait_a_fifth_longer_than_the_holder():
-    other = waiting()
+    other = paused_standby()
     other.wait(71_999)
     assert is_held(other)
-    assert "the pause is over" in reasons(other.wait(2000))
+    assert "the pause is over" in log_text(other.wait(2000))
     assert other.role() is Role.ELECTION
-    assert not is_held(waiting(other.state.record, current=False))
+    assert not is_held(paused_standby(other.state.record, current=False))
 
 
-def test_a_holder_that_leads_ends_its_pause_itself():
-    """It may have a reason to wait, such as a scheduler that was started by hand."""
-    other = waiting()
+def test_a_standby_does_not_end_an_expired_pause_while_the_holder_leads():
+    """The holder may have a reason to wait, such as a scheduler that was started by hand."""
+    other = paused_standby()
     for _ in range(80):
         other.hear(A, say_alive(A, 64))
         other.wait(1000)
@@ -421,25 +422,25 @@ def test_a_holder_that_leads_ends_its_pause_itself():
 
 
 def test_a_voter_waits_anew_after_a_reboot_and_not_after_a_restart():
-    record = waiting().state.record
+    record = paused_standby().state.record
     nearly_over = replace(record, held_until=record.held_until - 70_000)
-    assert waiting(nearly_over).state.record.held_until == nearly_over.held_until
-    assert waiting(nearly_over, current=False).state.record.held_until == record.held_until
+    assert paused_standby(nearly_over).state.record.held_until == nearly_over.held_until
+    assert paused_standby(nearly_over, current=False).state.record.held_until == record.held_until
 
 
-def test_a_second_pause_of_the_same_words_counts_anew():
-    leader = holding(MINUTE)
-    other = waiting(Record(config=leader.state.record.config))
+def test_a_second_equal_pause_gets_its_full_time():
+    leader = leader_with_hold(TIMED_PAUSE)
+    other = paused_standby(Record(config=leader.state.record.config))
     leader.wait(30_000)
     other.wait(30_000)
     resume(leader)
-    leader.feed(HoldPool(3, MINUTE, "again"))
+    leader.feed(HoldPool(3, TIMED_PAUSE, "again"))
     other.hear(A, OffersConfig(leader.state.leading.offer.config))
     assert other.state.record.held_until == other.now + 72_000
 
 
 def test_a_holder_that_has_booted_has_no_time_left_and_needs_votes():
-    record = holding(MINUTE).state.record
+    record = leader_with_hold(TIMED_PAUSE).state.record
     assert Member(rules_of(), record).state.record.held_until == record.held_until
     booted = Member(rules_of(), record, current=False)
     assert booted.state.record.held_until == 0
@@ -448,11 +449,11 @@ def test_a_holder_that_has_booted_has_no_time_left_and_needs_votes():
     assert booted.role() is Role.ELECTION
 
 
-def test_the_holder_gives_its_time_back_before_anybody_is_free():
-    leader = holding(MINUTE)
+def test_a_holder_that_ends_a_timed_pause_needs_votes_before_the_others_are_free():
+    leader = leader_with_hold(TIMED_PAUSE)
     leader.feed(HoldPool(2, None, "done"))
     ending = leader.state.leading.offer.config
-    assert is_held(waiting(Record(config=ending)))
+    assert is_held(paused_standby(Record(config=ending)))
     leader.hear(B, HoldsConfig(ending.id))
     ack(leader, B)
     assert leader.state.record.config == ending
@@ -461,12 +462,12 @@ def test_the_holder_gives_its_time_back_before_anybody_is_free():
 
 
 def test_the_next_leader_ends_a_pause_that_has_run_out():
-    leader = agreed(rules_of(), B, C)
-    config = held_by(replace(MINUTE, holder=C), A, B, C)
+    leader = leader_with_config(rules_of(), B, C)
+    config = config_with_hold(replace(TIMED_PAUSE, holder=C), A, B, C)
     leader.state = replace(
         leader.state, record=replace(leader.state.record, config=config, hold_expired=True)
     )
     leader.wait(1000)
-    agree(leader, B)
+    accept_offers(leader, B)
     assert leader.state.record.config.hold is None
     assert not leader.state.record.hold_expired

@@ -1,4 +1,4 @@
-"""Hooks, the health probe and the fence command: what waits for them, and what does not."""
+"""Hooks, the health probe, the fence command, and the restarts that an operator orders."""
 
 from typing import Any
 
@@ -52,10 +52,10 @@ from tests.core.member import (
     ack,
     hash_of,
     leader_of,
-    of,
+    log_text,
+    of_type,
     peer_state,
     proof_of,
-    reasons,
     rules_of,
     say_alive,
     sent,
@@ -70,46 +70,49 @@ def rules_with(*actions: ActionKind, **changes: Any) -> Rules:
 
 
 def leader_with(*actions: ActionKind, **changes: Any) -> Member:
-    """Elected; nothing of its hooks has ended yet, but the one at the start."""
+    """Return a leader with these hooks that has just been elected."""
     member = leader_of(rules_with(*actions, **changes), B)
-    if ActionKind.POST_STOP in actions:  # Of the start of hadelect.
-        ended(member, DONE)
+    if ActionKind.POST_STOP in actions:  # This hook also runs when HAD starts.
+        finish_hook(member, DONE)
     return member
 
 
-def ended(member: Member, outcome: Outcome, because: str = "exit code 1") -> tuple[Effect, ...]:
+def finish_hook(
+    member: Member, outcome: Outcome, because: str = "exit code 1"
+) -> tuple[Effect, ...]:
     running = member.state.hooks.running
     assert running is not None
     return member.feed(ActionFinished(running.id, outcome, because))
 
 
-def runs_now(member: Member) -> ActionKind | None:
+def running_hook(member: Member) -> ActionKind | None:
     running = member.state.hooks.running
     return running.action if running else None
 
 
-def begins(effects: tuple[Effect, ...]) -> list[ActionKind]:
-    return [run.action for run in of(effects, Run)]
+def started_actions(effects: tuple[Effect, ...]) -> list[ActionKind]:
+    return [run.action for run in of_type(effects, Run)]
 
 
-def tree(member: Member, state: ControlleeState, **facts: Any) -> tuple[Effect, ...]:
+def report_scheduler(member: Member, state: ControlleeState, **facts: Any) -> tuple[Effect, ...]:
+    """Let the supervisor report this state of the scheduler."""
     return member.feed(ControlleeChanged(member.state.term, state, **facts))
 
 
-def dead(member: Member) -> tuple[Effect, ...]:
-    """Verified, as it was asked."""
+def confirm_stop(member: Member) -> tuple[Effect, ...]:
+    """Let the supervisor report that the scheduler is dead and the leadership is over."""
     facts = {"asked": True, "secret": SECRETS[A], "next_secret_hash": hash_of(SECRETS[C])}
-    return tree(member, ControlleeState.STOPPED, **facts)
+    return report_scheduler(member, ControlleeState.STOPPED, **facts)
 
 
 def running_with(*actions: ActionKind, **changes: Any) -> Member:
-    """A leader whose scheduler runs; its start hooks are done."""
+    """Return a leader whose scheduler runs, and whose start hooks have finished."""
     member = leader_with(*actions, **changes)
     if ActionKind.PRE_START in actions:
-        ended(member, DONE)
-    tree(member, ControlleeState.RUNNING, pid=7)
+        finish_hook(member, DONE)
+    report_scheduler(member, ControlleeState.RUNNING, pid=7)
     if ActionKind.POST_START in actions:
-        ended(member, DONE)
+        finish_hook(member, DONE)
     return member
 
 
@@ -117,117 +120,112 @@ def running_with(*actions: ActionKind, **changes: Any) -> Member:
 
 
 @pytest.mark.parametrize(("planned", "cause"), [(True, Cause.HANDOVER), (False, Cause.RESIGN)])
-def test_a_start_is_told_whose_place_it_takes(planned: bool, cause: Cause) -> None:
-    """Before and after it, with the same words; the news come last. Who was named because the old
-    leader was unfit is no part of a plan.
-    """
+def test_the_hooks_of_a_start_get_the_same_cause_and_the_old_and_new_leader(
+    planned: bool, cause: Cause
+) -> None:
     member = Member(
         rules_with(ActionKind.PRE_START, ActionKind.POST_START, ActionKind.ON_LEADER_CHANGE)
     )
     member.follow(B, 65)
-    ended(member, DONE)
+    finish_hook(member, DONE)
     member.hear(B, Resign(proof_of(B, 65), A, "why", planned))
     candidacy = member.state.candidacy
     assert candidacy
     member.hear(C, Vote(candidacy.term, candidacy.since))
-    runs = of(member.feed(Persisted(member.state.record.serial)), Run)
-    assert not begins(ended(member, DONE))
-    for told in (tree(member, ControlleeState.RUNNING, pid=7), ended(member, DONE)):
-        runs += of(told, Run)
+    runs = of_type(member.feed(Persisted(member.state.record.serial)), Run)
+    assert not started_actions(finish_hook(member, DONE))
+    for effects in (
+        report_scheduler(member, ControlleeState.RUNNING, pid=7),
+        finish_hook(member, DONE),
+    ):
+        runs += of_type(effects, Run)
     assert [run.action for run in runs] == list(member.rules.actions)
     assert {(run.cause, run.old, run.new) for run in runs} == {(cause, B, A)}
 
 
 def test_without_hooks_the_start_waits_for_nothing() -> None:
-    """The victory itself starts the scheduler."""
     member = leader_of(rules_of(), B)
     assert member.state.leading
     assert member.state.leading.started
 
 
-def test_pre_start_comes_first() -> None:
-    """The scheduler starts once HAD_PRE_START is done; until then nothing is extended."""
+def test_the_scheduler_starts_only_after_pre_start_has_succeeded() -> None:
     member = leader_with(ActionKind.PRE_START)
-    assert runs_now(member) is ActionKind.PRE_START
-    told = member.wait(500) + ack(member, B)
-    assert not of(told, Start)
-    assert not of(told, Extend)
-    (start,) = of(ended(member, DONE), Start)
+    assert running_hook(member) is ActionKind.PRE_START
+    effects = member.wait(500) + ack(member, B)
+    assert not of_type(effects, Start)
+    assert not of_type(effects, Extend)
+    (start,) = of_type(finish_hook(member, DONE), Start)
     assert member.state.leading
     assert start.deadline == member.state.leading.deadline
     member.wait(500)
-    assert of(ack(member, B), Extend)
+    assert of_type(ack(member, B), Extend)
 
 
 @pytest.mark.parametrize("outcome", [FAILED, UNKNOWN])
-def test_veto(outcome: Outcome) -> None:
-    """Unfit at once; what it began is taken back, then it resigns in favour of a fit one."""
+def test_a_leader_whose_pre_start_fails_runs_post_stop_and_resigns(outcome: Outcome) -> None:
     member = leader_with(ActionKind.PRE_START, ActionKind.POST_STOP)
     ack(member, B)
-    told = ended(member, outcome)
-    assert "vetoed by HAD_PRE_START: exit code 1" in reasons(told)
-    assert of(told, EndLeadership)
-    assert not of(told, Start)
-    assert begins(dead(member)) == [ActionKind.POST_STOP]
-    (word,) = {(w.successor, w.proof.secret) for w in sent(ended(member, DONE), Resign)}
+    effects = finish_hook(member, outcome)
+    assert "vetoed by HAD_PRE_START: exit code 1" in log_text(effects)
+    assert of_type(effects, EndLeadership)
+    assert not of_type(effects, Start)
+    assert started_actions(confirm_stop(member)) == [ActionKind.POST_STOP]
+    (word,) = {(w.successor, w.proof.secret) for w in sent(finish_hook(member, DONE), Resign)}
     assert word == (B, SECRETS[A])
     assert member.state.fitness.until
 
 
-def test_authority_is_checked_again_after_pre_start() -> None:
-    """A hook that outlived the deadline starts nothing before authority is back."""
+def test_a_pre_start_that_outlasts_the_deadline_starts_nothing_and_runs_again() -> None:
     member = leader_with(ActionKind.PRE_START, margin_ms=Millis(1400))
     member.wait(1700)
-    assert not of(ended(member, DONE), Start)
-    told = ack(member, B) + member.wait(600)
-    assert begins(told) == [ActionKind.PRE_START]
+    assert not of_type(finish_hook(member, DONE), Start)
+    effects = ack(member, B) + member.wait(600)
+    assert started_actions(effects) == [ActionKind.PRE_START]
 
 
-def test_a_planned_stop() -> None:
-    """PRE_STOP, stop, POST_STOP, Resign: each waits for the one before it."""
+def test_a_handover_runs_pre_stop_the_stop_post_stop_and_the_resignation_in_order() -> None:
     member = running_with(*ALL)
     ack(member, B)
-    ended(member, DONE)  # HAD_ON_LEADER_CHANGE, of its own victory.
-    told = member.feed(Handover(1, B, "an upgrade"))
-    (run,) = of(told, Run)
+    finish_hook(member, DONE)  # HAD_ON_LEADER_CHANGE has run for its own election.
+    effects = member.feed(Handover(1, B, "an upgrade"))
+    (run,) = of_type(effects, Run)
     assert (run.action, run.cause, run.old, run.new) == (
         ActionKind.PRE_STOP,
         Cause.HANDOVER,
         A,
         B,
     )
-    assert not of(told, EndLeadership)
-    assert of(ended(member, FAILED), EndLeadership)
-    told = dead(member)
-    assert begins(told) == [ActionKind.POST_STOP]
-    assert not sent(told, Resign)
+    assert not of_type(effects, EndLeadership)
+    assert of_type(finish_hook(member, FAILED), EndLeadership)
+    effects = confirm_stop(member)
+    assert started_actions(effects) == [ActionKind.POST_STOP]
+    assert not sent(effects, Resign)
     assert member.state.role is Role.LEADER
-    assert sent(ended(member, DONE), Resign, to=B)
+    assert sent(finish_hook(member, DONE), Resign, to=B)
     assert member.role() is Role.PASSIVE
 
 
-def test_forced_end_waits_for_nothing() -> None:
-    """Authority lost: no HAD_PRE_STOP, what runs is cancelled, HAD_POST_STOP follows the tree."""
+def test_a_lost_lease_cancels_the_running_hook_and_kills_without_pre_stop() -> None:
     member = leader_with(ActionKind.PRE_START, ActionKind.PRE_STOP, ActionKind.POST_STOP)
     hook = member.state.hooks.running
     assert hook
-    told = member.wait(4000)
-    assert of(told, EndLeadership)[0].kill
-    assert [cancel.id for cancel in of(told, Cancel)] == [hook.id]
+    effects = member.wait(4000)
+    assert of_type(effects, EndLeadership)[0].kill
+    assert [cancel.id for cancel in of_type(effects, Cancel)] == [hook.id]
     assert member.state.hooks.unwanted
-    assert not begins(dead(member))
-    assert begins(member.feed(ActionFinished(hook.id, UNKNOWN))) == [ActionKind.POST_STOP]
-    assert not of(member.feed(ActionFinished(hook.id, DONE)), Start)
+    assert not started_actions(confirm_stop(member))
+    assert started_actions(member.feed(ActionFinished(hook.id, UNKNOWN))) == [ActionKind.POST_STOP]
+    assert not of_type(member.feed(ActionFinished(hook.id, DONE)), Start)
 
 
-def test_post_stop_speaks_of_its_own_tree() -> None:
-    """Another leads by the time it is dead: the term is still the one that the tree had."""
+def test_post_stop_gets_the_term_of_its_scheduler_although_another_member_leads() -> None:
     member = running_with(ActionKind.POST_STOP)
     term = member.state.term
     member.wait(4000)
     member.hear(B, say_alive(B, 129))
     assert member.state.term == 129
-    (run,) = of(
+    (run,) = of_type(
         member.feed(
             ControlleeChanged(term, ControlleeState.STOPPED, asked=True, secret=SECRETS[A])
         ),
@@ -237,91 +235,89 @@ def test_post_stop_speaks_of_its_own_tree() -> None:
     assert member.state.term == 129
 
 
-def test_a_stop_cancels_the_start() -> None:
-    """A leader that is stopped during HAD_PRE_START runs no HAD_PRE_STOP: nothing runs yet."""
+def test_a_shutdown_cancels_a_running_pre_start() -> None:
     member = leader_with(ActionKind.PRE_START, ActionKind.PRE_STOP)
-    told = member.feed(Shutdown("SIGTERM"))
-    assert of(told, Cancel)
-    assert of(told, EndLeadership)
+    effects = member.feed(Shutdown("SIGTERM"))
+    assert of_type(effects, Cancel)
+    assert of_type(effects, EndLeadership)
     member.feed(ActionFinished(member.state.action_serial, UNKNOWN))
-    assert sent(dead(member), Goodbye)
+    assert sent(confirm_stop(member), Goodbye)
 
 
-def test_every_restart_is_a_pair() -> None:
-    """An end by itself: HAD_POST_STOP; then HAD_PRE_START before the next start."""
+def test_a_restart_after_a_crash_runs_post_stop_pre_start_and_post_start() -> None:
     member = running_with(ActionKind.PRE_START, ActionKind.POST_START, ActionKind.POST_STOP)
-    assert begins(tree(member, ControlleeState.STOPPED)) == [ActionKind.POST_STOP]
+    assert started_actions(report_scheduler(member, ControlleeState.STOPPED)) == [
+        ActionKind.POST_STOP
+    ]
     ack(member, B)
-    ended(member, DONE)
-    (run,) = of(member.wait(1), Run)
+    finish_hook(member, DONE)
+    (run,) = of_type(member.wait(1), Run)
     assert (run.action, run.cause, run.old) == (ActionKind.PRE_START, Cause.RESTART, A)
-    assert of(ended(member, DONE), Start)
-    (after,) = of(tree(member, ControlleeState.RUNNING, pid=8), Run)
+    assert of_type(finish_hook(member, DONE), Start)
+    (after,) = of_type(report_scheduler(member, ControlleeState.RUNNING, pid=8), Run)
     assert (after.action, after.cause) == (ActionKind.POST_START, Cause.RESTART)
 
 
 def test_a_restart_waits_for_post_stop() -> None:
-    """What HAD_POST_STOP takes down is not what the next start has put up; nor is the member woken
-    in vain meanwhile.
-    """
+    """Otherwise the hook could remove what the new scheduler needs."""
     member = running_with(ActionKind.POST_STOP)
-    tree(member, ControlleeState.STOPPED)
+    report_scheduler(member, ControlleeState.STOPPED)
     ack(member, B)
     assert wake_at(member.rules, member.state) > member.now
-    assert not of(member.wait(300), Start)
-    ended(member, FAILED)
-    assert of(member.wait(1), Start)
+    assert not of_type(member.wait(300), Start)
+    finish_hook(member, FAILED)
+    assert of_type(member.wait(1), Start)
 
 
-def test_post_start_once() -> None:
-    """A scheduler that daemonises has started once."""
+def test_post_start_runs_once_and_its_failure_is_only_logged() -> None:
+    """A scheduler that daemonises is reported as running twice, with two pids."""
     member = leader_with(ActionKind.POST_START)
-    assert begins(tree(member, ControlleeState.RUNNING, pid=7)) == [ActionKind.POST_START]
-    assert not begins(tree(member, ControlleeState.RUNNING, pid=8))
-    told = ended(member, FAILED, "exit code 9")
-    assert "HAD_POST_START failed: exit code 9" in reasons(told)
-    assert not of(told, EndLeadership)
+    assert started_actions(report_scheduler(member, ControlleeState.RUNNING, pid=7)) == [
+        ActionKind.POST_START
+    ]
+    assert not started_actions(report_scheduler(member, ControlleeState.RUNNING, pid=8))
+    effects = finish_hook(member, FAILED, "exit code 9")
+    assert "HAD_POST_START failed: exit code 9" in log_text(effects)
+    assert not of_type(effects, EndLeadership)
 
 
-def test_resign_waits_for_the_last_post_stop() -> None:
-    """The restart limit is reached while HAD_POST_STOP runs: it is waited for, not run again."""
+def test_at_the_restart_limit_the_resignation_waits_for_the_running_post_stop() -> None:
     member = running_with(ActionKind.POST_STOP, restart_limit=1)
     ack(member, B)
-    told = tree(member, ControlleeState.STOPPED, because="exit code 5")
-    assert begins(told) == [ActionKind.POST_STOP]
-    assert of(told, EndLeadership)
-    assert not sent(dead(member), Resign)
-    assert sent(ended(member, DONE), Resign)
+    effects = report_scheduler(member, ControlleeState.STOPPED, because="exit code 5")
+    assert started_actions(effects) == [ActionKind.POST_STOP]
+    assert of_type(effects, EndLeadership)
+    assert not sent(confirm_stop(member), Resign)
+    assert sent(finish_hook(member, DONE), Resign)
 
 
-def test_an_earlier_life_is_cleaned_up() -> None:
-    """HAD_POST_STOP runs when hadelect starts: its predecessor may have been killed."""
+def test_post_stop_runs_when_had_starts() -> None:
+    """The last HAD may have been killed before it could run the hook."""
     member = Member(rules_with(ActionKind.POST_STOP), ready=False)
-    (run,) = of(member.feed(SupervisorReady(hash_of(SECRETS[A]))), Run)
+    (run,) = of_type(member.feed(SupervisorReady(hash_of(SECRETS[A]))), Run)
     assert (run.action, run.cause) == (ActionKind.POST_STOP, Cause.BOOT)
 
 
-def test_stranger_to_all() -> None:
-    """An answer that nobody waits for changes nothing."""
+def test_the_result_of_an_unknown_action_is_ignored() -> None:
     member = leader_of(rules_of(), B)
     assert member.feed(ActionFinished(99, FAILED)) == ()
 
 
 @pytest.mark.parametrize(("planned", "cause"), [(True, Cause.HANDOVER), (False, Cause.FOLLOWS)])
-def test_leader_change(planned: bool, cause: Cause) -> None:
-    """Every member is told of a new leader, once: who led before, whether it left as planned."""
+def test_on_leader_change_runs_once_for_each_new_leader_with_the_cause(
+    planned: bool, cause: Cause
+) -> None:
     member = Member(rules_with(ActionKind.ON_LEADER_CHANGE))
-    (run,) = of(member.follow(B, 65), Run)
+    (run,) = of_type(member.follow(B, 65), Run)
     assert (run.cause, run.old, run.new) == (Cause.FOLLOWS, None, B)
-    assert not of(member.follow(B, 65), Run)
+    assert not of_type(member.follow(B, 65), Run)
     member.hear(B, Resign(proof_of(B, 65), C, "why", planned))
-    assert not of(member.follow(C, 66), Run)  # The first one still runs.
-    (run,) = of(ended(member, DONE), Run)
+    assert not of_type(member.follow(C, 66), Run)  # The first one still runs.
+    (run,) = of_type(finish_hook(member, DONE), Run)
     assert (run.cause, run.old, run.new) == (cause, B, C)
 
 
-def test_of_many_changes_the_last_is_told() -> None:
-    """While a hook hangs changes do not pile up."""
+def test_only_the_last_change_of_leader_waits_behind_a_running_hook() -> None:
     member = Member(rules_with(ActionKind.ON_LEADER_CHANGE))
     for leader, term in ((B, 65), (C, 66), (B, 129)):
         member.follow(leader, term)
@@ -333,127 +329,128 @@ def test_of_many_changes_the_last_is_told() -> None:
 # --- the probe ---
 
 
-def probe(member: Member, outcome: Outcome, because: str = "exit code 1") -> tuple[Effect, ...]:
-    """The next one, once it is due."""
+def finish_next_probe(
+    member: Member, outcome: Outcome, because: str = "exit code 1"
+) -> tuple[Effect, ...]:
+    """Advance the time until the next probe runs, and end it with this outcome."""
     for peer in (B, C):
         ack(member, peer)
-    told: tuple[Effect, ...] = ()
+    effects: tuple[Effect, ...] = ()
     while not member.state.check.id:
         assert member.now < 600_000, "no probe comes"
-        told += member.wait(100)
+        effects += member.wait(100)
         ack(member, B)
-    return told + member.feed(ActionFinished(member.state.check.id, outcome, because))
+    return effects + member.feed(ActionFinished(member.state.check.id, outcome, because))
 
 
-def checked(**changes: Any) -> Member:
+def probed_leader(**changes: Any) -> Member:
     fast: dict[str, Any] = {"check_interval_ms": Millis(1000), "start_grace_ms": Millis(0)}
     return running_with(ActionKind.CHECK, **{**fast, **changes})
 
 
-def test_a_probe_that_outlives_the_tree_is_cancelled_after_the_resignation() -> None:
-    member = checked()
-    (run,) = of(member.wait(10), Run)
-    told = dead(member)
-    assert sent(told, Resign, B)
-    assert told[-1] == Cancel(run.id)
+def test_a_probe_that_outlives_the_scheduler_is_cancelled_after_the_resignation() -> None:
+    member = probed_leader()
+    (run,) = of_type(member.wait(10), Run)
+    effects = confirm_stop(member)
+    assert sent(effects, Resign, B)
+    assert effects[-1] == Cancel(run.id)
 
 
-def test_a_hung_controllee_is_restarted() -> None:
-    """Three failures in a row end the tree; the leadership goes on, and it starts again."""
-    member = checked()
+def test_three_failed_probes_restart_the_scheduler() -> None:
+    member = probed_leader()
     for _ in range(2):
-        assert not of(probe(member, FAILED), EndRun)
-    (end,) = of(probe(member, FAILED), EndRun)
+        assert not of_type(finish_next_probe(member, FAILED), EndRun)
+    (end,) = of_type(finish_next_probe(member, FAILED), EndRun)
     assert end.because == "NEGOTIATOR hangs: 3 probes in a row failed (exit code 1)"
-    told = tree(member, ControlleeState.STOPPED, because="signal 15")
-    assert "NEGOTIATOR hangs: 3 probes in a row failed (exit code 1); signal 15" in reasons(told)
+    effects = report_scheduler(member, ControlleeState.STOPPED, because="signal 15")
+    assert "NEGOTIATOR hangs: 3 probes in a row failed (exit code 1); signal 15" in log_text(
+        effects
+    )
     ack(member, B)
-    assert of(member.wait(1), Start)
+    assert of_type(member.wait(1), Start)
     assert member.state.controllee.restarts == 1
 
 
-def test_a_hung_controllee_is_forgotten_with_its_leadership() -> None:
-    """Its tree ends because another member leads: the next one's end has a reason of its own."""
-    member = checked()
+def test_a_hang_is_not_blamed_for_an_exit_in_the_next_leadership() -> None:
+    member = probed_leader()
     for _ in range(3):
-        probe(member, FAILED)
+        finish_next_probe(member, FAILED)
     term = member.state.term
     member.follow(B, term + 1)
-    dead(member)
+    confirm_stop(member)
     member.hear(B, Resign(proof_of(B, term + 1), A, "drained"))
     candidacy = member.state.candidacy
     assert candidacy
     member.hear(C, Vote(candidacy.term, candidacy.since))
     member.feed(Persisted(member.state.record.serial))
-    told = tree(member, ControlleeState.STOPPED, because="no such file", exec_failed=True)
-    assert reasons(told).startswith("NEGOTIATOR ended: no such file")
+    effects = report_scheduler(
+        member, ControlleeState.STOPPED, because="no such file", exec_failed=True
+    )
+    assert log_text(effects).startswith("NEGOTIATOR ended: no such file")
 
 
-def test_one_success_forgives() -> None:
-    """Failures count in a row only."""
-    member = checked()
+def test_a_successful_probe_resets_the_number_of_failures() -> None:
+    member = probed_leader()
     for outcome in (FAILED, FAILED, DONE, FAILED, FAILED):
-        assert not of(probe(member, outcome), EndRun)
-    assert of(probe(member, FAILED), EndRun)
+        assert not of_type(finish_next_probe(member, outcome), EndRun)
+    assert of_type(finish_next_probe(member, FAILED), EndRun)
 
 
-def test_well_again_is_told_once() -> None:
-    """Changes are told, not every probe."""
-    member = checked()
-    assert reasons(probe(member, DONE)) == ""
-    assert "the probe of NEGOTIATOR failed" in reasons(probe(member, FAILED))
-    assert reasons(probe(member, FAILED)) == ""
-    assert "passes its probe again" in reasons(probe(member, DONE))
+def test_only_a_change_of_the_probes_result_is_logged() -> None:
+    member = probed_leader()
+    assert log_text(finish_next_probe(member, DONE)) == ""
+    assert "the probe of NEGOTIATOR failed" in log_text(finish_next_probe(member, FAILED))
+    assert log_text(finish_next_probe(member, FAILED)) == ""
+    assert "passes its probe again" in log_text(finish_next_probe(member, DONE))
 
 
-@pytest.mark.timeout(5)  # With the fault it guards against it would never end.
-def test_unknown_is_not_failed() -> None:
-    """A probe that cannot be run never counts, however often; it is told."""
-    member = checked()
-    told = tuple(effect for _ in range(20) for effect in probe(member, UNKNOWN, "no such file"))
-    assert reasons(told) == "the probe of NEGOTIATOR gave no result: no such file"
-    assert not of(told, EndRun)
+@pytest.mark.timeout(5)  # With the bug, this test would never end.
+def test_a_probe_that_cannot_run_is_logged_once_and_is_no_failure() -> None:
+    member = probed_leader()
+    effects = tuple(
+        effect for _ in range(20) for effect in finish_next_probe(member, UNKNOWN, "no such file")
+    )
+    assert log_text(effects) == "the probe of NEGOTIATOR gave no result: no such file"
+    assert not of_type(effects, EndRun)
 
 
-def test_start_grace() -> None:
-    """Before the first success failures within the grace do not count; after it they do."""
-    member = checked(start_grace_ms=Millis(5000), check_failures=1)
+def test_failed_probes_in_the_start_grace_are_ignored_until_one_succeeds() -> None:
+    member = probed_leader(start_grace_ms=Millis(5000), check_failures=1)
     for _ in range(3):
-        assert not of(probe(member, FAILED), EndRun)
-    probe(member, DONE)
-    assert of(probe(member, FAILED), EndRun)
+        assert not of_type(finish_next_probe(member, FAILED), EndRun)
+    finish_next_probe(member, DONE)
+    assert of_type(finish_next_probe(member, FAILED), EndRun)
 
 
-def test_slow_starter_that_never_is_well() -> None:
-    """After the grace it counts as hung."""
-    member = checked(start_grace_ms=Millis(3000), check_failures=1)
-    told: tuple[Effect, ...] = ()
-    while not of(told, EndRun):
-        told = probe(member, FAILED)
+def test_a_scheduler_that_never_passes_its_probe_is_stopped_after_the_start_grace() -> None:
+    member = probed_leader(start_grace_ms=Millis(3000), check_failures=1)
+    effects: tuple[Effect, ...] = ()
+    while not of_type(effects, EndRun):
+        effects = finish_next_probe(member, FAILED)
     assert member.now > 3000
 
 
-def test_probe_while_leaving() -> None:
-    """A leader on its way out begins no probe, and the outcome of one ends nothing."""
-    member = checked(check_failures=1)
+def test_a_leader_that_shuts_down_ignores_its_probe_and_starts_no_new_one() -> None:
+    member = probed_leader(check_failures=1)
     ack(member, B)
     member.wait(0)
     while not member.state.check.id:
         member.wait(100)
         ack(member, B)
     member.feed(Shutdown("SIGTERM"))
-    assert not of(member.feed(ActionFinished(member.state.check.id, FAILED)), EndRun)
-    assert not begins(member.wait(1500))
+    assert not of_type(member.feed(ActionFinished(member.state.check.id, FAILED)), EndRun)
+    assert not started_actions(member.wait(1500))
 
 
-def test_probe_of_a_dead_tree_is_cancelled() -> None:
-    """Its outcome says nothing of the next tree."""
-    member = checked()
+def test_the_probe_of_a_dead_scheduler_is_cancelled_and_its_result_is_ignored() -> None:
+    member = probed_leader()
     while not member.state.check.id:
         member.wait(100)
         ack(member, B)
     running = member.state.check.id
-    assert [cancel.id for cancel in of(tree(member, ControlleeState.STOPPED), Cancel)] == [running]
+    assert [
+        cancel.id for cancel in of_type(report_scheduler(member, ControlleeState.STOPPED), Cancel)
+    ] == [running]
     member.feed(ActionFinished(running, FAILED))
     assert member.state.check.failures == 0
 
@@ -461,8 +458,8 @@ def test_probe_of_a_dead_tree_is_cancelled() -> None:
 # --- the fence command ---
 
 
-def fencing(*, actions: tuple[ActionKind, ...] = (ActionKind.FENCE,)) -> Member:
-    """Mode none: B followed A, which fell silent; C grants."""
+def fencing_candidate(*, actions: tuple[ActionKind, ...] = (ActionKind.FENCE,)) -> Member:
+    """Return B in mode none, after A has fallen silent and C has granted the pre-vote."""
     rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), actions=actions)
     member = Member(rules)
     member.hear(C, Report(peer_state()))
@@ -470,11 +467,11 @@ def fencing(*, actions: tuple[ActionKind, ...] = (ActionKind.FENCE,)) -> Member:
     while member.state.candidacy is None:
         member.wait(50)
         member.hear(C, Report(peer_state()))
-    grant(member)
+    grant_pre_vote(member)
     return member
 
 
-def grant(member: Member) -> tuple[Effect, ...]:
+def grant_pre_vote(member: Member) -> tuple[Effect, ...]:
     candidacy = member.state.candidacy
     assert candidacy is not None
     return member.hear(C, PreVoteReply(candidacy.since, None, peer_state()))
@@ -484,9 +481,8 @@ def phase(member: Member) -> Phase | None:
     return member.state.candidacy.phase if member.state.candidacy else None
 
 
-def test_fence_before_the_vote() -> None:
-    """No term is claimed before the silent leader is fenced; after it all are asked once more."""
-    member = fencing()
+def test_a_candidate_fences_the_silent_leader_and_repeats_the_pre_vote_before_the_vote() -> None:
+    member = fencing_candidate()
     assert phase(member) is Phase.FENCE
     assert member.state.candidacy
     fence = member.state.candidacy.fence_id
@@ -494,26 +490,26 @@ def test_fence_before_the_vote() -> None:
     member.wait(5000)
     assert phase(member) is Phase.FENCE
     member.hear(C, Report(peer_state()))
-    told = member.feed(ActionFinished(fence, DONE))
-    assert "cm1:51450 is fenced" in reasons(told)
+    effects = member.feed(ActionFinished(fence, DONE))
+    assert "cm1:51450 is fenced" in log_text(effects)
     assert phase(member) is Phase.PREVOTE
     member.hear(C, Report(peer_state()))
-    grant(member)
+    grant_pre_vote(member)
     assert phase(member) is Phase.VOTE
 
 
 def test_without_a_fence_command_nothing_waits() -> None:
-    """The grants of the pre-vote lead to the vote at once."""
-    assert phase(fencing(actions=())) is Phase.VOTE
+    assert phase(fencing_candidate(actions=())) is Phase.VOTE
 
 
-def test_a_fence_that_fails_puts_the_take_over_off() -> None:
-    """It is tried again after 2, 4, 8 … seconds, from the question to the silent leader on."""
-    member = fencing()
+def test_a_failed_fence_command_is_repeated_with_a_growing_delay() -> None:
+    member = fencing_candidate()
     for wait in (2, 4):
         assert member.state.candidacy
-        told = member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
-        assert f"tries again in {wait:.1f} s" in reasons(told)
+        effects = member.feed(
+            ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1")
+        )
+        assert f"tries again in {wait:.1f} s" in log_text(effects)
         assert member.role() is Role.PASSIVE
         member.wait(wait * 1000 - 10)
         assert member.role() is Role.PASSIVE
@@ -521,12 +517,11 @@ def test_a_fence_that_fails_puts_the_take_over_off() -> None:
             member.wait(20)
             member.hear(C, Report(peer_state()))
             if phase(member) is Phase.PREVOTE:
-                grant(member)
+                grant_pre_vote(member)
 
 
-def test_a_fence_that_failed_is_not_hurried() -> None:
-    """A junior asks for votes: we object, as the senior, and go on waiting."""
-    member = fencing()
+def test_another_members_pre_vote_does_not_shorten_the_delay_after_a_failed_fence() -> None:
+    member = fencing_candidate()
     assert member.state.candidacy
     member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
     (answer,) = sent(member.hear(C, PreVote(Millis(1), None, None, peer_state())), PreVoteReply, C)
@@ -535,15 +530,14 @@ def test_a_fence_that_failed_is_not_hurried() -> None:
 
 
 def test_a_leader_that_is_heard_again_is_not_fenced() -> None:
-    """The command is cancelled."""
-    member = fencing()
-    assert of(member.hear(A, say_alive(A, 64)), Cancel)
+    member = fencing_candidate()
+    assert of_type(member.hear(A, say_alive(A, 64)), Cancel)
     assert member.role() is Role.PASSIVE
 
 
 def test_a_leader_that_is_back_and_runs_nothing_is_not_fenced() -> None:
-    """All of hadelect there was killed and has started again: the machine is well."""
-    member = fencing()
+    """Only hadelect was killed and restarted there. The machine is healthy."""
+    member = fencing_candidate()
     candidacy = member.state.candidacy
     assert candidacy
     member.feed(ActionFinished(candidacy.fence_id, FAILED, "exit code 1"))
@@ -558,51 +552,48 @@ def test_a_leader_that_is_back_and_runs_nothing_is_not_fenced() -> None:
                 member.hear(peer, PreVoteReply(member.state.candidacy.since, None, peer_state()))
 
 
-def test_released_by_proof_needs_no_fence() -> None:
-    """A leader that resigned, or whose death is proven, is not fenced."""
+def test_a_leader_that_has_resigned_is_not_fenced() -> None:
     rules = replace(rules_of(me=B, arbitration=Arbitration.NONE), actions=(ActionKind.FENCE,))
     member = Member(rules)
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     member.wait(2900)
     member.hear(C, Report(peer_state()))
-    told = member.hear(A, Resign(proof_of(A, 64), B, "drained"))
+    effects = member.hear(A, Resign(proof_of(A, 64), B, "drained"))
     assert phase(member) is Phase.VOTE
-    assert not begins(told)
+    assert not started_actions(effects)
 
 
 def test_post_stop_waits_behind_a_hook_that_runs() -> None:
-    """Resign comes after HAD_POST_STOP, not after what ran before it; news come last."""
     member = leader_with(ActionKind.POST_STOP, ActionKind.POST_START, ActionKind.ON_LEADER_CHANGE)
-    tree(member, ControlleeState.RUNNING, pid=7)
+    report_scheduler(member, ControlleeState.RUNNING, pid=7)
     ack(member, B)
-    assert runs_now(member) is ActionKind.POST_START
+    assert running_hook(member) is ActionKind.POST_START
     member.feed(Handover(1, B, "an upgrade"))
-    assert not begins(dead(member))
-    told = ended(member, DONE)
-    assert begins(told) == [ActionKind.POST_STOP]
-    assert not sent(told, Resign)
-    told = ended(member, DONE)
-    assert sent(told, Resign)
+    assert not started_actions(confirm_stop(member))
+    effects = finish_hook(member, DONE)
+    assert started_actions(effects) == [ActionKind.POST_STOP]
+    assert not sent(effects, Resign)
+    effects = finish_hook(member, DONE)
+    assert sent(effects, Resign)
 
 
-def test_explains_the_fence() -> None:
-    """What a candidate waits for is told."""
-    member = fencing()
-    told = explain(member.rules, member.state, member.now)
-    assert "waits for HAD_FENCE_COMMAND to fence the silent cm1:51450" in map(because, told)
+def test_explain_names_a_running_and_a_failed_fence_command() -> None:
+    member = fencing_candidate()
+    explanation = explain(member.rules, member.state, member.now)
+    assert "waits for HAD_FENCE_COMMAND to fence the silent cm1:51450" in map(because, explanation)
     assert member.state.candidacy
     member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
     for _ in range(2):  # While it waits, and when it asks the silent leader again.
-        told = explain(member.rules, member.state, member.now)
+        explanation = explain(member.rules, member.state, member.now)
         assert "HAD_FENCE_COMMAND failed (1 in a row), so it does not take over from cm1:51450" in [
-            because(line) for line in told if line.holds_back
+            because(line) for line in explanation if line.holds_back
         ]
         member.wait(2000)
 
 
 class Recorder:
-    """Hands that write down what they are asked for."""
+    """An effect handler that records its calls."""
 
     def __init__(self) -> None:
         self.did: list[str] = []
@@ -611,8 +602,7 @@ class Recorder:
         return lambda effect: self.did.append(f"{name}: {line(effect)}")
 
 
-def test_hands_and_words() -> None:
-    """Each effect meets the method of its name, and has words."""
+def test_the_effects_of_actions_reach_their_methods_and_have_sentences() -> None:
     hands: Any = Recorder()
     effects = (
         EndRun(Term(7), "it hangs"),
@@ -627,16 +617,16 @@ def test_hands_and_words() -> None:
     ]
 
 
-def test_mode_none_who_stays_after_a_split_says_again_that_it_leads() -> None:
-    """The other side's HAD_ON_LEADER_CHANGE may have moved an address away; told once."""
+def test_mode_none_the_leader_that_stays_after_a_split_runs_on_leader_change_once() -> None:
+    """The other leader's hook may have moved an address away."""
     rules = replace(rules_of(arbitration=Arbitration.NONE), actions=(ActionKind.ON_LEADER_CHANGE,))
     member = leader_of(rules, B, C)
-    assert of(member.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1)), Run)
-    ended(member, DONE)
-    (run,) = of(member.follow(B, 1), Run)
+    assert of_type(member.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1)), Run)
+    finish_hook(member, DONE)
+    (run,) = of_type(member.follow(B, 1), Run)
     assert run.new == A
-    ended(member, DONE)
-    assert not of(member.follow(B, 1), Run)
+    finish_hook(member, DONE)
+    assert not of_type(member.follow(B, 1), Run)
 
 
 # --- a restart by an operator ---
@@ -646,73 +636,73 @@ def restart(member: Member) -> tuple[Effect, ...]:
     return member.feed(Restart(3, "a new version"))
 
 
-def answered(effects: tuple[Effect, ...]) -> str:
-    return of(effects, Answer)[0].text
+def answer_text(effects: tuple[Effect, ...]) -> str:
+    return of_type(effects, Answer)[0].text
 
 
-def test_a_restart_ends_the_controllee_and_starts_it_in_the_same_leadership() -> None:
+def test_a_restart_ends_the_scheduler_and_starts_it_in_the_same_leadership() -> None:
     member = running_with()
-    term, told = member.state.term, restart(member)
-    assert [end.term for end in of(told, EndRun)] == [term]
-    assert answered(restart(member)) == "NEGOTIATOR is being restarted already"
-    assert "ended for its restart" in reasons(tree(member, ControlleeState.STOPPED))
-    assert [start.term for start in of(member.wait(10), Start)] == [term]
+    term, effects = member.state.term, restart(member)
+    assert [end.term for end in of_type(effects, EndRun)] == [term]
+    assert answer_text(restart(member)) == "NEGOTIATOR is being restarted already"
+    assert "ended for its restart" in log_text(report_scheduler(member, ControlleeState.STOPPED))
+    assert [start.term for start in of_type(member.wait(10), Start)] == [term]
 
 
 def test_a_restart_waits_for_the_hook_before_a_stop() -> None:
     member = running_with(ActionKind.PRE_STOP)
-    assert begins(restart(member)) == [ActionKind.PRE_STOP]
-    assert of(ended(member, DONE), EndRun)
+    assert started_actions(restart(member)) == [ActionKind.PRE_STOP]
+    assert of_type(finish_hook(member, DONE), EndRun)
 
 
-def test_a_controllee_that_ends_while_the_hook_runs_is_not_ended_again() -> None:
+def test_a_scheduler_that_ends_while_the_hook_runs_is_not_ended_again() -> None:
     member = running_with(ActionKind.PRE_STOP)
     restart(member)
     running = member.state.hooks.running
-    tree(member, ControlleeState.STOPPED)
+    report_scheduler(member, ControlleeState.STOPPED)
     assert running is not None
-    assert not of(member.feed(ActionFinished(running.id, DONE, "")), EndRun)
+    assert not of_type(member.feed(ActionFinished(running.id, DONE, "")), EndRun)
 
 
 def test_a_hook_that_ends_the_scheduler_for_its_restart_causes_no_failure() -> None:
     """Some schedulers are stopped by a command of their own, which runs as a part of that hook."""
     member = running_with(ActionKind.PRE_STOP)
     restart(member)
-    assert "ended for its restart" in reasons(tree(member, ControlleeState.STOPPED))
+    assert "ended for its restart" in log_text(report_scheduler(member, ControlleeState.STOPPED))
     assert not member.state.exits
 
 
-def test_a_controllee_that_waits_for_its_restart_is_started_now() -> None:
+def test_a_scheduler_that_waits_for_its_restart_is_started_now() -> None:
     member = running_with()
     for _ in range(2):  # The second time, it waits longer.
-        tree(member, ControlleeState.STOPPED, because="exit 1")
-        told = restart(member)
-        assert answered(told) == f"{A} restarts NEGOTIATOR"
-        assert of(member.wait(10), Start)
-        tree(member, ControlleeState.RUNNING, pid=8)
+        report_scheduler(member, ControlleeState.STOPPED, because="exit 1")
+        effects = restart(member)
+        assert answer_text(effects) == f"{A} restarts NEGOTIATOR"
+        assert of_type(member.wait(10), Start)
+        report_scheduler(member, ControlleeState.RUNNING, pid=8)
 
 
-def test_why_nothing_is_restarted() -> None:
+def test_a_refused_restart_says_why() -> None:
     follower = Member(rules_of())
-    assert answered(restart(follower)) == f"NEGOTIATOR does not run on {A}: nobody leads"
+    assert answer_text(restart(follower)) == f"NEGOTIATOR does not run on {A}: nobody leads"
     follower.follow(B, 65)
-    assert answered(restart(follower)) == f"NEGOTIATOR does not run on {A}: {B} leads"
+    assert answer_text(restart(follower)) == f"NEGOTIATOR does not run on {A}: {B} leads"
     starting = leader_of(rules_of(), B)
-    assert "does not run at the moment: " in answered(restart(starting))
+    assert "does not run at the moment: " in answer_text(restart(starting))
     leaving = running_with()
     leaving.feed(Shutdown("an upgrade"))
-    assert answered(restart(leaving)) == f"{A} is handing over: an upgrade"
+    assert answer_text(restart(leaving)) == f"{A} is handing over: an upgrade"
 
 
 # --- a scheduler that hadelect did not start ---
 
 
-def test_who_finds_a_foreign_controllee_does_not_stand() -> None:
+def test_a_candidate_that_finds_a_foreign_scheduler_withdraws() -> None:
     member = Member(rules_of())
     member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:
         member.wait(100)
-    told = member.feed(ForeignControllee("pid 9 runs condor_negotiator"))
+    effects = member.feed(ForeignControllee("pid 9 runs condor_negotiator"))
     assert member.role() is Role.PASSIVE
-    assert "pid 9" in reasons(told)
-    assert "has ended" in reasons(member.feed(ForeignControllee("")))
+    assert "pid 9" in log_text(effects)
+    assert "has ended" in log_text(member.feed(ForeignControllee("")))

@@ -1,4 +1,4 @@
-"""A planned stop that ends in a kill is reported as such. Any other kill is reported as before."""
+"""A planned stop that ends in a kill is reported as a killed stop. No other kill is."""
 
 import pytest
 
@@ -11,59 +11,70 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import explained, happening
 from hadelect.core.vocabulary import MAX_TERM, ControlleeState, Term
-from tests.core.member import SECRETS, A, B, C, Member, of, peer_state, proof_of, rules_of, sent
-from tests.core.test_hooks_and_probes import running_with, tree
+from tests.core.member import (
+    SECRETS,
+    A,
+    B,
+    C,
+    Member,
+    of_type,
+    peer_state,
+    proof_of,
+    rules_of,
+    sent,
+)
+from tests.core.test_hooks_and_probes import report_scheduler, running_with
 
 STOP = KilledStop(B, Term(65), "T1", "SIGKILL", resigns=True)
 
 
-def ends(member, killed="SIGKILL", *, asked=True):
+def end_scheduler(member, killed="SIGKILL", *, asked=True):
     secret = SECRETS[A] if asked else ""
     facts = {"asked": asked, "secret": secret, "killed": killed, "since": "T1"}
-    return tree(member, ControlleeState.STOPPED, **facts)
+    return report_scheduler(member, ControlleeState.STOPPED, **facts)
 
 
 def kills_in(effects):
-    return [one for one in of(effects, Emit) if one.event.kind is Kind.STOP_KILLED]
+    return [one for one in of_type(effects, Emit) if one.event.kind is Kind.STOP_KILLED]
 
 
-def test_the_peers_learn_of_it_before_the_leader_exits():
+def test_the_peers_learn_of_a_killed_stop_before_the_leader_exits():
     leader = running_with()
     leader.feed(Shutdown("SIGTERM"))
-    told = ends(leader)
-    (emit,) = kills_in(told)
+    effects = end_scheduler(leader)
+    (emit,) = kills_in(effects)
     assert emit.warning
-    assert sent(told, Alive)[0].peer_state.killed_stop == replace(STOP, member=A, term=Term(64))
-    assert sent(told, Resign)[0].because == f"{emit.because}; SIGTERM"
+    assert sent(effects, Alive)[0].peer_state.killed_stop == replace(STOP, member=A, term=Term(64))
+    assert sent(effects, Resign)[0].because == f"{emit.because}; SIGTERM"
 
 
-def test_a_restart_reports_it_too():
+def test_a_restart_that_ends_in_a_kill_is_a_killed_stop():
     leader = running_with()
     leader.feed(Restart(1, "why"))
-    assert kills_in(ends(leader, asked=False))
+    assert kills_in(end_scheduler(leader, asked=False))
     assert not leader.state.killed_stop.resigns
 
 
 @pytest.mark.parametrize("was_stopping", [True, False])
-def test_so_does_a_leader_whose_lease_ends_during_the_stop(was_stopping):
+def test_a_kill_at_the_end_of_the_lease_is_a_killed_stop_only_during_a_stop(was_stopping):
     leader = running_with()
     if was_stopping:
         leader.feed(Restart(1, "why"))
-    leader.late(10_000)
+    leader.stall(10_000)
     assert leader.state.leading is None
-    assert len(kills_in(ends(leader))) == was_stopping
-    assert not kills_in(ends(leader))
+    assert len(kills_in(end_scheduler(leader))) == was_stopping
+    assert not kills_in(end_scheduler(leader))
 
 
 def test_an_orderly_stop_and_a_crash_are_no_killed_stops():
     leader = running_with()
-    assert not kills_in(ends(leader, asked=False))
+    assert not kills_in(end_scheduler(leader, asked=False))
     leader.feed(Shutdown("SIGTERM"))
-    assert not kills_in(ends(leader, killed=""))
+    assert not kills_in(end_scheduler(leader, killed=""))
     assert leader.state.killed_stop is None
 
 
-def test_a_member_repeats_the_newest_one_that_is_plausible():
+def test_a_member_passes_on_the_newest_plausible_killed_stop():
     member, newest = Member(rules_of()), replace(STOP, at="T2")
     member.feed(KilledStopFound(STOP))
     assert "term 65" in happening(KilledStopFound(STOP))

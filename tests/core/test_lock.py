@@ -1,4 +1,4 @@
-"""Mode lock: what the lock says to one member, and what a member does with it."""
+"""Mode lock: how the lock answers as a voter, and what a member does with its answers."""
 
 from collections.abc import Callable
 from typing import Any
@@ -62,24 +62,24 @@ from tests.core.member import (
     Member,
     ack,
     leader_of,
-    of,
+    log_text,
+    of_type,
     peer_state,
     proof_of,
-    reasons,
     rules_of,
 )
 
-NEW = LockState(1)
-MARK = {A: 11, B: 22}
+NEW_LOCK = LockState(1)
+RUN_MARK = {A: 11, B: 22}
 LEASE = Millis(3000)
 LISTS = PoolSettings((A, B), (), (0, 1), LEASE)
 
 
-class Files:
-    """A file system with one lock; `twist` may change an answer, or what is there."""
+class LockFiles:
+    """A file system with one lock, in memory. `twist` may falsify the answer to a request."""
 
     def __init__(self) -> None:
-        self.claim, self.now = NEW, 0
+        self.claim, self.now = NEW_LOCK, 0
         self.asked: list[Any] = []
         self.configs: dict[tuple[Term, int], PoolConfig] = {}
         self.twist: Callable[[Any], Any] = lambda answer: answer
@@ -114,7 +114,7 @@ def granted(term: int, sent_at: int = 0) -> Vote:
     return Vote(Term(term), Millis(sent_at), mark=StateMark(Term(term)))
 
 
-def vote_for(term: int, sent_at: int = 0, **more: Any) -> VoteRequest:
+def lock_request(term: int, sent_at: int = 0, **more: Any) -> VoteRequest:
     return VoteRequest(Term(term), Millis(sent_at), LEASE, "", more.pop("proof", None), **more)
 
 
@@ -123,81 +123,82 @@ def alive(name: Name, term: int, sent_at: int, lease_ms: int = LEASE) -> Alive:
     return Alive(Term(term), Millis(sent_at), Millis(lease_ms), "", state)
 
 
-def held_by(name: Name, term: int) -> Files:
-    files = Files()
-    assert files.ask(Lock(name, MARK[name]), vote_for(term)) == (granted(term),)
+def locked_by(name: Name, term: int) -> LockFiles:
+    files = LockFiles()
+    assert files.ask(Lock(name, RUN_MARK[name]), lock_request(term)) == (granted(term),)
     return files
 
 
 def test_one_of_two_gets_the_lock():
-    files = Files()
-    ours, theirs = Lock(A, MARK[A]), Lock(B, MARK[B])
-    assert files.ask(ours, vote_for(64)) == (granted(64, 0),)
-    (said,) = files.ask(theirs, vote_for(65))
+    files = LockFiles()
+    ours, theirs = Lock(A, RUN_MARK[A]), Lock(B, RUN_MARK[B])
+    assert files.ask(ours, lock_request(64)) == (granted(64, 0),)
+    (said,) = files.ask(theirs, lock_request(65))
     assert (said.refusal, said.peer_state.leader) == (VoteDenial.LEADER_ALIVE, A)
 
 
 def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
-    files, other = held_by(A, 64), Lock(B, MARK[B])
+    files, other = locked_by(A, 64), Lock(B, RUN_MARK[B])
     files.now = 1000
-    files.ask(other, Report(peer_state()))  # Seen first now.
+    files.ask(other, Report(peer_state()))  # B sees this name for the first time.
     files.now = 4029
-    (said,) = files.ask(other, vote_for(65, 4029))
+    (said,) = files.ask(other, lock_request(65, 4029))
     assert said.refusal is VoteDenial.LEADER_ALIVE
     files.now = 4030
-    assert files.ask(other, vote_for(65, 4030)) == (granted(65, 4030),)
+    assert files.ask(other, lock_request(65, 4030)) == (granted(65, 4030),)
 
 
-def test_a_holder_that_comes_back_too_late_has_lost_it():
-    files, ours = Files(), Lock(A, MARK[A])
-    files.ask(ours, vote_for(64))
+def test_a_holder_that_renews_too_late_has_lost_the_lock():
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(ours, lock_request(64))
     files.claim = LockState(9 * MARKS, B, Term(65), LEASE)
     (ack,) = files.ask(ours, alive(A, 64, 5000))
     assert (ack.lease_ms, ack.peer_state.leader, ack.peer_state.term) == (0, B, 65)
 
 
 def test_a_proof_and_the_holder_itself_free_the_lock():
-    files = held_by(A, 64)
-    assert isinstance(files.ask(Lock(B, MARK[B]), vote_for(65, proof=proof_of(A, 64)))[0], Vote)
-    files, holder = Files(), Lock(A, MARK[A])
-    files.ask(holder, vote_for(64))
-    files.ask(holder, Withdraw(Term(1)))  # Of another candidacy.
+    files = locked_by(A, 64)
+    assert isinstance(
+        files.ask(Lock(B, RUN_MARK[B]), lock_request(65, proof=proof_of(A, 64)))[0], Vote
+    )
+    files, holder = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(holder, lock_request(64))
+    files.ask(holder, Withdraw(Term(1)))  # This is about another term.
     assert files.claim.holder == A
     files.ask(holder, Resign(proof_of(A, 64), B, "an upgrade"))
     assert files.claim.holder is None
     assert (
-        files.ask(Lock(B, MARK[B]), PreVote(Millis(7), None, None, peer_state()))[0].refusal is None
+        files.ask(Lock(B, RUN_MARK[B]), PreVote(Millis(7), None, None, peer_state()))[0].refusal
+        is None
     )
 
 
 def test_the_holder_may_take_its_own_lock_again():
-    """Its process tree is dead, or it would not ask."""
-    files, holder = Files(), Lock(A, MARK[A])
-    files.ask(holder, vote_for(64))
-    assert files.ask(holder, vote_for(64, 20)) == (granted(64, 20),)
-    assert files.ask(holder, vote_for(128, 30)) == (granted(128, 30),)
+    """A member asks for votes only when its scheduler is dead."""
+    files, holder = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(holder, lock_request(64))
+    assert files.ask(holder, lock_request(64, 20)) == (granted(64, 20),)
+    assert files.ask(holder, lock_request(128, 30)) == (granted(128, 30),)
 
 
-def test_a_term_never_comes_back():
-    files, holder = Files(), Lock(B, MARK[B])
-    files.ask(holder, vote_for(65))
+def test_the_lock_refuses_a_term_below_its_last_one():
+    files, holder = LockFiles(), Lock(B, RUN_MARK[B])
+    files.ask(holder, lock_request(65))
     files.ask(holder, Withdraw(Term(65)))
-    (said,) = files.ask(Lock(A, MARK[A]), vote_for(64))
+    (said,) = files.ask(Lock(A, RUN_MARK[A]), lock_request(64))
     assert (said.refusal, said.peer_state.known_term) == (VoteDenial.OLD_TERM, 65)
 
 
-def test_a_lost_answer_to_a_rename():
-    files, ours = Files(), Lock(A, MARK[A])
+def test_a_rename_that_succeeded_but_was_reported_as_failed_still_wins_the_lock():
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.twist = lambda answer: False if answer is True else answer
-    assert isinstance(files.ask(ours, vote_for(64))[0], Vote)
+    assert isinstance(files.ask(ours, lock_request(64))[0], Vote)
 
 
 def test_an_earlier_rename_gives_no_time_to_a_later_heartbeat():
-    """The first rename was carried out, and its answer was an error: so the second fails. The name
-    is of the first one, whose time is shorter.
-    """
-    files, ours = Files(), Lock(A, MARK[A])
-    files.ask(ours, vote_for(64))
+    """The first rename succeeded, but returned an error. Its name stands for an earlier time."""
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(ours, lock_request(64))
     answers = ours.answer(alive(A, 64, 500))
     files.carry_out(next(answers))  # `answers` gets no answer: the system call has failed.
     before = files.claim
@@ -208,88 +209,88 @@ def test_an_earlier_rename_gives_no_time_to_a_later_heartbeat():
     assert files.carry_out(rename) is False
 
 
-def test_two_lives_use_no_number_twice():
-    """The second life sees an old name, and chooses the same term."""
+def test_two_runs_of_a_member_never_choose_the_same_name_for_the_lock():
+    """The second run sees an outdated name, and asks for the same term."""
     first, second = Lock(A, 11), Lock(A, 12)
     names = []
     for life in (first, second):
-        answers = life.answer(vote_for(64))
+        answers = life.answer(lock_request(64))
         next(answers)
-        names.append(answers.send((NEW, Millis(0))).new)
+        names.append(answers.send((NEW_LOCK, Millis(0))).new)
     assert names[0] != names[1]
     assert [name.number % MARKS for name in names] == [11, 12]
 
 
-def test_a_new_term_does_not_shorten_what_the_holder_counts_on():
+def test_a_new_term_does_not_shorten_the_lease_in_the_lock():
     """A leader may take a higher term without touching its scheduler."""
-    files, ours = Files(), Lock(A, MARK[A])
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.ask(ours, alive(A, 64, 0, 60_000))
     files.ask(ours, alive(A, 128, 1000, 3000))
     assert files.claim.lease_ms == 59_000
 
 
-def test_a_seat_that_went_to_another_member():
-    """So did its terms: that one leads the term that we once claimed in vain."""
-    files = held_by(B, 64)
+def test_a_member_does_not_take_another_holders_lock_for_its_own_because_of_the_term():
+    """After a change of the members, another member may own the terms that were ours."""
+    files = locked_by(B, 64)
     record = Record(promised_term=Term(64), promised_to=A)
-    assert isinstance(files.ask(Lock(A, MARK[A], record), vote_for(128))[0], Refused)
+    assert isinstance(files.ask(Lock(A, RUN_MARK[A], record), lock_request(128))[0], Refused)
 
 
 def test_a_rename_that_fails_again_and_again_is_no_vote():
-    files = Files()
+    files = LockFiles()
     files.carry_out = lambda request: isinstance(request, FindClaim) and files.claim
-    (said,) = files.ask(Lock(A, MARK[A]), vote_for(64))
+    (said,) = files.ask(Lock(A, RUN_MARK[A]), lock_request(64))
     assert said.refusal is VoteDenial.PROMISED
-    ours = Lock(A, MARK[A])
+    ours = Lock(A, RUN_MARK[A])
     ours._taken = Term(64)
     assert files.ask(ours, alive(A, 64, 5))[0].lease_ms == 0
 
 
 def test_a_shorter_lease_waits_for_the_longer_one():
-    files, ours = Files(), Lock(A, MARK[A])
-    files.ask(ours, vote_for(64))
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(ours, lock_request(64))
     (ack,) = files.ask(ours, alive(A, 64, 500, 1000))
     assert (ack.lease_ms, files.claim.lease_ms) == (1000, 2500)
     files.ask(ours, alive(A, 64, 2500, 1000))
     assert files.claim.lease_ms == 1000
 
 
-def test_who_holds_the_pool_takes_the_lock_without_a_vote():
-    files, ours = Files(), Lock(A, MARK[A])
+def test_the_holder_of_a_pause_takes_a_free_lock_with_a_heartbeat():
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     assert files.ask(ours, alive(A, 64, 0))[0].lease_ms == LEASE
     assert files.claim.holder == A
 
 
 def test_the_agreed_configuration_lies_beside_the_lock():
-    config, files, ours = PoolConfig(Term(64), 1, LISTS), Files(), Lock(A, MARK[A])
+    config, files, ours = PoolConfig(Term(64), 1, LISTS), LockFiles(), Lock(A, RUN_MARK[A])
     assert files.ask(ours, OffersConfig(config)) == ()  # Only the holder writes.
-    files.ask(ours, vote_for(64))
+    files.ask(ours, lock_request(64))
     assert files.ask(ours, OffersConfig(config)) == (HoldsConfig(config.id),)
     assert files.ask(ours, OffersConfig(config)) == (HoldsConfig(config.id),)
     assert files.ask(ours, OffersConfig(replace(config, number=0))) == ()
-    said = files.ask(Lock(B, MARK[B]), vote_for(65, proof=proof_of(A, 64)))
+    said = files.ask(Lock(B, RUN_MARK[B]), lock_request(65, proof=proof_of(A, 64)))
     assert (said[0].refusal, said[1]) == (VoteDenial.OLD_CONFIG, OffersConfig(config))
     files.carry_out = lambda request: isinstance(request, FindClaim) and files.claim
     assert files.ask(ours, OffersConfig(replace(config, number=2))) == ()
 
 
 def test_an_older_copy_is_free_for_its_holder_at_once_and_for_others_after_a_lease():
-    files, ours, theirs = Files(), Lock(A, MARK[A]), Lock(B, MARK[B])
-    files.ask(ours, vote_for(64))
+    files, ours, theirs = LockFiles(), Lock(A, RUN_MARK[A]), Lock(B, RUN_MARK[B])
+    files.ask(ours, lock_request(64))
     files.ask(theirs, Report(peer_state()))
-    files.claim, files.now = NEW, 500
-    assert files.ask(theirs, vote_for(65))[0].refusal is VoteDenial.LEADER_ALIVE
+    files.claim, files.now = NEW_LOCK, 500
+    assert files.ask(theirs, lock_request(65))[0].refusal is VoteDenial.LEADER_ALIVE
     assert files.ask(ours, alive(A, 64, 500))[0].lease_ms == LEASE
     assert files.claim.number > 2 * MARKS
-    files.claim, files.now = NEW, 3530
-    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # Its authority is over.
-    assert isinstance(files.ask(theirs, vote_for(65))[0], Vote)
+    files.claim, files.now = NEW_LOCK, 3530
+    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # Its lease has ended.
+    assert isinstance(files.ask(theirs, lock_request(65))[0], Vote)
 
 
 def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
-    """Else its time would stand still, and a mount that takes no writes would seem to answer."""
-    files, ours = Files(), Lock(A, MARK[A])
-    files.ask(ours, vote_for(64))
+    """Otherwise its time would stand still, and a read-only mount would seem to work."""
+    files, ours = LockFiles(), Lock(A, RUN_MARK[A])
+    files.ask(ours, lock_request(64))
     older = files.claim
     files.ask(ours, alive(A, 64, 0))
     files.claim, files.now = older, 4000
@@ -301,38 +302,38 @@ def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
 
 
 def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
-    files, standby = Files(), Lock(B, MARK[B])
+    files, standby = LockFiles(), Lock(B, RUN_MARK[B])
     for files.now in (0, 1000, 3000):
         files.ask(standby, Report(peer_state(longest_lease_ms=LEASE)))
     assert files.asked.count(Touch()) == 2
     files.twist = lambda answer: False if answer is True else answer
-    files.ask(standby, vote_for(65))
+    files.ask(standby, lock_request(65))
     assert files.asked[-2:] == [Touch(), FindClaim()]
 
 
 def test_the_leaders_lock_is_remembered_once():
     """An operator may choose another one afterwards."""
-    files, standby = Files(), Lock(B, MARK[B])
+    files, standby = LockFiles(), Lock(B, RUN_MARK[B])
     for _ in range(2):
         files.ask(standby, Report(peer_state(lock="id-1")))
     assert [one for one in files.asked if isinstance(one, Remember)] == [Remember("id-1")]
 
 
 def test_a_holder_whose_hold_has_ended_does_not_take_the_lock():
-    files, ended = Files(), PoolConfig(Term(65), 5, LISTS)
-    files.claim, files.configs = replace(NEW, config=ended.id), {ended.id: ended}
-    assert files.ask(Lock(A, MARK[A]), alive(A, 128, 0)) == (OffersConfig(ended),)
+    files, ended = LockFiles(), PoolConfig(Term(65), 5, LISTS)
+    files.claim, files.configs = replace(NEW_LOCK, config=ended.id), {ended.id: ended}
+    assert files.ask(Lock(A, RUN_MARK[A]), alive(A, 128, 0)) == (OffersConfig(ended),)
     assert files.claim.holder is None
 
 
 def test_the_lock_answers_only_what_needs_an_answer():
-    assert Files().ask(Lock(A, MARK[A]), Goodbye("")) == ()
+    assert LockFiles().ask(Lock(A, RUN_MARK[A]), Goodbye("")) == ()
 
 
 def test_of_one_kind_only_the_newest_message_waits():
     first, second = alive(A, 64, 0), alive(A, 64, 500)
     resign = Withdraw(Term(64))
-    assert queued((resign, first), second) == (second, resign)  # A scheduler depends on it.
+    assert queued((resign, first), second) == (second, resign)  # The heartbeat is more urgent.
     assert queued((first,), resign) == (first, resign)
 
 
@@ -372,37 +373,37 @@ def test_a_member_without_the_lock_is_unfit():
 
 
 @pytest.mark.parametrize("left", [None, 0])
-def test_the_promise_names_the_lock(left: int | None):
+def test_the_guarantee_of_mode_lock_names_the_lock_file(left: int | None):
     assert "must reach the lock file" in promise_in_words(RULES, left)
 
 
 def test_the_lock_alone_elects():
     leader = leader_of(RULES, LOCK)
     ack(leader, LOCK)
-    told = explain(RULES, leader.state, leader.now)
-    topics = [line.topic for line in told]
+    explanation = explain(RULES, leader.state, leader.now)
+    topics = [line.topic for line in explanation]
     assert Topic.HAS_LOCK in topics
     assert Topic.ACKS not in topics
 
 
-def test_what_a_member_without_the_lock_explains():
-    told = explain(RULES, Member(RULES).state, Millis(0))
-    assert Topic.UNFIT in [line.topic for line in told]
+def test_a_member_without_the_lock_explains_that_it_is_unfit():
+    explanation = explain(RULES, Member(RULES).state, Millis(0))
+    assert Topic.UNFIT in [line.topic for line in explanation]
 
 
-def test_a_lost_disk_makes_nobody_mute():
-    """The lock remembers for all."""
+def test_a_lost_record_causes_no_vote_embargo_in_mode_lock():
+    """The lock stores the promise for all members."""
     assert Member(RULES, None).state.embargo_until < 0
     assert Member(rules_of(A, members=(A, B)), None).state.embargo_until > 0
 
 
-def test_nobody_is_forced_out():
-    told = Member(RULES).feed(ForcePool(1, (B,), "it has burnt"))
-    assert "mode lock needs no majority" in of(told, Answer)[0].text
+def test_member_force_is_refused_in_mode_lock():
+    effects = Member(RULES).feed(ForcePool(1, (B,), "it has burnt"))
+    assert "mode lock needs no majority" in of_type(effects, Answer)[0].text
 
 
-def test_a_senior_member_may_object_before_the_lock_decides():
-    """The lock is on this machine's side: it answers first."""
+def test_a_pre_vote_waits_for_a_higher_priority_although_the_lock_has_agreed():
+    """The lock usually answers before any peer can object."""
     junior = Member(rules_of(B, Arbitration.LOCK, (A, B)))
     junior.hear(LOCK, Report(peer_state()))
     junior.hear(A, Report(peer_state()))
@@ -414,8 +415,8 @@ def test_a_senior_member_may_object_before_the_lock_decides():
     assert junior.state.candidacy.phase is Phase.VOTE
 
 
-def test_who_holds_the_pool_takes_a_term_above_that_of_the_lock():
-    """It was elected by nobody. Without the lock, its hold could not end."""
+def test_the_holder_of_a_pause_takes_a_term_above_that_of_the_lock():
+    """The holder needs no election, but it needs the lock to end its pause."""
     hold = PoolSettings((A, B), (), (0, 1), LEASE, Hold(A, True, "work", 0))
     record = replace(CLEAN, config=PoolConfig(Term(64), 3, hold), term=Term(64), vote=A)
     holder = Member(RULES, record)
@@ -429,15 +430,14 @@ def test_who_holds_the_pool_takes_a_term_above_that_of_the_lock():
 
 
 def test_after_a_crash_the_holder_knows_its_lock():
-    """Else the only member that is left would wait for itself."""
-    files = held_by(A, 64)
+    """Otherwise the only remaining member would wait for its own lease."""
+    files = locked_by(A, 64)
     record = Record(promised_term=Term(64), promised_to=A)
-    assert isinstance(files.ask(Lock(A, MARK[A], record), vote_for(128))[0], Vote)
-    assert isinstance(files.ask(Lock(B, MARK[B], record), vote_for(193))[0], Refused)
+    assert isinstance(files.ask(Lock(A, RUN_MARK[A], record), lock_request(128))[0], Vote)
+    assert isinstance(files.ask(Lock(B, RUN_MARK[B], record), lock_request(193))[0], Refused)
 
 
-def test_a_leader_that_is_no_member_costs_no_busy_loop():
-    """It has the lock although it was removed. Who holds the pool asks again when that is over."""
+def test_a_removed_member_that_has_the_lock_causes_no_busy_loop():
     hold = PoolSettings((A, B), (), (0, 1), LEASE, Hold(A, True, "work", 0))
     holder = Member(RULES, replace(CLEAN, config=PoolConfig(Term(64), 3, hold)))
     for name in (LOCK, B):
@@ -450,16 +450,16 @@ def test_a_leader_that_is_no_member_costs_no_busy_loop():
     assert holder.state.role is Role.PASSIVE
 
 
-def test_a_leader_that_cannot_renew_the_lock():
+def test_a_leader_logs_that_it_could_not_renew_the_lock():
     leader = leader_of(RULES, LOCK)
-    assert "could not renew the lock" in reasons(leader.wait(LEASE))
+    assert "could not renew the lock" in log_text(leader.wait(LEASE))
 
 
 def test_any_member_writes_a_hold_into_a_lock_that_nobody_holds():
     """The holder of the `disable` may be cut off from the file server."""
-    files, theirs = Files(), Lock(B, MARK[B])
+    files, theirs = LockFiles(), Lock(B, RUN_MARK[B])
     config = PoolConfig(Term(64), 2, replace(LISTS, hold=Hold(A, False, "no file server", 0, 0)))
-    files.ask(Lock(A, MARK[A]), vote_for(64))
+    files.ask(Lock(A, RUN_MARK[A]), lock_request(64))
     files.ask(theirs, OffersConfig(config))
     assert files.claim.config != config.id, "the lock is held"
     files.now += 4000

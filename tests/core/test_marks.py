@@ -1,4 +1,4 @@
-"""The voters remember who has started a scheduler, and on which state."""
+"""The voters store a mark, which says who has started a scheduler last, and on which state."""
 
 import pytest
 
@@ -20,28 +20,28 @@ from tests.core.member import (
     Member,
     ack,
     leader_of,
-    of,
+    of_type,
     peer_state,
     rules_of,
     say_alive,
     sent,
 )
-from tests.core.test_lock import MARK, Files, vote_for
+from tests.core.test_lock import RUN_MARK, LockFiles, lock_request
 from tests.core.test_start_gate import (
     DONE,
     PREPARE,
     RULES,
     UNKNOWN,
-    asked,
+    answer_request,
     copy_of,
-    dead,
     elected,
-    ended,
-    exits,
-    leaving,
-    permitted,
-    running,
-    stored,
+    exit_of,
+    leader_in_handover,
+    only_run,
+    permit_start,
+    running_leader,
+    stop_of,
+    store_record,
 )
 from tests.unnamed_faults import unnamed
 
@@ -58,13 +58,13 @@ def last_start(member: Member) -> StateMark:
 
 
 def waiting_for_voters(own: Replica | None = None) -> Member:
-    """A leader with a permit, whose voters all run this release."""
+    """Return a leader with a permit, whose voters have not stored its mark yet."""
     member, _ = elected(own or copy_of(5, state_id=ID))
     for peer in (B, C):
         ack(member, peer, mark=NO_MARK, mark_is_stored=True)
-    effects = ended(member, DONE, "")
+    effects = answer_request(member, DONE, "")
     assert {alive.peer_state.mark for alive in sent(effects, Alive)} == {member.state.record.mark}
-    assert not of(effects + stored(member), Start)
+    assert not of_type(effects + store_record(member), Start)
     return member
 
 
@@ -75,24 +75,24 @@ def test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark() -> None
     member = waiting_for_voters()
     own = mark(member.state.term)
     assert member.state.record.mark == own
-    assert not of(ack(member, B, mark=own, mark_is_stored=False), Start)
-    assert not of(ack(member, B, mark=mark(1), mark_is_stored=True), Start)
-    assert of(ack(member, B, mark=own, mark_is_stored=True), Start)
+    assert not of_type(ack(member, B, mark=own, mark_is_stored=False), Start)
+    assert not of_type(ack(member, B, mark=mark(1), mark_is_stored=True), Start)
+    assert of_type(ack(member, B, mark=own, mark_is_stored=True), Start)
 
 
 def test_a_voter_that_may_have_lost_its_record_does_not_count_for_that_majority() -> None:
     member = waiting_for_voters()
     has_it = {"mark": mark(member.state.term), "mark_is_stored": True}
-    assert not of(member.hear(B, Report(peer_state(vote_embargoed=True, **has_it))), Start)
-    assert of(ack(member, B, **has_it), Start)
+    assert not of_type(member.hear(B, Report(peer_state(vote_embargoed=True, **has_it))), Start)
+    assert of_type(ack(member, B, **has_it), Start)
 
 
 def test_our_own_disk_counts_only_when_it_has_the_mark() -> None:
     member, _ = elected(copy_of(5, state_id=ID))
     ack(member, B, mark=NO_MARK)
-    ended(member, DONE, "")
-    assert not of(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
-    assert of(stored(member), Start)
+    answer_request(member, DONE, "")
+    assert not of_type(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
+    assert of_type(store_record(member), Start)
 
 
 def test_explain_says_that_the_voters_are_waited_for() -> None:
@@ -105,37 +105,37 @@ def test_explain_says_that_the_voters_are_waited_for() -> None:
 def test_a_leader_that_resigns_does_not_start_when_the_voters_answer() -> None:
     member = waiting_for_voters()
     member.feed(Handover(1, B, "an upgrade", force=True))
-    assert not of(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
+    assert not of_type(ack(member, B, mark=member.state.record.mark, mark_is_stored=True), Start)
 
 
 def test_a_version_that_is_heard_of_while_the_voters_write_is_prepared_first() -> None:
     member = waiting_for_voters()
     effects = ack(member, B, mark=member.state.record.mark, mark_is_stored=True, replica=copy_of(6))
-    assert not of(effects, Start)
-    assert asked(effects).action is PREPARE
+    assert not of_type(effects, Start)
+    assert only_run(effects).action is PREPARE
 
 
 def test_mode_none_waits_for_no_disk() -> None:
     member, _ = elected(copy_of(5, state_id=ID), rules=NONE_RULES)
-    assert of(ended(member, DONE, ""), Start)
+    assert of_type(answer_request(member, DONE, ""), Start)
     assert member.state.record.mark == mark(member.state.term)
 
 
 def test_a_new_state_gets_an_id_and_a_copy_without_one_gets_the_pools() -> None:
-    """An earlier release has written or passed on that copy."""
+    """A copy has no id if an earlier release has written it or passed it on."""
     for own, is_pools in ((Replica(ready=True), False), (copy_of(5), True)):
         member, _ = elected(own)
         ack(member, B, mark=mark(1))
-        ended(member, DONE, "")
+        answer_request(member, DONE, "")
         assert len(member.state.record.mark.state_id) == len(ID)
         assert (member.state.record.mark.state_id == ID) is is_pools
 
 
 def test_a_restored_state_is_marked_at_once() -> None:
-    member = running(copy_of(5, state_id=ID))
+    member = running_leader(copy_of(5, state_id=ID))
     effects = member.feed(ReplicaChanged(copy_of(6, state_id=OTHER_ID)))
     restored = mark(member.state.term, OTHER_ID, number=1)
-    assert [write.record.mark for write in of(effects, Persist)] == [restored]
+    assert [write.record.mark for write in of_type(effects, Persist)] == [restored]
     assert sent(effects, Alive, B)[0].peer_state.mark == restored
 
 
@@ -145,11 +145,11 @@ def test_a_leader_that_replicates_nothing_marks_its_election() -> None:
     assert member.state.record.mark == mark(member.state.term, UNREPLICATED)
 
 
-def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None:
+def test_a_restart_stops_waiting_for_a_replication_daemon_that_falls_silent() -> None:
     """The scheduler has crashed twice, and the daemon is killed while the backoff ends."""
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     for _ in range(2):
-        member.feed(exits(member))
+        member.feed(exit_of(member))
         member.wait(member.state.restart_at - member.now + 1)
     run = member.state.gate.run
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
@@ -157,18 +157,18 @@ def test_a_restart_that_waits_for_the_daemon_goes_on_when_that_is_away() -> None
         member.hear(peer, Report(peer_state(fit=False)))
     member.feed(ActionFinished(run.id, UNKNOWN, "no answer"))
     member.state = replace(member.state, gate=replace(member.state.gate, retry_at=member.now))
-    assert of(member.wait(1), Start)
+    assert of_type(member.wait(1), Start)
 
 
 def test_a_planned_stop_is_written_down() -> None:
-    member = leaving()
-    member.feed(dead(member))
+    member = leader_in_handover()
+    member.feed(stop_of(member))
     assert leader_update(RULES, member.state).planned_end == member.state.term
 
 
 def test_a_planned_stop_is_written_down_before_the_scheduler_has_ended() -> None:
     """The leader may lose its majority meanwhile, and then it makes no last copy."""
-    member = leaving()
+    member = leader_in_handover()
     assert leader_update(RULES, member.state).planned_end == member.state.term
 
 
@@ -178,10 +178,10 @@ def test_a_leader_is_certain_who_started_last() -> None:
     assert leader_update(RULES, member.state).is_certain
 
 
-def test_a_stop_that_nobody_planned_is_not() -> None:
+def test_an_unplanned_stop_is_not_recorded_as_planned() -> None:
     member, _ = elected(copy_of(5))
-    permitted(member)
-    member.feed(dead(member))
+    permit_start(member)
+    member.feed(stop_of(member))
     assert member.state.gate.flushed
     assert leader_update(RULES, member.state).planned_end == 0
 
@@ -195,18 +195,18 @@ def test_a_follower_reports_the_mark_once_it_is_on_its_disk() -> None:
     member.feed(Persisted(member.state.record.serial))
     assert member.state.record.mark == NO_MARK
     assert not sent(member.hear(B, say_alive(B, 65, mark=mark(65))), Report)
-    (report,) = sent(stored(member), Report, B)
+    (report,) = sent(store_record(member), Report, B)
     assert (report.peer_state.mark, report.peer_state.mark_is_stored) == (mark(65), True)
-    assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+    assert not of_type(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
 
 
 def test_a_follower_that_may_not_vote_yet_stores_the_mark_all_the_same() -> None:
     """It may be the only one left who knows that the pool has a state."""
     member = Member(RULES, found=None)
-    (write,) = of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+    (write,) = of_type(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
     assert write.record.mark == mark(65)
     assert write.record.started_without_record
-    assert not of(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
+    assert not of_type(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
 
 
 def test_a_leader_of_an_earlier_release_counts_as_started() -> None:
@@ -215,8 +215,8 @@ def test_a_leader_of_an_earlier_release_counts_as_started() -> None:
     assert member.state.record.mark == StateMark(Term(65))
 
 
-def test_a_vote_carries_the_newest_mark_that_the_voter_has_heard_of() -> None:
-    """It may have lost its own record. Nonsense is not passed on."""
+def test_a_vote_carries_the_newest_plausible_mark_that_the_voter_knows() -> None:
+    """The voter may have lost its own record, so it also uses the marks of its peers."""
     voter = Member(replace(rules_of(C), replicates=True))
     voter.hear(B, Report(peer_state(mark=mark(65))))
     voter.hear(A, Report(peer_state(mark=mark(2**40))))
@@ -245,7 +245,7 @@ def test_a_winner_learns_the_mark_from_a_vote() -> None:
     ],
 )
 def test_a_start_that_may_be_missing_in_the_record_is_presumed(rules, found, expected, planned_end):
-    """After an upgrade; and after a crash of a leader that had not waited for its disk."""
+    """This happens after an upgrade, and after a crash of a leader in mode none."""
     record = Member(rules, found).state.record
     assert (record.mark, record.planned_end) == (expected, planned_end)
 
@@ -253,13 +253,13 @@ def test_a_start_that_may_be_missing_in_the_record_is_presumed(rules, found, exp
 # --- who started last ---
 
 
-def knowing(rules=RULES, **record) -> Member:
-    """It knows that cm3 started in term 2, and that cm2 was elected for term 65."""
+def member_with_marks(rules=RULES, **record) -> Member:
+    """Return a member that knows that cm3 started in term 2, and that cm2 won term 65."""
     return Member(rules, replace(CLEAN, **{"led": Term(65), "mark": mark(2), **record}))
 
 
 def test_a_leader_without_a_mark_has_never_started() -> None:
-    member = knowing()
+    member = member_with_marks()
     assert last_start(member) == mark(2)
     assert not leader_update(RULES, member.state).is_certain
     member.hear(C, Report(peer_state(mark=mark(2))))
@@ -267,26 +267,26 @@ def test_a_leader_without_a_mark_has_never_started() -> None:
 
 
 def test_a_voter_that_may_have_lost_its_record_makes_nothing_certain() -> None:
-    member = knowing()
+    member = member_with_marks()
     member.hear(C, Report(peer_state(mark=NO_MARK, vote_embargoed=True)))
     assert not leader_update(RULES, member.state).is_certain
 
 
-def test_beside_a_voter_of_an_earlier_release_every_leadership_counts() -> None:
-    member = knowing()
+def test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started() -> None:
+    member = member_with_marks()
     member.hear(C, Report(peer_state()))
     assert last_start(member) == StateMark(Term(65))
     assert not leader_update(RULES, member.state).is_certain
 
 
-def test_after_a_change_of_the_agreed_configuration_every_leadership_counts() -> None:
-    """It may have ended a hold whose holder was lost, and that holder needed no voters."""
+def test_after_a_change_of_the_configuration_its_leader_is_taken_as_started() -> None:
+    """The change may have ended a hold whose holder was lost, and that holder needed no voters."""
     config = PoolConfig(Term(65), 3, PoolSettings((A, B, C), (), (0, 1, 2), Millis(3000)))
-    assert last_start(knowing(config=config)) == StateMark(Term(65))
+    assert last_start(member_with_marks(config=config)) == StateMark(Term(65))
 
 
-def test_in_mode_none_a_leadership_counts_unless_its_leader_says_otherwise() -> None:
-    member = knowing(NONE_RULES)
+def test_in_mode_none_a_leader_is_taken_as_started_unless_it_says_otherwise() -> None:
+    member = member_with_marks(NONE_RULES)
     assert last_start(member) == StateMark(Term(65))
     says = {"mark": mark(2), "replica": Replica(), "led": Term(65)}
     member.hear(B, Report(peer_state(Role.LEADER, **says)))
@@ -294,15 +294,15 @@ def test_in_mode_none_a_leadership_counts_unless_its_leader_says_otherwise() -> 
     member.now = Millis(member.now + 3_001)
     member.feed(ReplicaChanged(Replica()))
     assert last_start(member) == StateMark(Term(65)), "it may have started since it fell silent"
-    assert last_start(knowing(NONE_RULES, led=Term(64))) == mark(2)
+    assert last_start(member_with_marks(NONE_RULES, led=Term(64))) == mark(2)
 
 
 # --- the lock ---
 
 
 def test_the_lock_stores_the_mark_with_a_renewal() -> None:
-    files, holder = Files(), Lock(A, MARK[A], replicates=True)
-    assert files.ask(holder, vote_for(64))[0].mark == NO_MARK
+    files, holder = LockFiles(), Lock(A, RUN_MARK[A], replicates=True)
+    assert files.ask(holder, lock_request(64))[0].mark == NO_MARK
     (answer,) = files.ask(holder, say_alive(A, 64, mark=mark(64)))
     assert (answer.peer_state.mark, answer.peer_state.mark_is_stored) == (mark(64), True)
     assert files.claim.mark == mark(64)
@@ -310,7 +310,7 @@ def test_the_lock_stores_the_mark_with_a_renewal() -> None:
 
 @pytest.mark.parametrize(("marked_by", "expected"), [(65, mark(2)), (2, StateMark(Term(65)))])
 def test_a_holder_of_an_earlier_release_counts_as_started(marked_by, expected) -> None:
-    files = Files()
+    files = LockFiles()
     files.claim = LockState(7, None, Term(65), mark=mark(2), marked_by=Term(marked_by))
-    assert files.ask(Lock(A, MARK[A], replicates=True), vote_for(128))[0].mark == expected
+    assert files.ask(Lock(A, RUN_MARK[A], replicates=True), lock_request(128))[0].mark == expected
     assert files.claim.last_start == expected

@@ -1,4 +1,4 @@
-"""HAD_ARBITRATION is agreed: one file cannot change it."""
+"""The members agree on HAD_ARBITRATION, so one member's file cannot change it."""
 
 import pytest
 
@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import (
     Role,
     VoteDenial,
 )
-from tests.core.member import A, B, C, Member, of, peer_state, rules_of, sent
+from tests.core.member import A, B, C, Member, of_type, peer_state, rules_of, sent
 from tests.core.test_pool_config import config_of
 
 NONE, MAJORITY, LOCK = Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK
@@ -43,8 +43,8 @@ def keeps_other_mode(member):
 
 
 @pytest.mark.parametrize(("new", "old"), [(NONE, "lock"), (NONE, "majority"), (LOCK, "none")])
-def test_one_file_changes_nothing(new, old):
-    """The member never leads, and its disk stays as it was: a corrected file is enough."""
+def test_a_member_whose_file_alone_has_a_new_mode_never_leads(new, old):
+    """Its record keeps the old mode, so it is enough to correct the file."""
     member = restarted(new, old)
     member.wait(10 * LONGEST_LEASE_MS)
     assert (member.role(), member.state.record.mode) == (Role.PASSIVE, old)
@@ -61,7 +61,7 @@ def test_a_member_gives_up_its_old_mode_before_it_confirms_a_new_one():
 
 
 @pytest.mark.parametrize("not_yet", [peer_state(other_mode=True), peer_state(Role.PRE)])
-def test_all_must_confirm(not_yet):
+def test_all_members_must_confirm_a_new_mode(not_yet):
     member = restarted(MAJORITY, "none")
     member.hear(B, Report(peer_state()))
     member.hear(C, Report(not_yet))
@@ -70,8 +70,8 @@ def test_all_must_confirm(not_yet):
     assert (unfit(member), member.state.record.mode) == ("", "majority")
 
 
-def test_until_then_it_backs_nobody():
-    """Else a member that has left a majority could come back to it."""
+def test_a_member_with_an_unconfirmed_mode_gives_no_vote_and_no_lease():
+    """Otherwise a member that has left a majority could come back to it."""
     member = restarted(MAJORITY, NO_MODE)
     (reply,) = sent(member.hear(B, PreVote(Millis(1), None, None, peer_state())), PreVoteReply)
     assert reply.refusal is VoteDenial.MUTE
@@ -112,7 +112,7 @@ def test_a_member_that_is_gone_need_not_confirm():
     member.wait(2 * LONGEST_LEASE_MS)
     member.hear(B, Report(peer_state()))
     assert f"`hadelect member force --lost {C} --reason …`" in unfit(member)
-    assert of(member.feed(ForcePool(1, (C,), "burnt")), Answer)[0].ok
+    assert of_type(member.feed(ForcePool(1, (C,), "burnt")), Answer)[0].ok
     member.wait(1000)
     assert member.state.record.mode == "none"
 
@@ -121,7 +121,7 @@ def test_a_member_that_is_refused_is_not_gone():
     member = restarted(NONE, "lock")
     member.wait(2 * LONGEST_LEASE_MS)
     member.feed(refusal(C, LOCK, Role.LEADER))
-    assert "may still lead" in of(member.feed(ForcePool(1, (B, C), "burnt")), Answer)[0].text
+    assert "may still lead" in of_type(member.feed(ForcePool(1, (B, C), "burnt")), Answer)[0].text
 
 
 @pytest.mark.parametrize("ours", Arbitration)

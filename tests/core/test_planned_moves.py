@@ -29,14 +29,14 @@ from tests.core.member import (
     Member,
     ack,
     leader_of,
-    of,
+    log_text,
+    of_type,
     peer_state,
-    reasons,
     rules_of,
     sent,
 )
-from tests.core.test_leader import dead, ended, keep_leading
-from tests.core.test_pool_config import agreed, order
+from tests.core.test_leader import exit_event, keep_leading, stop_event
+from tests.core.test_pool_config import change_command, leader_with_config
 from tests.unnamed_faults import unnamed
 
 NO_DEVICE = "it has no device for the address"
@@ -45,7 +45,7 @@ TWO_HEADS = rules_of(members=(A, B), witnesses=(C,))
 
 
 def answer_to(member, command):
-    return of(member.feed(command), Answer)[0]
+    return of_type(member.feed(command), Answer)[0]
 
 
 def beside_an_unable_member():
@@ -76,10 +76,10 @@ def test_a_move_to_an_unable_member_is_refused(command):
     ],
     ids=["option", "both options", "SIGTERM"],
 )
-def test_its_own_option_and_sigterm_move_all_the_same(command):
+def test_even_if_not_ready_and_sigterm_move_to_an_unable_member(command):
     leader = beside_an_unable_member()
     leader.feed(command)
-    assert [word.successor for word in sent(leader.feed(dead(64)), Resign, B)] == [B]
+    assert [word.successor for word in sent(leader.feed(stop_event(64)), Resign, B)] == [B]
 
 
 def test_a_member_that_is_only_not_ready_gets_a_warning():
@@ -98,8 +98,8 @@ def test_an_unable_member_comes_after_one_that_is_not_ready():
 
 
 def test_no_move_begins_while_the_members_change():
-    leader = agreed(rules_of(), B, C)
-    leader.feed(order(leader, A, C))
+    leader = leader_with_config(rules_of(), B, C)
+    leader.feed(change_command(leader, A, C))
     assert "another command" in answer_to(leader, Handover(2, B, "x")).text
 
 
@@ -107,11 +107,11 @@ def test_no_move_begins_while_the_members_change():
 
 
 @pytest.mark.parametrize("says", [UNABLE, {"drained": True}], ids=["unable", "drained"])
-def test_another_successor_is_named(says):
+def test_another_successor_is_named_if_the_first_one_declines(says):
     leader = leader_of(rules_of(), B, C)
     leader.feed(Handover(1, B, "x"))
-    assert f"does not wait for {B}" in reasons(ack(leader, B, **says))
-    assert [word.successor for word in sent(leader.feed(dead(64)), Resign, C)] == [C]
+    assert f"does not wait for {B}" in log_text(ack(leader, B, **says))
+    assert [word.successor for word in sent(leader.feed(stop_event(64)), Resign, C)] == [C]
 
 
 def test_a_successor_that_falls_silent_has_not_declined():
@@ -125,9 +125,9 @@ def test_without_another_successor_the_leader_stands_again():
     leader = leader_of(TWO_HEADS, B)
     leader.feed(Handover(1, B, "x"))
     ack(leader, B, **UNABLE)
-    told = leader.feed(dead(64))
-    assert [word.successor for word in sent(told, Resign, B)] == [A]
-    (answer,) = of(told, Answer)
+    effects = leader.feed(stop_event(64))
+    assert [word.successor for word in sent(effects, Resign, B)] == [A]
+    (answer,) = of_type(effects, Answer)
     assert (answer.ok, answer.unknown) == (False, True)
     assert NO_DEVICE in answer.text
     assert leader.role() is Role.ELECTION
@@ -138,21 +138,21 @@ def test_a_drain_is_taken_back_unless_it_was_forced(force, successor):
     leader = leader_of(TWO_HEADS, B)
     leader.feed(Drain(1, True, "kernel", force))
     ack(leader, B, **UNABLE)
-    told = leader.feed(dead(64))
-    assert [word.successor for word in sent(told, Resign, B)] == [successor]
-    assert of(told, Answer)[0].ok == leader.state.record.drained == force
+    effects = leader.feed(stop_event(64))
+    assert [word.successor for word in sent(effects, Resign, B)] == [successor]
+    assert of_type(effects, Answer)[0].ok == leader.state.record.drained == force
 
 
 def test_of_two_drains_that_of_the_leader_goes_on():
     leader = leader_of(TWO_HEADS, B)
     leader.feed(Drain(1, True, "kernel"))
     ack(leader, B, drained=True)
-    assert of(leader.feed(dead(64)), Answer)[0].ok
+    assert of_type(leader.feed(stop_event(64)), Answer)[0].ok
 
 
 def flushing():
-    leader = gate.leaving()
-    assert of(leader.feed(gate.dead(leader)), Run)[0].action is ActionKind.FLUSH_STATE
+    leader = gate.leader_in_handover()
+    assert of_type(leader.feed(gate.stop_of(leader)), Run)[0].action is ActionKind.FLUSH_STATE
     return leader
 
 
@@ -166,23 +166,23 @@ def test_the_wait_for_the_last_copy_ends_at_once_if_nobody_can_take_it():
 def test_a_member_without_the_address_still_gets_the_last_copy():
     leader = flushing()
     ack(leader, C, fit=False)
-    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5))
-    assert [run.action for run in of(told, Run)] == [ActionKind.FLUSH_STATE]
-    gate.ended(leader, Outcome.DONE)
+    effects = ack(leader, B, **UNABLE, replica=gate.copy_of(5))
+    assert [run.action for run in of_type(effects, Run)] == [ActionKind.FLUSH_STATE]
+    gate.answer_request(leader, Outcome.DONE)
     assert leader.role() is Role.ELECTION
 
 
 def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
     leader = flushing()
     ack(leader, C, replica=gate.copy_of(5, unreachable=((A, "no route"),)))
-    told = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
-    assert [word.successor for word in sent(told, Resign, C)] == [A]
+    effects = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
+    assert [word.successor for word in sent(effects, Resign, C)] == [A]
 
 
 def test_the_primary_waits_for_the_end_of_an_operators_change():
-    leader = agreed(replace(rules_of(B), use_primary=True), A, C)
+    leader = leader_with_config(replace(rules_of(B), use_primary=True), A, C)
     ack(leader, A)
-    leader.feed(order(leader, A, B, C, lease_ms=Millis(4000)))
+    leader.feed(change_command(leader, A, B, C, lease_ms=Millis(4000)))
     assert leader.state.leading.change
     leader.hear(A, AskHandover(leader.state.term, "the primary is back"))
     assert leader.state.leaving is None
@@ -217,7 +217,7 @@ def test_a_leader_that_makes_way_is_not_ready_until_its_cooldown_ends():
     leader = leader_of(TWO_HEADS, B)
     leader.feed(MakeWay(1, B, NO_DEVICE))
     assert not answer_to(leader, MakeWay(2, B, NO_DEVICE)).ok
-    leader.feed(dead(64))
+    leader.feed(stop_event(64))
     says = peer_state_of(leader.rules, leader.state, leader.now)
     assert NO_DEVICE in says.unready.text
     assert (says.fit, says.has_made_way) == (True, True)
@@ -258,10 +258,10 @@ def test_a_leader_without_trouble_forgets_that_it_has_made_way():
     assert not leader.state.fitness.has_made_way
 
 
-def test_a_member_in_its_cooldown_stands_only_if_nobody_else_can():
+def test_a_member_in_its_cooldown_is_a_candidate_only_if_nobody_else_can_lead():
     member = leader_of(TWO_HEADS, B)
-    member.feed(ended(64, exec_failed=True))
-    member.feed(dead(64))
+    member.feed(exit_event(64, exec_failed=True))
+    member.feed(stop_event(64))
     for peer, role in ((B, Role.PASSIVE), (C, Role.ELECTION)):
         for _ in range(20):
             member.hear(peer, Report(peer_state(fit=peer == B)))
@@ -270,15 +270,15 @@ def test_a_member_in_its_cooldown_stands_only_if_nobody_else_can():
 
 
 def test_a_primary_that_keeps_failing_waits():
-    """It forgets its own cooldown when it crashes, so the member that takes over counts."""
+    """The primary forgets its cooldown when it crashes, so its successor counts the failures."""
     member = Member(replace(rules_of(B, Arbitration.NONE, (A, B)), use_primary=True))
     for round_ in range(4):
         member.follow(A, 64 * (2 * round_ + 1))
-        told = ()
+        effects = ()
         while member.role() is not Role.LEADER:
-            told += member.wait(100) + member.feed(Persisted(member.state.record.serial))
+            effects += member.wait(100) + member.feed(Persisted(member.state.record.serial))
         ack(member, A)
         member.hear(A, AskHandover(member.state.term, "the primary is back"))
         assert (member.state.leaving is None) == (round_ == 3)
-        member.feed(dead(member.state.term))
-    assert f"the primary {A} has failed 3 times" in reasons(told)
+        member.feed(stop_event(member.state.term))
+    assert f"the primary {A} has failed 3 times" in log_text(effects)

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Goodbye
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.vocabulary import Arbitration, Millis
-from tests.core.member import A, B, C, ack, leader_of, of, reasons, rules_of, with_peer
+from tests.core.member import A, B, C, ack, leader_of, log_text, of_type, rules_of, with_peer
 
 
 def test_only_a_leader_that_leaves_needs_a_replication_daemon() -> None:
@@ -17,7 +17,7 @@ def test_only_a_leader_that_leaves_needs_a_replication_daemon() -> None:
 
 
 def test_the_last_copy_waits_only_for_a_head_node_that_may_be_restarting() -> None:
-    """The witness C is there all the time, and does not count."""
+    """The witness C is reachable all the time, but takes no copy."""
     rules = rules_of(members=(A, B), witnesses=(C,))
     leader = leader_of(rules, B, C)
     assert planned_stop.patience_ms(rules, leader.state) == 10_000
@@ -34,10 +34,10 @@ def test_a_leader_whose_voters_were_stopped_stops_its_scheduler_in_order() -> No
     """It does so at once, so that the scheduler can save its state before the deadline."""
     leader = leader_of(rules_of(), B, C)
     ack(leader, C)
-    assert not of(leader.hear(B, Goodbye("clean stop")), EndLeadership)
-    told = leader.hear(C, Goodbye("clean stop"))
-    assert [stop.kill for stop in of(told, EndLeadership)] == [False]
-    assert "so many members were stopped" in reasons(told)
+    assert not of_type(leader.hear(B, Goodbye("clean stop")), EndLeadership)
+    effects = leader.hear(C, Goodbye("clean stop"))
+    assert [stop.kill for stop in of_type(effects, EndLeadership)] == [False]
+    assert "so many members were stopped" in log_text(effects)
 
 
 def test_a_long_lease_gives_stopped_voters_the_time_to_come_back() -> None:
@@ -54,7 +54,7 @@ def test_a_long_lease_gives_stopped_voters_the_time_to_come_back() -> None:
 def test_voters_that_are_only_silent_leave_the_scheduler_its_whole_lease() -> None:
     leader = leader_of(rules_of(), B, C)
     ack(leader, B)
-    assert not of(leader.wait(Millis(2_400)), EndLeadership)
+    assert not of_type(leader.wait(Millis(2_400)), EndLeadership)
 
 
 def test_in_mode_none_a_leader_needs_no_voter() -> None:
@@ -62,5 +62,5 @@ def test_in_mode_none_a_leader_needs_no_voter() -> None:
     leader = leader_of(rules, B, C)
     for voter in (B, C):
         leader.hear(voter, Goodbye("clean stop"))
-    assert not of(leader.wait(10_000), EndLeadership)
+    assert not of_type(leader.wait(10_000), EndLeadership)
     assert not planned_stop.lacks_majority(rules, leader.state)

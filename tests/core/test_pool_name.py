@@ -1,4 +1,4 @@
-"""The words of an advice follow the name of the pool."""
+"""Commands and units in messages include the name of the pool."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def _no_name_afterwards():
         ("q", "hadelect --pool-name q, hadelect-had@q, the pool q"),
     ],
 )
-def test_the_words_name_the_chosen_pool(name, words):
+def test_the_command_and_the_unit_name_the_chosen_pool(name, words):
     pool_name.choose(name)
     assert f"{HADELECT}, {HAD_UNIT}, {pool_name.in_words(pool_name.chosen())}" == words
 

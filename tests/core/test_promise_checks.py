@@ -1,6 +1,4 @@
-"""Guards that no story needs until the day on which one is missing: each was found untested by a
-mutant that survived (tests/mutations).
-"""
+"""Checks of promises and leases that no story reaches. Mutants rely on these tests."""
 
 import pytest
 
@@ -19,7 +17,7 @@ from tests.core.member import (
     C,
     Member,
     leader_of,
-    of,
+    of_type,
     peer_state,
     proof_of,
     rules_of,
@@ -29,8 +27,7 @@ FORGED = "11" * 32
 
 
 @pytest.mark.parametrize("secret", [FORGED, SECRETS[B], ""], ids=["forged", "of another", "none"])
-def test_a_death_notice_without_the_secret_moves_nobody(secret: str) -> None:
-    """Whoever sent it: the leader lives, the promise to it holds."""
+def test_a_death_notice_without_the_secret_is_ignored(secret: str) -> None:
     voter = Member(rules_of(C))
     voter.follow(A, 64)
     before = voter.state
@@ -41,8 +38,7 @@ def test_a_death_notice_without_the_secret_moves_nobody(secret: str) -> None:
     )
 
 
-def test_a_third_members_resignation_moves_nobody() -> None:
-    """B says that A has resigned, and cannot prove it."""
+def test_a_resignation_that_a_third_member_passes_on_needs_the_secret() -> None:
     voter = Member(rules_of(C))
     voter.follow(A, 64)
     before = voter.state
@@ -52,38 +48,35 @@ def test_a_third_members_resignation_moves_nobody() -> None:
     assert voter.state.promise is None
 
 
-def test_an_instant_of_another_boot_says_nothing() -> None:
-    """The clock started anew: a clean record of an earlier boot tells to whom, not until when."""
+def test_a_stored_promise_lasts_its_full_length_again_after_a_reboot() -> None:
+    """The stored end was read from the clock of the earlier boot."""
     record = Record(clean=True, promised_to=A, promised_term=Term(64), promised_until=Millis(1))
     state = boot(rules_of(C), record, same_boot=False, now=Millis(500)).state
     assert state.promise == Promise(Term(64), A, Millis(500 + 3030))
 
 
-def test_a_mute_member_that_stops_writes_down_until_when() -> None:
-    """A restart does not make it speak sooner."""
+def test_a_clean_restart_does_not_shorten_the_vote_embargo() -> None:
     member = Member(rules_of(C), found=None)
     until = member.state.embargo_until
-    (written,) = of(member.feed(Shutdown("SIGTERM")), Persist)
+    (written,) = of_type(member.feed(Shutdown("SIGTERM")), Persist)
     assert (written.record.clean, written.record.embargo_until) == (True, until)
     again = boot(rules_of(C), written.record, same_boot=True, now=Millis(100)).state
     assert again.embargo_until == until
 
 
-def test_an_ack_that_was_under_way_for_long_is_worth_as_much_less() -> None:
-    """Authority begins when the Alive was sent, not when its ack came."""
+def test_the_lease_begins_when_the_heartbeat_is_sent_not_when_its_ack_arrives() -> None:
     leader = leader_of(rules_of(), B, C)
     leader.wait(500)
     sent_at = leader.now
     leader.wait(400)
     follows = peer_state(term=leader.state.term, leader=A)
-    (extend,) = of(
+    (extend,) = of_type(
         leader.hear(B, AliveAck(leader.state.term, sent_at, Millis(3000), follows)), Extend
     )
     assert extend.deadline == sent_at + 3000 - 500
 
 
-def test_who_promised_silence_does_not_stand() -> None:
-    """Not even where patience is over."""
+def test_a_promise_to_another_member_blocks_a_candidacy_until_it_ends() -> None:
     member = Member(rules_of(C))
     state = replace(member.state, embargo_until=Millis(0), patience_until=Millis(0))
     assert blocker(member.rules, state, Millis(100)) == ""

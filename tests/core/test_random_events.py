@@ -1,4 +1,4 @@
-"""Whatever a member is told, in whatever order, it stays a member."""
+"""No sequence of events makes the core raise an exception, break an invariant or spin."""
 
 from typing import Any
 
@@ -187,7 +187,7 @@ STEPS = st.lists(st.tuples(EVENTS, WAITS), max_size=60)
 STEPS_AND_RELOADS = st.lists(st.tuples(st.one_of(EVENTS, EVENTS, RELOADS), WAITS), max_size=60)
 
 
-def run(
+def play_and_assert_invariants(
     rules: Rules, found: Record | None, steps: list[tuple[Event | dict[str, Any], int]]
 ) -> None:
     decision = boot(rules, found, same_boot=True, now=Millis(0))
@@ -201,29 +201,29 @@ def run(
             now = Millis(due)
             told: list[Any] = [Tick(now)]
             decision = step(rules, state, told[0], now)
-            state = check(rules, state, decision.state, decision.effects)
+            state = assert_valid_step(rules, state, decision.state, decision.effects)
         else:
             raise AssertionError("woken a thousand times in a second or two")
         now = until
         told = (
             [Reloaded(replace(rules, **event), "")]
             if isinstance(event, dict)
-            else [possible(event, state)]
+            else [made_possible(event, state)]
         )
         decision = step(rules, state, told[0], now)
-        state = check(rules, state, decision.state, decision.effects)
+        state = assert_valid_step(rules, state, decision.state, decision.effects)
         rules = told[0].rules if isinstance(event, dict) else rules
 
 
-def possible(event: Event, state: State) -> Event:
-    """The disk never speaks of a record that was not handed to it."""
+def made_possible(event: Event, state: State) -> Event:
+    """Correct an event about a record that the core has not asked to write yet."""
     if isinstance(event, Persisted | PersistFailed):
         return replace(event, serial=min(event.serial, state.record.serial))
     return event
 
 
-def check(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]) -> Any:
-    """The invariants, and what no step may do."""
+def assert_valid_step(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]) -> Any:
+    """Assert the invariants and the rules for a step, and return the new state."""
     assert broken(rules, new) == ()
     assert new.record.serial >= old.record.serial
     assert new.record.term >= old.record.term
@@ -244,16 +244,15 @@ def check(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]) -> Any:
     if held and after and (after.leader, after.term) == (held.leader, held.term):
         assert after.until >= held.until
     hash(new)
-    explainable(rules, new)
+    assert_explainable(rules, new)
     return new
 
 
-def explainable(rules: Rules, state: State) -> None:
-    """Whatever became of it, it can say why, of itself and of its peers."""
-    told = explain(rules, state, state.now)
+def assert_explainable(rules: Rules, state: State) -> None:
+    explanation = explain(rules, state, state.now)
     for peer in rules.peers:
-        told += explain_peer(rules, state, peer, state.now)
-    assert all(explained(line) for line in told)
+        explanation += explain_peer(rules, state, peer, state.now)
+    assert all(explained(line) for line in explanation)
 
 
 RULES = st.sampled_from(
@@ -276,20 +275,18 @@ FOUND = st.one_of(st.none(), st.just(Record(clean=True)), st.just(Record(term=Te
 @pytest.mark.ci
 @settings(max_examples=300, deadline=None)
 @given(rules=RULES, found=FOUND, steps=STEPS_AND_RELOADS)
-def test_nothing_that_is_said_breaks_a_member(
+def test_no_sequence_of_events_breaks_an_invariant(
     rules: Rules, found: Record | None, steps: list[tuple[Event, int]]
 ) -> None:
-    """No exception, no broken invariant, no busy loop; terms only rise; what it led it stops."""
     ready = (SupervisorReady(hash_of(SECRETS[A])), 0)
-    run(rules, found, [ready, *steps])
+    play_and_assert_invariants(rules, found, [ready, *steps])
 
 
 @pytest.mark.ci
 @settings(max_examples=60, deadline=None)
 @given(rules=RULES, steps=STEPS_AND_RELOADS)
-def test_a_member_that_was_told_to_end_says_nothing_new(
+def test_no_sequence_of_events_after_sigterm_breaks_an_invariant(
     rules: Rules, steps: list[tuple[Event, int]]
 ) -> None:
-    """Whatever comes after SIGTERM, too."""
     ready = (SupervisorReady(hash_of(SECRETS[A])), 4000)
-    run(rules, Record(clean=True), [ready, (Shutdown("SIGTERM"), 0), *steps])
+    play_and_assert_invariants(rules, Record(clean=True), [ready, (Shutdown("SIGTERM"), 0), *steps])

@@ -1,4 +1,4 @@
-"""A member whose scheduler would be of no use yet stands last, and leads if there is no other."""
+"""A member that is not ready is the last candidate, and leads only if no other member can."""
 
 import pytest
 
@@ -12,14 +12,14 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import Millis, Role, VoteDenial
 from tests.core.member import (
-    LISTEN,
+    LISTEN_MS,
     A,
     B,
     C,
     Member,
     leader_of,
+    log_text,
     peer_state,
-    reasons,
     rules_of,
     sent,
 )
@@ -30,23 +30,23 @@ EMPTY = "its collector is empty"
 
 def unready(me=A, **options):
     member = Member(replace(rules_of(me), **options))
-    told = member.feed(ReadinessChanged(EMPTY))
-    assert f"not ready yet: {EMPTY}" in reasons(told)
+    effects = member.feed(ReadinessChanged(EMPTY))
+    assert f"not ready yet: {EMPTY}" in log_text(effects)
     assert not member.feed(ReadinessChanged(EMPTY)), "it is said once"
     return member
 
 
-def test_the_others_stand_before_it():
+def test_ready_members_are_candidates_before_one_that_is_not_ready():
     member = unready()
     member.hear(B, Report(peer_state()))
     member.hear(C, Report(peer_state(unready=unnamed(EMPTY))))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 1
     assert peer_state_of(member.rules, member.state, member.now).unready.text == EMPTY
-    assert "ready to take over" in reasons(member.feed(ReadinessChanged("")))
+    assert "ready to take over" in log_text(member.feed(ReadinessChanged("")))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 0
 
 
-def test_a_senior_that_is_not_ready_does_not_object_to_one_that_is():
+def test_a_member_that_is_not_ready_does_not_object_to_a_ready_lower_priority():
     member = unready()
     member.hear(B, Report(peer_state()))
     member.wait(4000)
@@ -59,11 +59,13 @@ def test_a_senior_that_is_not_ready_does_not_object_to_one_that_is():
 def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, stands):
     """B objects to C only once. If B then waited, A would get its vote although it is not ready."""
     member = Member(rules_of(B))
-    member.wait(LISTEN - 1)
+    member.wait(LISTEN_MS - 1)
     member.hear(A, Report(peer_state(vote_embargoed=True, unready=unnamed(because))))
     member.hear(C, Report(peer_state()))
-    told = member.hear(C, PreVote(Millis(1), None, None, peer_state(Role.ELECTION)))
-    assert [reply.refusal for reply in sent(told, PreVoteReply, C)] == [VoteDenial.HIGHER_PRIORITY]
+    effects = member.hear(C, PreVote(Millis(1), None, None, peer_state(Role.ELECTION)))
+    assert [reply.refusal for reply in sent(effects, PreVoteReply, C)] == [
+        VoteDenial.HIGHER_PRIORITY
+    ]
     assert (member.role() is Role.ELECTION) == stands
 
 
@@ -74,11 +76,10 @@ def test_a_leader_prefers_a_successor_that_is_ready():
 
 
 def test_a_planned_move_goes_past_a_member_that_is_not_ready():
-    """A handover without a successor's name, as the manual says; drain and shutdown alike."""
     leader = leader_of(rules_of(), B, C)
     leader.hear(B, Report(peer_state(unready=unnamed(EMPTY))))
-    told = leader.feed(Handover(1, None, "kernel", dry_run=True))
-    assert f"would move from {A} to {C}" in [each.text for each in told if type(each) is Answer]
+    effects = leader.feed(Handover(1, None, "kernel", dry_run=True))
+    assert f"would move from {A} to {C}" in [each.text for each in effects if type(each) is Answer]
 
 
 def test_a_primary_asks_for_its_place_once_it_is_ready():
@@ -89,8 +90,7 @@ def test_a_primary_asks_for_its_place_once_it_is_ready():
     assert sent(member.wait(1000), AskHandover, B)
 
 
-def test_explain_says_that_it_is_not_ready():
-    """The member itself says so, and what the primary waits for; so do the others."""
+def test_explain_names_a_member_that_is_not_ready_on_itself_and_on_the_leader():
     member = unready(use_primary=True)
     member.follow(B, 65)
     said = [because(line) for line in explain(member.rules, member.state, member.now)]
@@ -102,7 +102,7 @@ def test_explain_says_that_it_is_not_ready():
     assert f"{B} is not ready yet: {EMPTY}; other head nodes are preferred" in said
 
 
-def test_it_leads_if_there_is_no_other():
+def test_a_member_that_is_not_ready_leads_if_it_is_alone():
     member = Member(rules_of(members=(A,)), Record(clean=True))
     member.feed(ReadinessChanged(EMPTY))
     member.wait(1)

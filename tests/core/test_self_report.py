@@ -20,12 +20,12 @@ from tests.core.member import A, B, C, Member, peer_state, rules_of
 from tests.core.test_start_gate import (
     FAILED,
     RULES,
+    answer_request,
     copy_of,
     elected,
-    ended,
-    exits,
-    permitted,
-    running,
+    exit_of,
+    permit_start,
+    running_leader,
     standby,
 )
 from tests.unnamed_faults import unnamed
@@ -50,7 +50,7 @@ def test_a_label_carries_a_name_and_a_subject() -> None:
     assert labels_of([unnamed("of an earlier release")]) == []
 
 
-def test_a_healthy_standby_names_nothing() -> None:
+def test_a_healthy_standby_reports_no_fault() -> None:
     said = report(standby(copy_of(5)))
     assert (said.unfit.name, said.unready.name, said.faults) == ("", "", ())
 
@@ -69,7 +69,7 @@ def test_a_healthy_standby_names_nothing() -> None:
         (Fitness(store="why", controllee="a lesser reason"), "state_dir_fails"),
     ],
 )
-def test_the_name_belongs_to_the_reason_that_is_told(fitness: Fitness, name: str) -> None:
+def test_the_name_of_the_fault_belongs_to_the_reported_reason(fitness: Fitness, name: str) -> None:
     said = report(standby(copy_of(5)), fitness=fitness)
     assert said.unfit.text.startswith("why")
     assert said.unfit.name == name
@@ -135,15 +135,15 @@ def test_a_member_without_its_record_gives_no_vote_until_it_has_heard_enough() -
 def test_a_refused_start_is_told_with_its_reason() -> None:
     member, _ = elected(copy_of(5, ready=False))
     assert report(member).faults == ()
-    ended(member, FAILED, "state 64.9 is out of reach")
+    answer_request(member, FAILED, "state 64.9 is out of reach")
     assert faults(report(member)) == {
         "start_refused": f"NEGOTIATOR does not start on {A}: state 64.9 is out of reach"
     }
 
 
-def test_a_scheduler_that_has_exited_is_shown_with_its_last_words_until_it_runs() -> None:
-    member = running(copy_of(5))
-    member.feed(replace(exits(member), because=LAST_WORDS))
+def test_a_scheduler_that_has_exited_is_shown_with_its_last_output_until_it_runs() -> None:
+    member = running_leader(copy_of(5))
+    member.feed(replace(exit_of(member), because=LAST_WORDS))
     assert faults(report(member)) == {
         "scheduler_exits": f"NEGOTIATOR has failed on {A}: {LAST_WORDS}"
     }
@@ -151,14 +151,14 @@ def test_a_scheduler_that_has_exited_is_shown_with_its_last_words_until_it_runs(
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=8))
     assert report(member).faults == ()
     member.feed(Restart(1, "an operator asks"))
-    member.feed(replace(exits(member), asked=True))
+    member.feed(replace(exit_of(member), asked=True))
     assert report(member).faults == ()
 
 
 def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends() -> None:
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     for pid in (8, 9):
-        member.feed(replace(exits(member), because=LAST_WORDS))
+        member.feed(replace(exit_of(member), because=LAST_WORDS))
         member.wait(300)
         member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=pid))
     assert member.state.controllee.state is ControlleeState.RUNNING
@@ -168,14 +168,14 @@ def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends
 
 def test_a_program_that_cannot_be_started_is_shown_with_the_reason() -> None:
     member, _ = elected(copy_of(5))
-    permitted(member)
+    permit_start(member)
     member.hear(B, Report(peer_state(fit=False)))
-    member.feed(replace(exits(member), exec_failed=True, because="no such file"))
+    member.feed(replace(exit_of(member), exec_failed=True, because="no such file"))
     assert faults(report(member))["scheduler_exits"].endswith(": no such file")
 
 
 def test_a_leader_that_cannot_serve_names_that_and_why_it_stays() -> None:
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     member.hear(B, Report(peer_state(has_made_way=True)))
     fitness = Fitness(unready=unnamed("the address is taken"), is_unable=True, has_made_way=True)
     said = report(member, fitness=fitness)
@@ -201,7 +201,7 @@ def test_in_mode_lock_the_leader_is_missed_a_third_of_a_lease_later() -> None:
     assert [needs_consent(rules, state, copy) for copy in copies] == [False, True]
 
 
-def test_the_daemons_own_answer_decides_about_what_is_no_matter_of_time() -> None:
+def test_the_daemons_answer_decides_on_consent_where_the_lag_does_not() -> None:
     state = standby(copy_of(5)).state
     assert needs_consent(RULES, state, copy_of(5, needs_consent=True))
     assert not needs_consent(RULES, state, Replica(lag_ms=UNKNOWN_MS, needs_consent=False))

@@ -1,4 +1,4 @@
-"""Words: every message, every effect, and what makes members incompatible."""
+"""The sentences for messages, effects, events and incompatible members."""
 
 import pytest
 
@@ -190,19 +190,17 @@ EFFECTS: list[tuple[Effect, str]] = [
 
 
 @pytest.mark.parametrize("message, said", MESSAGES, ids=lambda value: str(value)[:20])
-def test_every_message_has_words(message: Message, said: str) -> None:
-    """One renderer for log, history, traces and pages."""
+def test_every_message_has_a_sentence(message: Message, said: str) -> None:
     assert words(message) == said
 
 
 @pytest.mark.parametrize("effect, said", EFFECTS, ids=lambda value: str(value)[:20])
-def test_every_effect_has_words(effect: Effect, said: str) -> None:
-    """The same."""
+def test_every_effect_has_a_sentence(effect: Effect, said: str) -> None:
     assert line(effect) == said
 
 
 class Recorder:
-    """Hands that only remember what they were told to do."""
+    """An effect handler that records the effects."""
 
     def __init__(self) -> None:
         self.done: list[Effect] = []
@@ -211,8 +209,7 @@ class Recorder:
         return self.done.append
 
 
-def test_every_effect_reaches_its_hand() -> None:
-    """In order, once."""
+def test_every_effect_reaches_the_handler_once_and_in_order() -> None:
     recorder = Recorder()
     effects = [effect for effect, _ in EFFECTS]
     carry_out(effects, recorder)  # type: ignore[arg-type]
@@ -230,13 +227,13 @@ def test_every_effect_reaches_its_hand() -> None:
         ({}, ""),
     ],
 )
-def test_incompatible_members_are_told_why(change: dict[str, object], named: str) -> None:
-    """With both values."""
+def test_a_difference_between_members_names_the_variable_and_both_values(
+    change: dict[str, object], named: str
+) -> None:
     assert difference(IDENTITY, replace(IDENTITY, **change)) == named  # type: ignore[arg-type]
 
 
-def test_which_promise_holds_is_said() -> None:
-    """Mode none does not promise what only a majority can."""
+def test_the_guarantee_says_how_many_failures_the_pool_survives() -> None:
     assert "survives 1 failure " in promise_in_words(rules_of())
     assert "survives no failures" in promise_in_words(rules_of(members=(A, B)))
     assert "survives no failures now" in promise_in_words(rules_of(), 0)
@@ -249,15 +246,13 @@ def test_which_promise_holds_is_said() -> None:
     assert promise_in_words(held).endswith("keeps the scheduler, and survives no failures")
 
 
-def test_what_weakens_it_is_said_beside_it() -> None:
-    """By the name of what would live on."""
+def test_the_warning_about_a_missing_pid_namespace_names_the_scheduler() -> None:
     assert unfenced(rules_of()).startswith(f"{rules_of().identity.controllee} has no PID")
 
 
-def test_every_event_has_words() -> None:
-    """What a member was told, as `replay --verbose` shows it."""
+def test_every_event_has_a_sentence() -> None:
     assert [happening(event) for event, _ in EVENTS] == [words for _, words in EVENTS]
 
 
-def test_retry_has_its_word() -> None:
+def test_the_command_retry_is_called_retry() -> None:
     assert asked(Retry(1, "it is repaired")) == "retry"

@@ -19,7 +19,7 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core import test_start_gate as gate
-from tests.core.member import B, C, Member, leader_of, of, peer_state, reasons, rules_of, sent
+from tests.core.member import B, C, Member, leader_of, log_text, of_type, peer_state, rules_of, sent
 from tests.unnamed_faults import unnamed
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
@@ -39,7 +39,7 @@ def test_a_leader_tells_new_job_ids_at_once():
     assert not sent(leader.feed(ServiceChanged(ServiceReport("no munge", ids=report.ids))), Alive)
 
 
-def test_its_faults_degrade_the_pool():
+def test_the_faults_of_the_service_are_in_the_members_report():
     member = Member(rules_of())
     member.feed(
         ServiceChanged(
@@ -52,29 +52,29 @@ def test_its_faults_degrade_the_pool():
 
 def test_the_module_writes_into_the_history():
     event = ServiceLogged(logged(Kind.SERVES, scheduler="SLURMCTLD"))
-    assert reasons(running().feed(event)) == "SLURMCTLD answers its users"
+    assert log_text(running().feed(event)) == "SLURMCTLD answers its users"
 
 
 def test_a_stuck_scheduler_is_ended_once():
     leader = running()
-    assert not of(leader.feed(SchedulerStuck(Term(1), "of an earlier term")), EndRun)
-    assert [end.because for end in of(leader.feed(STUCK), EndRun)] == [
+    assert not of_type(leader.feed(SchedulerStuck(Term(1), "of an earlier term")), EndRun)
+    assert [end.because for end in of_type(leader.feed(STUCK), EndRun)] == [
         f"NEGOTIATOR hangs: {STUCK.because}"
     ]
-    assert not of(leader.feed(STUCK), EndRun)
+    assert not of_type(leader.feed(STUCK), EndRun)
 
 
-def test_a_planned_stop_is_not_disturbed():
+def test_a_stuck_scheduler_is_not_restarted_during_a_planned_stop():
     leader = running()
     leader.feed(Handover(1, B, "kernel"))
-    assert not of(leader.feed(STUCK), EndRun)
+    assert not of_type(leader.feed(STUCK), EndRun)
 
 
 @pytest.mark.parametrize("cannot_save", [False, True])
 def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
-    leader = gate.running(gate.copy_of(5), said=gate.copy_of(5))
+    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(5))
     leader.feed(ReplicaChanged(gate.copy_of(5, problem=unnamed("No space left on device"))))
-    refusals = of(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
+    refusals = of_type(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
 
 
@@ -86,22 +86,24 @@ def test_hadelect_moves_by_itself_only_to_a_copy_as_recent_as_after_a_crash(
     lag_ms, unsaved_ms, moves
 ):
     """An operator may still order the move."""
-    leader = gate.running(gate.copy_of(5), said=gate.copy_of(4, lag_ms=lag_ms))
-    assert of(leader.feed(Handover(1, B, "x", dry_run=True)), Answer)[0].ok
-    refusals = of(leader.feed(MakeWay(2, B, "the disk is full", True, unsaved_ms)), Answer)
+    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(4, lag_ms=lag_ms))
+    assert of_type(leader.feed(Handover(1, B, "x", dry_run=True)), Answer)[0].ok
+    refusals = of_type(leader.feed(MakeWay(2, B, "the disk is full", True, unsaved_ms)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (moves, moves)
 
 
 @pytest.mark.parametrize(("lag_ms", "successor"), [(100, C), (41_000, None)])
-def test_nor_does_it_turn_to_an_old_copy_if_the_successor_drops_out(lag_ms, successor):
-    leader = gate.running(gate.copy_of(5), said=gate.copy_of(5))
+def test_an_automatic_move_does_not_turn_to_an_old_copy_if_the_successor_drops_out(
+    lag_ms, successor
+):
+    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(5))
     leader.feed(MakeWay(1, B, "munge fails"))
     leader.hear(C, Report(peer_state(replica=gate.copy_of(4, lag_ms=lag_ms))))
     leader.hear(B, Report(peer_state(replica=gate.copy_of(5), drained=True)))
     assert leader.state.leaving.successor == successor
 
 
-def test_each_event_has_its_words():
+def test_each_event_of_the_service_has_a_sentence():
     events = (STUCK, ServiceChanged(ServiceReport("no munge")), ServiceLogged(logged(Kind.STARTS)))
     assert [happening(event).rpartition(": ")[2] for event in events] == [
         STUCK.because,

@@ -1,4 +1,4 @@
-"""The gate before a scheduler whose state is replicated; its stories are tests/traces/state_*."""
+"""When a scheduler with a replicated state may start and move. See also tests/traces/state_*."""
 
 from typing import Any
 
@@ -61,7 +61,7 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from tests.core.member import (
-    LISTEN,
+    LISTEN_MS,
     SECRETS,
     A,
     B,
@@ -71,16 +71,16 @@ from tests.core.member import (
     ack,
     hash_of,
     leader_of,
-    of,
+    log_text,
+    of_type,
     peer_state,
-    reasons,
     rules_of,
     say_alive,
     sent,
 )
-from tests.core.test_hold import PAUSE, holding, resume
+from tests.core.test_hold import PAUSE, leader_with_hold, resume
 from tests.core.test_leader import keep_leading
-from tests.core.test_pool_config import agree, config_of
+from tests.core.test_pool_config import accept_offers, config_of
 from tests.unnamed_faults import unnamed
 
 PREPARE, FLUSH = ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE
@@ -93,12 +93,13 @@ def version(term: int, sequence: int, digest: str = "abc") -> Version:
 
 
 def copy_of(sequence: int, **changes: Any) -> Replica:
+    """Return the report of a ready copy with the version 64.`sequence`."""
     own = version(64, sequence)
     return replace(Replica(own, own, ready=True), **changes)
 
 
 def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
-    """A member that follows B; `replica` is the first word of its own replication daemon."""
+    """Return a member that follows B. `replica` is the first report of its replication daemon."""
     member = Member(rules)
     member.hear(C, Report(peer_state()))
     member.follow(B, 65)
@@ -126,8 +127,7 @@ def test_peers_hear_at_once_of_a_new_warning_about_the_copy() -> None:
     assert sent(member.wait(1), Report)
 
 
-def test_the_replication_daemon_hears_who_led_last() -> None:
-    """Of any peer that knows of a later leadership than we do; nonsense is not passed on."""
+def test_the_replication_daemon_gets_the_latest_plausible_term_that_a_peer_knows() -> None:
     member = standby()
     member.hear(C, Report(peer_state(led=Term(130))))
     assert leader_update(RULES, member.state).term == 130
@@ -142,14 +142,15 @@ def elected(
     rules: Rules = RULES,
     led: Term = NO_TERM,
 ) -> tuple[Member, tuple[Effect, ...]]:
-    """A leader by the vote of B, and what it wants done. `said` in B's standing, `voted` in it.
+    """Return a leader that B has elected, and the effects of its victory.
 
-    B knows that `led` was led.
+    `own` is the leader's copy. B's copy is `said` in its reports, and `voted` in its vote. B
+    reports `led` as the last term that had a leader.
     """
     member = Member(rules)
     member.feed(ReplicaChanged(own))
     member.hear(B, Report(peer_state(replica=said, led=led)))
-    member.wait(LISTEN - 1)
+    member.wait(LISTEN_MS - 1)
     member.hear(B, Report(peer_state(replica=said, led=led)))
     member.wait(500)
     assert member.state.candidacy is not None
@@ -163,19 +164,20 @@ def elected(
     return member, effects
 
 
-def running(own: Replica, **kinds: Any) -> Member:
-    """A leader whose scheduler runs on its state."""
+def running_leader(own: Replica, **kinds: Any) -> Member:
+    """Return a leader whose scheduler runs on the copy `own`.
+
+    The options are those of `elected`.
+    """
     member, _ = elected(own, **kinds)
-    permitted(member)
+    permit_start(member)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     return member
 
 
-def test_a_leader_writes_above_all_that_was_written_before() -> None:
-    """Mode majority: its leadership is the last, though one with a higher term was forgotten. Its
-    own term stays, and so does what it wrote under before.
-    """
-    member = running(Replica(ready=True))
+def test_a_leader_makes_its_versions_in_a_term_above_all_known_versions() -> None:
+    """In mode majority it is the latest leader, even if the voters have forgotten a higher term."""
+    member = running_leader(Replica(ready=True))
     for known, under in ((64, 64), (65, 128), (128, 128), (129, 192)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
         told = leader_update(RULES, member.state)
@@ -183,39 +185,35 @@ def test_a_leader_writes_above_all_that_was_written_before() -> None:
         assert member.state.term == 64
 
 
-def test_a_leader_does_not_write_above_nonsense() -> None:
-    member = running(Replica(ready=True))
+def test_a_leader_ignores_a_version_with_an_implausible_term() -> None:
+    member = running_leader(Replica(ready=True))
     member.feed(ReplicaChanged(copy_of(5, known=version(2**40, 1))))
     assert leader_update(RULES, member.state).term == 64
 
 
 def test_the_last_possible_term_is_not_exceeded() -> None:
-    """It leads on in its own."""
     rules = replace(rules_of(C), replicates=True)
-    member = running(Replica(ready=True), rules=rules)
+    member = running_leader(Replica(ready=True), rules=rules)
     last = version(MAX_TERM, 1)
     member.feed(ReplicaChanged(Replica(last, last)))
     assert leader_update(rules, member.state).term == 2
 
 
-def test_mode_none_a_leader_writes_under_its_term() -> None:
-    """Who leads last is not known there: the leadership itself gets a higher term, or yields."""
+def test_mode_none_a_leader_makes_its_versions_in_its_own_term() -> None:
+    """This mode does not know which leader is the latest. The election raises the term instead."""
     rules = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
-    member = running(Replica(ready=True), rules=rules)
+    member = running_leader(Replica(ready=True), rules=rules)
     member.feed(ReplicaChanged(copy_of(5, known=version(65, 1))))
     assert leader_update(rules, member.state).term == 64
 
 
-def test_a_copy_grows_old_between_two_words_of_it() -> None:
-    """While somebody else leads it is told older by the time since then; one's own, when leading,
-    or while nobody leads, is as old as it was.
-    """
+def test_the_lag_grows_between_two_reports_only_while_another_member_leads() -> None:
     member = standby(copy_of(5, lag_ms=Millis(200)))
     member.wait(700)
     found = copy_now(member.state, member.now)
     assert found == copy_of(5, lag_ms=Millis(900))
     assert member.state.replica == copy_of(5, lag_ms=Millis(200))
-    leading = running(copy_of(5))
+    leading = running_leader(copy_of(5))
     leading.wait(700)
     assert copy_now(leading.state, leading.now) == copy_of(5)
     alone = Member(RULES)
@@ -226,16 +224,14 @@ def test_a_copy_grows_old_between_two_words_of_it() -> None:
     assert copy_now(nothing.state, nothing.now) is None
 
 
-def test_a_copy_that_is_told_is_as_old_as_it_is_then() -> None:
-    """In all that a member says of itself, its vote too: not as old as its daemon said before."""
+def test_a_member_reports_its_present_lag_to_its_peers() -> None:
     member = standby(copy_of(5, lag_ms=Millis(200)))
     member.wait(300)
     told = peer_state_of(RULES, member.state, member.now).replica
     assert told == copy_of(5, lag_ms=Millis(500))
 
 
-def test_a_peers_copy_grows_old_between_two_words_of_it() -> None:
-    """Also while it says other things; the leader's own is as old as it said."""
+def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
     member = standby(copy_of(5))
 
     def age_of(peer: Name) -> Millis:
@@ -258,32 +254,38 @@ def test_a_peers_copy_grows_old_between_two_words_of_it() -> None:
     assert copy_of_peer(member.state, member.state.peer(C), member.now) is None
 
 
-def asked(effects: tuple[Effect, ...]) -> Run:
-    (run,) = of(effects, Run)
+def only_run(effects: tuple[Effect, ...]) -> Run:
+    """Return the one Run among these effects."""
+    (run,) = of_type(effects, Run)
     return run
 
 
-def ended(member: Member, outcome: Outcome, because: str = "out of reach") -> tuple[Effect, ...]:
+def answer_request(
+    member: Member, outcome: Outcome, because: str = "out of reach"
+) -> tuple[Effect, ...]:
+    """Let the replication daemon answer the pending request to prepare or to flush."""
     run = member.state.gate.run
     assert run is not None
     return member.feed(ActionFinished(run.id, outcome, because))
 
 
-def stored(member: Member) -> tuple[Effect, ...]:
-    """Its own disk takes the mark. B runs an earlier release here, so nobody else is waited for."""
+def store_record(member: Member) -> tuple[Effect, ...]:
+    """Complete the write of the member's record, which has its mark."""
     return member.feed(Persisted(member.state.record.serial))
 
 
-def permitted(member: Member) -> tuple[Effect, ...]:
-    return ended(member, DONE, "") + stored(member)
+def permit_start(member: Member) -> tuple[Effect, ...]:
+    """Permit the start, and store the mark. A voter that reports no mark is not waited for."""
+    return answer_request(member, DONE, "") + store_record(member)
 
 
-def exits(member: Member) -> ControlleeChanged:
+def exit_of(member: Member) -> ControlleeChanged:
+    """Return the supervisor's report that the scheduler has exited by itself."""
     return ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
 
 
-def dead(member: Member) -> ControlleeChanged:
-    """The supervisor has verified the end of the tree."""
+def stop_of(member: Member) -> ControlleeChanged:
+    """Return the supervisor's report that the scheduler is dead and the leadership is over."""
     values = {"asked": True, "secret": SECRETS[A], "next_secret_hash": hash_of("next")}
     return ControlleeChanged(member.state.term, ControlleeState.STOPPED, **values)  # type: ignore[arg-type]
 
@@ -291,8 +293,7 @@ def dead(member: Member) -> ControlleeChanged:
 # --- a start ---
 
 
-def test_where_nothing_is_replicated_there_is_no_gate() -> None:
-    """A member's standing says so, and what a daemon of another configuration says is not heard."""
+def test_without_replication_a_leader_starts_at_once_and_ignores_reports_of_a_copy() -> None:
     member = leader_of(rules_of(), B)
     assert peer_state_of(member.rules, member.state, member.now).replica is None
     assert member.feed(ReplicaChanged(copy_of(1, problem=unnamed("no")))) == ()
@@ -302,7 +303,6 @@ def test_where_nothing_is_replicated_there_is_no_gate() -> None:
 
 
 def test_a_witness_has_no_state() -> None:
-    """It is not asked for any."""
     rules = replace(rules_of(D, witnesses=(D,)), replicates=True)
     assert Member(rules).state.replica is None
 
@@ -317,15 +317,14 @@ def test_a_witness_has_no_state() -> None:
         (copy_of(4, known=version(64, 5)), None),
     ],
 )
-def test_state_that_is_current_needs_a_permit_too(
+def test_a_current_copy_needs_a_permit_too_but_no_wait_is_logged(
     said: Replica | None, voted: Replica | None
 ) -> None:
-    """Ready, and no voter holds or knows anything newer: the log speaks of no wait."""
     member, effects = elected(copy_of(5), said, voted)
-    assert asked(effects).action is PREPARE
-    assert not of(effects, Start)
-    assert "does not start yet" not in reasons(effects)
-    assert of(permitted(member), Start)
+    assert only_run(effects).action is PREPARE
+    assert not of_type(effects, Start)
+    assert "does not start yet" not in log_text(effects)
+    assert of_type(permit_start(member), Start)
 
 
 @pytest.mark.parametrize(
@@ -344,14 +343,13 @@ def test_state_that_is_current_needs_a_permit_too(
         (copy_of(5, ready=False), copy_of(5), None, "its replication daemon checks the state"),
     ],
 )
-def test_a_winner_that_may_lack_something_asks_first(
+def test_a_winner_whose_copy_may_be_behind_logs_what_it_waits_for(
     own: Replica, said: Replica, voted: Replica | None, why: str
 ) -> None:
-    """Whatever tells it so: a standing, a vote, what anybody knows of, or its own daemon."""
     member, effects = elected(own, said, voted)
-    assert asked(effects).action is PREPARE
-    assert not of(effects, Start)
-    assert why in reasons(effects)
+    assert only_run(effects).action is PREPARE
+    assert not of_type(effects, Start)
+    assert why in log_text(effects)
     assert member.state.controllee.state is ControlleeState.STARTING
     assert newest_heard(member.state) is not None
 
@@ -359,11 +357,11 @@ def test_a_winner_that_may_lack_something_asks_first(
 def test_the_request_for_a_permit_says_who_led_last() -> None:
     """A daemon of an earlier release knows no marks, and may not have heard of that leader."""
     member, effects = elected(copy_of(5), copy_of(5), led=Term(65))
-    assert prepare(RULES, member.state, asked(effects)).after == 65
+    assert prepare(RULES, member.state, only_run(effects)).after == 65
 
 
-def test_who_reaches_too_few_has_not_seen_the_end_of_a_leader() -> None:
-    """It may lead on with the others; in mode none it is another's part of the pool then."""
+def test_a_minority_still_names_the_silent_leader_to_its_daemon_except_in_mode_none() -> None:
+    """The leader may still lead with the other members."""
     for rules, leader in (
         (RULES, B),
         (replace(rules_of(A, Arbitration.NONE), replicates=True), None),
@@ -379,103 +377,96 @@ def test_who_reaches_too_few_has_not_seen_the_end_of_a_leader() -> None:
         assert leader_update(rules, member.state).leader is None
 
 
-def test_a_vote_of_a_stranger_to_replication_tells_nothing() -> None:
-    """An older member votes without naming a state: what it said before stands."""
+def test_a_vote_without_a_copy_does_not_spare_the_request_for_a_permit() -> None:
+    """A member of an earlier release names no copy in its vote."""
     _, effects = elected(copy_of(5), copy_of(6), None)
-    assert asked(effects).action is PREPARE
+    assert only_run(effects).action is PREPARE
 
 
-def test_what_a_peer_had_that_is_gone_is_known_of() -> None:
-    """Nothing is started on a machine without a copy because who had one is dead."""
+def test_the_version_of_a_peer_is_remembered_after_it_falls_silent() -> None:
     member, _ = elected(copy_of(5), copy_of(5))
     member.hear(C, Report(peer_state(replica=copy_of(9))))
     member.wait(3001)
     assert newest_heard(member.state) == copy_of(9).version
 
 
-def test_prepared_state_is_started_on() -> None:
-    """HAD_PRE_START comes after it."""
+def test_pre_start_runs_after_the_state_is_prepared() -> None:
     rules = replace(RULES, actions=(ActionKind.PRE_START,))
     member, _ = elected(copy_of(5), copy_of(6), rules=rules)
     member.feed(ReplicaChanged(copy_of(6)))
-    effects = ended(member, DONE, "12 s of changes are lost")
-    assert asked(effects).action is ActionKind.PRE_START
-    assert "its state is ready after 0.0 s (version: 64.6); 12 s of changes" in reasons(effects)
+    effects = answer_request(member, DONE, "12 s of changes are lost")
+    assert only_run(effects).action is ActionKind.PRE_START
+    assert "its state is ready after 0.0 s (version: 64.6); 12 s of changes" in log_text(effects)
     hook = member.state.hooks.running
     assert hook is not None
-    assert of(member.feed(ActionFinished(hook.id, DONE)) + stored(member), Start)
+    assert of_type(member.feed(ActionFinished(hook.id, DONE)) + store_record(member), Start)
 
 
 def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:
-    """Once: what the daemon then gives up does not hold the start back again."""
+    """This happens only once. A version that the daemon cannot get does not block again."""
     rules = replace(RULES, actions=(ActionKind.PRE_START,))
     member, _ = elected(copy_of(5), rules=rules)
-    effects = permitted(member)
+    effects = permit_start(member)
     member.feed(ReplicaChanged(copy_of(5, known=version(64, 6))))
-    assert asked(member.feed(ActionFinished(asked(effects).id, DONE))).action is PREPARE
-    hook = asked(ended(member, DONE, "64.6 is given up"))
-    assert of(member.feed(ActionFinished(hook.id, DONE)) + stored(member), Start)
+    assert only_run(member.feed(ActionFinished(only_run(effects).id, DONE))).action is PREPARE
+    hook = only_run(answer_request(member, DONE, "64.6 is given up"))
+    assert of_type(member.feed(ActionFinished(hook.id, DONE)) + store_record(member), Start)
 
 
-def test_a_first_state_of_all_is_prepared_too() -> None:
-    """Nothing was ever kept: the daemon agrees."""
+def test_the_first_start_of_a_new_pool_needs_a_permit_too() -> None:
     nothing = copy_of(1, version=None, known=None, ready=False)
     member, effects = elected(nothing)
-    assert asked(effects).action is PREPARE
-    effects = permitted(member)
-    assert of(effects, Start)
-    assert "nothing kept before" in reasons(effects)
+    assert only_run(effects).action is PREPARE
+    effects = permit_start(member)
+    assert of_type(effects, Start)
+    assert "nothing kept before" in log_text(effects)
 
 
-def test_a_preparation_that_outlasts_the_authority_starts_nothing() -> None:
-    """The deadline has passed; once authority is back it goes on."""
+def test_a_permit_after_the_deadline_starts_nothing() -> None:
     member, _ = elected(copy_of(5), copy_of(6))
     deadline = member.state.leading and member.state.leading.deadline
     member.now = Millis((deadline or 0) + 1)
-    effects = permitted(member)
-    assert not of(effects, Start)
+    effects = permit_start(member)
+    assert not of_type(effects, Start)
     assert member.state.restart_at == member.now + member.rules.heartbeat_ms
 
 
 @pytest.mark.parametrize("outcome", [FAILED, UNKNOWN])
-def test_state_that_is_not_ready_is_asked_for_again(outcome: Outcome) -> None:
-    """It leads and starts nothing; the same reason is told once; a new question every 3 s."""
+def test_a_refused_permit_is_requested_again_and_logged_once(outcome: Outcome) -> None:
     member, effects = elected(copy_of(5), copy_of(4, known=version(64, 6)))
-    first = asked(effects)
-    assert "not ready: out of reach" in reasons(ended(member, outcome))
-    assert not of(member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(9)))), Run)
-    assert not of(
+    first = only_run(effects)
+    assert "not ready: out of reach" in log_text(answer_request(member, outcome))
+    assert not of_type(member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(9)))), Run)
+    assert not of_type(
         member.feed(ActionFinished(first.id, DONE)), Start
     )  # An answer that comes too late.
     effects = ()
     for _ in range(6):
         effects += member.wait(500)
         ack(member, B)
-    again = asked(effects)
+    again = only_run(effects)
     assert (again.action, again.term) == (PREPARE, member.state.term)
     assert again.id > first.id
-    assert reasons(ended(member, outcome)) == ""
+    assert log_text(answer_request(member, outcome)) == ""
     assert member.state.role is Role.LEADER
 
 
-def test_what_was_lacking_is_there_now() -> None:
-    """The daemon's word that something changed brings the next question at once."""
+def test_a_new_version_repeats_a_refused_request_at_once() -> None:
     member, _ = elected(copy_of(5), copy_of(4, known=version(64, 6)))
-    ended(member, FAILED)
+    answer_request(member, FAILED)
     member.feed(ReplicaChanged(copy_of(6)))
-    assert asked(member.wait(1)).action is PREPARE
+    assert only_run(member.wait(1)).action is PREPARE
 
 
-def test_the_leadership_goes_to_who_can_start_with_the_state() -> None:
-    """Once per cooldown; the member is unfit until then."""
+def test_a_winner_without_a_permit_hands_over_to_a_better_copy_and_gets_a_cooldown() -> None:
     member, _ = elected(copy_of(5), copy_of(6))
-    effects = ended(member, FAILED, "disk full")
-    assert of(effects, EndLeadership)
+    effects = answer_request(member, FAILED, "disk full")
+    assert of_type(effects, EndLeadership)
     assert member.state.leaving is not None
     assert member.state.leaving.successor == B
     assert member.state.fitness.until == member.now + member.rules.unfit_cooldown_ms
-    effects = member.feed(dead(member))
-    assert sent(effects, Resign, B)  # Nothing ran: there is no last state.
+    effects = member.feed(stop_of(member))
+    assert sent(effects, Resign, B)  # No scheduler has run, so there is nothing to flush.
     assert "disk full" in unfit_because(member.rules, member.state)
 
 
@@ -488,46 +479,44 @@ def test_the_leadership_goes_to_who_can_start_with_the_state() -> None:
         None,
     ],
 )
-def test_nobody_gets_it_who_could_not_start_either(theirs: Replica | None) -> None:
-    """Not ready, in trouble, older than ours, or without a word of it."""
+def test_a_winner_without_a_permit_stays_if_the_peer_could_not_start_either(
+    theirs: Replica | None,
+) -> None:
     member, _ = elected(copy_of(5, ready=False), theirs)
-    ended(member, FAILED)
+    answer_request(member, FAILED)
     assert member.state.leaving is None
     assert member.state.gate.retry_at is not None
 
 
-def test_a_drained_holder_is_no_heir() -> None:
-    """It may hold the newest state, and must not lead."""
+def test_a_winner_without_a_permit_does_not_hand_over_to_a_drained_member() -> None:
     member, _ = elected(copy_of(5), copy_of(6))
     member.hear(B, Report(peer_state(replica=copy_of(6), drained=True)))
-    ended(member, FAILED)
+    answer_request(member, FAILED)
     assert member.state.leaving is None
 
 
-def away() -> Member:
-    """It could not have state 64.6, left in favour of B and follows it."""
+def member_in_cooldown() -> Member:
+    """Return a member that could not get version 64.6, has resigned, and follows B."""
     member, _ = elected(copy_of(5), copy_of(6))
-    ended(member, FAILED, "disk full")
-    member.feed(dead(member))
+    answer_request(member, FAILED, "disk full")
+    member.feed(stop_of(member))
     member.follow(B, 65)
     member.hear(B, say_alive(B, 65, replica=copy_of(6)))
     return member
 
 
-def test_with_the_newest_state_it_is_fit_again() -> None:
-    """Before its cooldown is over; not for a change that brings it no nearer."""
-    member = away()
-    assert "may lead again" not in reasons(
+def test_the_newest_version_ends_the_cooldown_for_a_missing_state() -> None:
+    member = member_in_cooldown()
+    assert "may lead again" not in log_text(
         member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(1))))
     )
-    assert "may lead again" in reasons(member.feed(ReplicaChanged(copy_of(6))))
+    assert "may lead again" in log_text(member.feed(ReplicaChanged(copy_of(6))))
     assert unfit_because(member.rules, member.state) == ""
     assert member.state.fitness.until is None
 
 
-def test_another_cooldown_goes_on() -> None:
-    """The state is there, but its scheduler ended too often, too."""
-    member = away()
+def test_the_newest_version_does_not_end_the_cooldown_for_a_failing_scheduler() -> None:
+    member = member_in_cooldown()
     until = Millis(member.now + 60_000)
     fitness = replace(member.state.fitness, controllee="ended 3 times", until=until)
     member.state = replace(member.state, fitness=fitness)
@@ -536,9 +525,8 @@ def test_another_cooldown_goes_on() -> None:
     assert member.state.fitness.until == until
 
 
-def test_the_cooldown_ends_by_itself_too() -> None:
-    """It may try once more, whatever its copy."""
-    member = away()
+def test_the_cooldown_for_a_missing_state_also_ends_with_time() -> None:
+    member = member_in_cooldown()
     for _ in range(member.rules.unfit_cooldown_ms // 1000 + 1):
         member.wait(1000)
         member.hear(B, say_alive(B, 65, sent_at=member.now))
@@ -548,11 +536,10 @@ def test_the_cooldown_ends_by_itself_too() -> None:
 # --- a restart ---
 
 
-def test_a_restart_asks_nothing_if_the_files_are_there() -> None:
-    """They are what this leadership wrote; dirty is normal."""
-    member = running(copy_of(5))
-    member.feed(exits(member))
-    assert of(member.wait(1), Start)
+def test_the_first_restart_after_a_crash_needs_no_new_permit() -> None:
+    member = running_leader(copy_of(5))
+    member.feed(exit_of(member))
+    assert of_type(member.wait(1), Start)
 
 
 SILENCE = ReplicaChanged(
@@ -561,21 +548,21 @@ SILENCE = ReplicaChanged(
 
 
 def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     member.feed(SILENCE)
     member.feed(replace(SILENCE, replica=replace(SILENCE.replica, lag_ms=Millis(3_000))))
-    member.feed(exits(member))
-    assert of(member.wait(1), Start)
+    member.feed(exit_of(member))
+    assert of_type(member.wait(1), Start)
 
 
 def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
     """The leader stays: the standby's copy is older than its files."""
-    member = running(copy_of(5), said=copy_of(5))
+    member = running_leader(copy_of(5), said=copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
     member.feed(SILENCE)
-    member.feed(exits(member))
-    assert asked(member.wait(1)).action is PREPARE
-    assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
+    member.feed(exit_of(member))
+    assert only_run(member.wait(1)).action is PREPARE
+    assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
     assert member.state.leaving is None
 
 
@@ -583,75 +570,75 @@ def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None
 @pytest.mark.parametrize("by_restart", [False, True])
 def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> None:
     """A backup may have been copied over the files. A daemon may be frozen and not yet missed."""
-    member = holding(PAUSE)
+    member = leader_with_hold(PAUSE)
     member.state = replace(member.state, replica=copy_of(5))
-    member.feed(exits(member))
+    member.feed(exit_of(member))
     for event in silence:
         member.feed(event)
     effects = member.feed(Restart(9, "upgraded")) if by_restart else resume(member)
-    assert asked((*effects, *member.wait(1))).action is PREPARE
-    assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
+    assert only_run((*effects, *member.wait(1))).action is PREPARE
+    assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
     member.feed(ReplicaChanged(copy_of(6)))
     member.wait(1)
-    assert of(ended(member, DONE), Start)
+    assert of_type(answer_request(member, DONE), Start)
 
 
-def backing_off() -> Member:
-    """Its scheduler has crashed twice. The first restart came at once."""
-    member = running(copy_of(5))
-    member.feed(exits(member))
+def leader_in_backoff() -> Member:
+    """Return a leader whose scheduler has crashed twice, and waits for its restart."""
+    member = running_leader(copy_of(5))
+    member.feed(exit_of(member))
     assert not leader_update(member.rules, member.state).stopped
-    assert of(member.wait(1), Start)
+    assert of_type(member.wait(1), Start)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
-    member.feed(exits(member))
+    member.feed(exit_of(member))
     return member
 
 
 def test_a_start_after_a_backoff_asks_the_daemon() -> None:
-    """Seed 419594: a backup was copied over the files of a scheduler that would not start."""
-    member = backing_off()
+    """An operator may have copied a backup over the files of a scheduler that does not start."""
+    member = leader_in_backoff()
     assert leader_update(member.rules, member.state).stopped
     effects = member.wait(member.state.restart_at - member.state.now)
-    assert asked(effects).action is PREPARE
-    assert not of(effects, Start)
-    assert of(ended(member, DONE), Start)
+    assert only_run(effects).action is PREPARE
+    assert not of_type(effects, Start)
+    assert of_type(answer_request(member, DONE), Start)
     assert not leader_update(member.rules, member.state).stopped
 
 
 def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
-    member = backing_off()
+    member = leader_in_backoff()
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
-    assert of(member.wait(member.state.restart_at - member.state.now), Start)
+    assert of_type(member.wait(member.state.restart_at - member.state.now), Start)
 
 
 def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
-    """Seed 406181: it would have started on its own files, and replaced the newer ones."""
+    """Otherwise it would start on its own files, and replace the newer ones."""
     member, _ = elected(copy_of(5))
-    permitted(member)
+    permit_start(member)
     member.hear(C, Report(peer_state(fit=False)))
     member.hear(B, Report(peer_state(fit=False)))
-    member.feed(replace(exits(member), exec_failed=True))
+    member.feed(replace(exit_of(member), exec_failed=True))
     assert member.state.restart_at is not None
     member.hear(B, Report(peer_state(replica=copy_of(9))))
     member.state = replace(member.state, restart_at=member.state.now)
     effects = member.wait(1)
-    assert of(effects, EndLeadership)
-    assert not of((*effects, *member.feed(dead(member))), Run)
+    assert of_type(effects, EndLeadership)
+    assert not of_type((*effects, *member.feed(stop_of(member))), Run)
     assert member.state.role is Role.PASSIVE
 
 
-def test_a_state_that_is_heard_of_during_the_preparation_is_asked_about() -> None:
-    """Seed 418764: the daemon's answer was about less. It is asked once more, not for ever."""
+def test_a_newer_version_during_the_preparation_causes_one_more_request() -> None:
+    """The daemon did not know of that version when it answered."""
     member, _ = elected(Replica())
     member.hear(B, Report(peer_state(replica=copy_of(9))))
-    effects = ended(member, DONE)
-    assert not of(effects, Start)
-    assert asked(effects).action is PREPARE
-    assert of(permitted(member), Start)
+    effects = answer_request(member, DONE)
+    assert not of_type(effects, Start)
+    assert only_run(effects).action is PREPARE
+    assert of_type(permit_start(member), Start)
 
 
 def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, forgotten_term=257)))
     assert leader_update(RULES, member.state).term == 320
     assert peer_state_of(RULES, member.state, member.now).known_term == 320
@@ -661,7 +648,7 @@ def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
     """That member is not "ready" any more, because it has heard of this leadership."""
     member, _ = elected(copy_of(5, ready=False), said=copy_of(5, ready=False))
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
-    assert of(ended(member, UNKNOWN, "no answer"), EndLeadership)
+    assert of_type(answer_request(member, UNKNOWN, "no answer"), EndLeadership)
 
 
 def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
@@ -672,62 +659,60 @@ def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
 
 
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:
-    """That is the daemon's word, and it counts."""
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
-    member.feed(exits(member))
+    member.feed(exit_of(member))
     member.wait(1)
-    assert not of(ended(member, FAILED, "STATE_FILE is empty"), Start)
+    assert not of_type(answer_request(member, FAILED, "STATE_FILE is empty"), Start)
 
 
-def test_a_start_that_finds_no_state_has_it_brought_back() -> None:
-    """Its replication daemon has not noticed yet. That is no crash; once more in a row it is."""
-    member = running(copy_of(5))
-    gone = replace(exits(member), lacks_state=True, because="the state is gone")
+def test_a_start_without_the_state_files_is_a_crash_only_the_second_time_in_a_row() -> None:
+    """The replication daemon has not noticed the loss yet, and can bring the files back."""
+    member = running_leader(copy_of(5))
+    gone = replace(exit_of(member), lacks_state=True, because="the state is gone")
     for crashes in (0, 1):
         member.feed(gone)
         assert len(member.state.exits) == crashes
         member.feed(ReplicaChanged(copy_of(5, ready=False)))
-        assert asked(member.wait(1_000)).action is PREPARE
+        assert only_run(member.wait(1_000)).action is PREPARE
         member.feed(ReplicaChanged(copy_of(5)))
         keep_leading(member, 100, B, C)
-        assert of(ended(member, Outcome.DONE), Start)
+        assert of_type(answer_request(member, Outcome.DONE), Start)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     member.feed(gone)
     assert len(member.state.exits) == 1
 
 
-def test_silence_after_a_refusal_is_no_consent() -> None:
-    """Seed 431: the files were gone, its daemon had said so, and was frozen then."""
-    member = running(copy_of(5))
+def test_a_daemon_that_falls_silent_after_a_refusal_permits_no_start() -> None:
+    member = running_leader(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("STATE_FILE is empty"))))
-    member.feed(exits(member))
+    member.feed(exit_of(member))
     member.wait(1)
-    ended(member, FAILED, "STATE_FILE is empty")
+    answer_request(member, FAILED, "STATE_FILE is empty")
     keep_leading(member, 3_500, B, C)
     assert member.state.gate.run is not None
-    assert not of(ended(member, UNKNOWN, "it does not answer"), Start)
+    assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
 
 
 # --- the end ---
 
 
-def leaving(*hooks: ActionKind) -> Member:
-    """A handover to B is under way."""
+def leader_in_handover(*hooks: ActionKind) -> Member:
+    """Return a leader that is stopping its scheduler for a handover to B."""
     own = copy_of(5)
-    member = running(own, said=own, rules=replace(RULES, actions=hooks))
-    for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
+    member = running_leader(own, said=own, rules=replace(RULES, actions=hooks))
+    for run in of_type(member.feed(Handover(1, B, "an upgrade")), Run):
         member.feed(ActionFinished(run.id, DONE))
     return member
 
 
 def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:
     """In mode none, the other side of a split may have changed the list."""
-    member = running(copy_of(5), said=copy_of(5))
-    agree(member, B, C)
-    for run in of(member.feed(Handover(1, B, "an upgrade")), Run):
+    member = running_leader(copy_of(5), said=copy_of(5))
+    accept_offers(member, B, C)
+    for run in of_type(member.feed(Handover(1, B, "an upgrade")), Run):
         member.feed(ActionFinished(run.id, DONE))
-    (run,) = of(member.feed(dead(member)), Run)
+    (run,) = of_type(member.feed(stop_of(member)), Run)
     member.rules = replace(rules_of(A, Arbitration.NONE, (A, C)), replicates=True)
     member.hear(C, OffersConfig(config_of(A, C, term=130, number=9)))
     assert [peer.name for peer in member.state.peers] == [C]
@@ -735,79 +720,77 @@ def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:
     assert word.successor is None
 
 
-def comparing(*hooks: ActionKind) -> tuple[Member, Run]:
+def comparing_leader(*hooks: ActionKind) -> tuple[Member, Run]:
     own = copy_of(5)
-    member = running(own, said=own, rules=replace(RULES, actions=hooks))
+    member = running_leader(own, said=own, rules=replace(RULES, actions=hooks))
     effects = member.feed(Handover(1, B, "an upgrade"))
-    assert not of(effects, EndLeadership)
-    assert asked(effects).action is ActionKind.COMPARE_STATE
-    return member, asked(effects)
+    assert not of_type(effects, EndLeadership)
+    assert only_run(effects).action is ActionKind.COMPARE_STATE
+    return member, only_run(effects)
 
 
 @pytest.mark.parametrize("outcome", [DONE, FAILED, UNKNOWN])
 def test_the_files_are_compared_while_the_scheduler_still_serves(outcome: Outcome) -> None:
-    member, run = comparing()
-    assert of(member.feed(ActionFinished(run.id, outcome)), EndLeadership)
+    member, run = comparing_leader()
+    assert of_type(member.feed(ActionFinished(run.id, outcome)), EndLeadership)
 
 
 def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
-    """It may turn clients away."""
-    member, run = comparing(ActionKind.PRE_STOP)
+    """The hook may turn clients away."""
+    member, run = comparing_leader(ActionKind.PRE_STOP)
     effects = member.feed(ActionFinished(run.id, DONE))
-    assert asked(effects).action is ActionKind.PRE_STOP
-    assert not of(effects, EndLeadership)
+    assert only_run(effects).action is ActionKind.PRE_STOP
+    assert not of_type(effects, EndLeadership)
 
 
-def test_lost_authority_does_not_wait_for_the_comparison() -> None:
-    member, run = comparing()
+def test_a_lost_lease_does_not_wait_for_the_comparison() -> None:
+    member, run = comparing_leader()
     effects = member.wait(4000)
     assert Cancel(run.id) in effects
-    assert [stop.kill for stop in of(effects, EndLeadership)] == [True]
+    assert [stop.kill for stop in of_type(effects, EndLeadership)] == [True]
     assert member.state.hooks.running is None
 
 
-def test_the_last_state_goes_to_the_successor_before_the_last_word() -> None:
-    """Resign waits for it, and Alive goes on."""
-    member = leaving()
-    effects = member.feed(dead(member))
-    run = asked(effects)
+def test_a_leader_resigns_only_after_its_last_version_has_reached_the_successor() -> None:
+    member = leader_in_handover()
+    effects = member.feed(stop_of(member))
+    run = only_run(effects)
     assert (run.action, run.old, run.new) == (FLUSH, A, B)
     assert not sent(effects, Resign)
     member.feed(ReplicaChanged(copy_of(6)))
-    effects = ended(member, DONE, "")
+    effects = answer_request(member, DONE, "")
     assert sent(effects, Resign, B)
-    assert "its last version of the state, 64.6, has reached cm2:51450" in reasons(effects)
+    assert "its last version of the state, 64.6, has reached cm2:51450" in log_text(effects)
 
 
 def test_hooks_come_before_the_last_copy() -> None:
     """HAD_POST_STOP may still write."""
-    member = leaving(ActionKind.POST_STOP)
+    member = leader_in_handover(ActionKind.POST_STOP)
     boot_hook = member.state.hooks.running
     assert boot_hook is not None
     effects = member.feed(ActionFinished(boot_hook.id, DONE))
-    effects = member.feed(dead(member))
-    assert asked(effects).action is ActionKind.POST_STOP
+    effects = member.feed(stop_of(member))
+    assert only_run(effects).action is ActionKind.POST_STOP
     hook = member.state.hooks.running
     assert hook is not None
-    assert asked(member.feed(ActionFinished(hook.id, DONE))).action is FLUSH
+    assert only_run(member.feed(ActionFinished(hook.id, DONE))).action is FLUSH
 
 
 @pytest.mark.parametrize("outcome", [FAILED, UNKNOWN])
-def test_a_last_copy_that_fails_holds_nothing_up(outcome: Outcome) -> None:
-    """It is said, and the leader resigns."""
-    member = leaving()
-    member.feed(dead(member))
-    effects = ended(member, outcome, "not done in 30 s")
+def test_a_leader_whose_last_copy_fails_logs_that_and_resigns(outcome: Outcome) -> None:
+    member = leader_in_handover()
+    member.feed(stop_of(member))
+    effects = answer_request(member, outcome, "not done in 30 s")
     (word,) = sent(effects, Resign, B)
     assert word.unflushed == word.proof.term
-    assert "may not have reached a standby" in reasons(effects)
+    assert "may not have reached a standby" in log_text(effects)
 
 
 def test_only_a_planned_stop_names_the_writes_that_it_could_not_copy() -> None:
     """After a crash of the scheduler, the lag says what may be lost."""
-    member = running(copy_of(5), said=copy_of(5))
-    member.feed(dead(member))
-    (word,) = sent(ended(member, FAILED), Resign, B)
+    member = running_leader(copy_of(5), said=copy_of(5))
+    member.feed(stop_of(member))
+    (word,) = sent(answer_request(member, FAILED), Resign, B)
     assert not word.unflushed
 
 
@@ -815,54 +798,50 @@ def test_a_new_leader_tells_its_daemon_of_writes_that_were_not_copied() -> None:
     member = standby(copy_of(5))
     member.hear(B, Resign(DeathProof(Term(65), B, ""), None, "clean stop", True, Term(65)))
     assert member.state.unflushed == 65
-    leader = running(copy_of(5), said=copy_of(5))
+    leader = running_leader(copy_of(5), said=copy_of(5))
     assert leader_update(RULES, replace(leader.state, unflushed=Term(65))).unflushed == 65
 
 
-def test_authority_that_ends_during_the_last_copy_drops_it() -> None:
-    """Somebody else may lead."""
-    member = leaving()
-    run = asked(member.feed(dead(member)))
+def test_the_end_of_the_lease_cancels_the_last_copy() -> None:
+    member = leader_in_handover()
+    run = only_run(member.feed(stop_of(member)))
     assert Cancel(run.id) in member.wait(4000)
     assert member.state.gate.run is None
 
 
-def test_nobody_in_particular_takes_the_last_copy() -> None:
-    """Whoever is reached."""
-    member = running(copy_of(5), said=copy_of(5))
+def test_without_a_successor_the_last_copy_goes_to_any_head_node() -> None:
+    member = running_leader(copy_of(5), said=copy_of(5))
     member.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     member.feed(Drain(1, True, "maintenance", force=True))
-    assert asked(member.feed(dead(member))).new is None
-    assert "has reached another head node" in reasons(ended(member, DONE, ""))
+    assert only_run(member.feed(stop_of(member))).new is None
+    assert "has reached another head node" in log_text(answer_request(member, DONE, ""))
 
 
-def test_a_planned_end_drops_the_preparation() -> None:
-    """Nothing was started: nothing is flushed."""
+def test_a_handover_before_the_start_cancels_the_preparation_and_flushes_nothing() -> None:
     member, effects = elected(copy_of(5), copy_of(6))
-    run = asked(effects)
+    run = only_run(effects)
     assert Cancel(run.id) in member.feed(Handover(1, B, "an upgrade"))
-    assert sent(member.feed(dead(member)), Resign, B)
+    assert sent(member.feed(stop_of(member)), Resign, B)
 
 
-def test_a_planned_end_between_two_tries_has_nothing_to_drop() -> None:
-    """The failed one is over."""
+def test_a_handover_after_a_refused_permit_has_nothing_to_cancel() -> None:
     member, _ = elected(copy_of(5), copy_of(4, known=version(64, 6)))
-    ended(member, FAILED)
-    assert not of(member.feed(Handover(1, B, "an upgrade")), Cancel)
+    answer_request(member, FAILED)
+    assert not of_type(member.feed(Handover(1, B, "an upgrade")), Cancel)
     assert member.state.gate.run is None
 
 
-# --- who may have it ---
+# --- the choice of the successor ---
 
 
 def refusal(member: Member, event: Handover | Drain) -> str:
-    (answer,) = of(member.feed(event), Answer)
+    """Give the command, and return the reason of its refusal, or "" if it succeeds."""
+    (answer,) = of_type(member.feed(event), Answer)
     return "" if answer.ok else answer.text
 
 
-def test_a_handover_to_state_that_is_too_old_is_refused() -> None:
-    """It says how far it is; with force it goes."""
-    member = running(copy_of(5), said=copy_of(3, lag_ms=Millis(400_000)))
+def test_a_move_to_a_copy_that_is_too_old_needs_force() -> None:
+    member = running_leader(copy_of(5), said=copy_of(3, lag_ms=Millis(400_000)))
     words = refusal(member, Handover(1, B, "an upgrade"))
     assert "cm2:51450's state is too old: 64.3, 400.0 s behind" in words
     assert "too old" in refusal(member, Handover(1, None, "an upgrade"))
@@ -871,33 +850,33 @@ def test_a_handover_to_state_that_is_too_old_is_refused() -> None:
     assert member.state.leaving is not None
 
 
-def test_a_handover_to_who_has_no_copy_is_refused() -> None:
-    """But where nobody has one there is nothing to lack."""
-    member = running(copy_of(5), said=Replica())
+def test_a_handover_to_a_member_without_a_copy_is_refused_unless_the_pool_has_no_state() -> None:
+    member = running_leader(copy_of(5), said=Replica())
     assert "has no copy yet" in refusal(member, Handover(1, B, "an upgrade"))
-    member = running(Replica(ready=True), said=Replica())
+    member = running_leader(Replica(ready=True), said=Replica())
     assert refusal(member, Handover(1, B, "an upgrade", dry_run=True)) == ""
 
 
 def test_a_handover_whose_last_changes_cannot_be_copied_is_refused() -> None:
-    """A daemon that is silent here copies nothing."""
-    member = running(copy_of(5), said=copy_of(5))
+    member = running_leader(copy_of(5), said=copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, problem=unnamed("it does not answer"))))
     assert "could not be handed over: it does" in refusal(member, Handover(1, B, "an upgrade"))
     assert "could not be handed over: it does" in refusal(member, Drain(1, True, "maintenance"))
 
 
-def apart(*names: Name, sequence: int = 5) -> Replica:
-    """The copy of a member whose replication daemon cannot talk to those of these."""
+def copy_cut_off_from(*names: Name, sequence: int = 5) -> Replica:
+    """Return the copy of a member whose replication daemon cannot reach these members."""
     return copy_of(sequence, unreachable=tuple((name, "no answer") for name in names))
 
 
-@pytest.mark.parametrize("ours, theirs", [(apart(B), copy_of(5)), (copy_of(5), apart(A))])
-def test_a_handover_to_who_cannot_have_the_last_changes_is_refused(
+@pytest.mark.parametrize(
+    "ours, theirs", [(copy_cut_off_from(B), copy_of(5)), (copy_of(5), copy_cut_off_from(A))]
+)
+def test_a_move_needs_force_if_the_replication_daemons_cannot_connect(
     ours: Replica, theirs: Replica
 ) -> None:
-    """Whichever of the two replication daemons says so: the other may be of an earlier release."""
-    member = running(copy_of(5), said=theirs)
+    """The report of either daemon is enough, because the other may run an earlier release."""
+    member = running_leader(copy_of(5), said=theirs)
     member.feed(ReplicaChanged(ours))
     refused = (
         f"{B} would not get the last changes, because the two replication daemons cannot connect"
@@ -908,44 +887,41 @@ def test_a_handover_to_who_cannot_have_the_last_changes_is_refused(
     assert member.state.leaving is not None
 
 
-def test_the_successor_is_one_that_can_have_the_last_changes() -> None:
-    """Though another one is more senior."""
-    member = running(copy_of(5), said=copy_of(5))
+def test_the_successor_is_a_member_that_can_get_the_last_changes() -> None:
+    member = running_leader(copy_of(5), said=copy_of(5))
     member.hear(C, Report(peer_state(replica=copy_of(5))))
-    member.feed(ReplicaChanged(apart(B)))
-    (answer,) = of(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
+    member.feed(ReplicaChanged(copy_cut_off_from(B)))
+    (answer,) = of_type(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
     assert (answer.ok, C in answer.text) == (True, True)
 
 
 def test_sigterm_is_not_refused_and_says_what_may_be_lost() -> None:
-    """The last state goes to whoever can have it; if that is nobody, it is said."""
-    member = running(copy_of(5), said=copy_of(4, lag_ms=Millis(2000)))
-    member.feed(ReplicaChanged(apart(B)))
+    member = running_leader(copy_of(5), said=copy_of(4, lag_ms=Millis(2000)))
+    member.feed(ReplicaChanged(copy_cut_off_from(B)))
     member.feed(Shutdown("SIGTERM"))
-    assert asked(member.feed(dead(member))).new is None
-    effects = ended(member, FAILED, "nobody can be reached")
+    assert only_run(member.feed(stop_of(member))).new is None
+    effects = answer_request(member, FAILED, "nobody can be reached")
     assert sent(effects, Resign, B)
     lost = f"{B} has 64.4, 2.0 s behind: what NEGOTIATOR wrote since may be lost"
-    assert lost in reasons(effects)
+    assert lost in log_text(effects)
 
 
-def test_where_nobody_follows_the_last_changes_may_be_lost() -> None:
-    """The last member of all, or one that is followed by a member without any copy."""
+def test_a_failed_last_copy_warns_of_a_loss_also_without_a_successor_that_has_a_copy() -> None:
     for said, drained in ((copy_of(5), True), (Replica(), False)):
-        member = running(copy_of(5), said=said)
+        member = running_leader(copy_of(5), said=said)
         member.hear(B, Report(peer_state(replica=said, drained=drained)))
         member.feed(Shutdown("SIGTERM"))
-        member.feed(dead(member))
-        assert "what NEGOTIATOR wrote last may be lost" in reasons(ended(member, FAILED))
+        member.feed(stop_of(member))
+        assert "what NEGOTIATOR wrote last may be lost" in log_text(answer_request(member, FAILED))
 
 
-def test_a_planned_move_may_be_worth_a_moments_wait() -> None:
-    """While a replication daemon is away that it needs, as one that is restarted."""
-    member = running(copy_of(5), said=copy_of(5))
+def test_a_leader_knows_whether_a_move_lacks_a_replication_daemon() -> None:
+    """The move may then wait a moment, because that daemon may only be restarting."""
+    member = running_leader(copy_of(5), said=copy_of(5))
     assert not lacks_daemon(RULES, member.state, B)
     assert not lacks_daemon(RULES, member.state, Name("stranger:1"))
     for own, theirs in (
-        (apart(B), copy_of(5)),
+        (copy_cut_off_from(B), copy_of(5)),
         (copy_of(5), copy_of(5, problem=unnamed("silent"))),
     ):
         member.feed(ReplicaChanged(own))
@@ -958,38 +934,36 @@ def test_a_planned_move_may_be_worth_a_moments_wait() -> None:
     assert not lacks_daemon(rules_of(), leader_of(rules_of(), B).state, B)
 
 
-def test_peers_are_not_told_of_daemons_whose_member_is_gone_too() -> None:
-    """They see that by themselves, and most lists have members that are off."""
-    member = running(copy_of(5), said=copy_of(5))
-    member.feed(ReplicaChanged(apart(B, C)))
-    assert peer_state_of(RULES, member.state, member.now).replica == apart(B)
+def test_an_unreachable_replication_daemon_is_reported_only_if_its_member_is_reachable() -> None:
+    """The peers see by themselves that a whole member is off."""
+    member = running_leader(copy_of(5), said=copy_of(5))
+    member.feed(ReplicaChanged(copy_cut_off_from(B, C)))
+    assert peer_state_of(RULES, member.state, member.now).replica == copy_cut_off_from(B)
 
 
-def test_a_peer_that_says_nothing_of_its_state_is_not_held_back() -> None:
-    """An older member."""
-    member = running(copy_of(5), said=None)
+def test_a_handover_to_a_peer_that_reports_nothing_about_its_copy_is_allowed() -> None:
+    """Such a peer runs an earlier release."""
+    member = running_leader(copy_of(5), said=None)
     assert refusal(member, Handover(1, B, "an upgrade", dry_run=True)) == ""
 
 
-def test_the_successor_is_the_most_senior_whose_state_is_good_enough() -> None:
-    """The most senior of all if none is."""
-    member = running(copy_of(5), said=copy_of(3, lag_ms=Millis(400_000)))
+def test_the_successor_is_the_first_member_with_a_recent_copy_or_else_the_first_of_all() -> None:
+    member = running_leader(copy_of(5), said=copy_of(3, lag_ms=Millis(400_000)))
     member.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=Millis(100)))))
-    (answer,) = of(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
+    (answer,) = of_type(member.feed(Handover(1, None, "an upgrade", dry_run=True)), Answer)
     assert C in answer.text
     member.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=Millis(400_000)))))
-    (answer,) = of(member.feed(Handover(1, None, "", force=True, dry_run=True)), Answer)
+    (answer,) = of_type(member.feed(Handover(1, None, "", force=True, dry_run=True)), Answer)
     assert B in answer.text
 
 
 def test_the_primary_gets_its_place_back_with_current_state_only() -> None:
-    """The leader looks, too."""
     rules = replace(RULES, me=B, use_primary=True)
-    member, _ = elected_junior(rules)
+    member, _ = b_elected_by_c(rules)
     behind = copy_of(4, lag_ms=Millis(41_000))
     for replica, gets in (
         (Replica(), False),
-        (apart(B), False),
+        (copy_cut_off_from(B), False),
         (behind, False),
         (copy_of(5), True),
     ):
@@ -998,12 +972,11 @@ def test_the_primary_gets_its_place_back_with_current_state_only() -> None:
         assert (member.state.leaving is not None) is gets
 
 
-def elected_junior(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
-    """B leads by the vote of C."""
+def b_elected_by_c(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
     member = Member(rules)
     member.feed(ReplicaChanged(copy_of(5)))
     member.hear(C, Report(peer_state()))
-    member.wait(LISTEN - 1)
+    member.wait(LISTEN_MS - 1)
     member.hear(C, Report(peer_state()))
     member.wait(500)
     assert member.state.candidacy is not None
@@ -1025,54 +998,49 @@ def elected_junior(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
     ],
 )
 def test_the_primary_asks_for_its_place_with_current_state_only(own: Replica, asks: bool) -> None:
-    """Not without a copy, nor with one that is too old or in trouble."""
     member = standby(own, replace(RULES, use_primary=True))
     member.hear(B, say_alive(B, 65, replica=copy_of(5)))
     assert bool(sent(member.wait(1100), AskHandover, B)) is asks
 
 
-# --- the daemon's word ---
+# --- the reports of the replication daemon ---
 
 
-def test_without_a_word_of_its_daemon_a_member_is_unfit() -> None:
-    """From the start; a leader goes on."""
+def test_a_silent_replication_daemon_makes_a_standby_unfit_but_not_a_leader() -> None:
     member = standby()
     assert unfit_because(member.rules, member.state) == UNKNOWN_YET.problem.text
     member.feed(ReplicaChanged(copy_of(5)))
     assert unfit_because(member.rules, member.state) == ""
-    leader = running(copy_of(5))
+    leader = running_leader(copy_of(5))
     effects = leader.feed(ReplicaChanged(copy_of(5, problem=unnamed("it does not answer"))))
-    assert "it does not answer" in reasons(effects)
-    assert not of(effects, EndLeadership)
+    assert "it does not answer" in log_text(effects)
+    assert not of_type(effects, EndLeadership)
     assert unfit_because(leader.rules, leader.state) == ""
 
 
-def test_trouble_with_the_state_is_told_at_once_and_once() -> None:
-    """To people and to the peers; a lag that runs is neither."""
+def test_a_problem_of_the_copy_is_reported_at_once_and_logged_once() -> None:
     member = standby(copy_of(5))
     member.wait(1)
     effects = member.feed(ReplicaChanged(copy_of(5, problem=unnamed("no room"))))
-    assert "no room" in reasons(effects)
+    assert "no room" in log_text(effects)
     assert sent(member.wait(1), Report, C)
     assert (
         member.feed(ReplicaChanged(copy_of(5, problem=unnamed("no room"), lag_ms=Millis(1)))) == ()
     )
-    assert "no problem now (version: 64.5" in reasons(member.feed(ReplicaChanged(copy_of(5))))
+    assert "no problem now (version: 64.5" in log_text(member.feed(ReplicaChanged(copy_of(5))))
     nothing = copy_of(5, version=None)
     member.feed(ReplicaChanged(replace(nothing, problem=unnamed("no room"))))
-    assert "no problem now (version: none yet" in reasons(member.feed(ReplicaChanged(nothing)))
+    assert "no problem now (version: none yet" in log_text(member.feed(ReplicaChanged(nothing)))
 
 
-def test_what_the_daemon_did_is_passed_on_to_people() -> None:
-    """With or without a warning."""
+def test_a_message_of_the_replication_daemon_is_logged() -> None:
     member = standby(copy_of(5))
-    assert reasons(member.feed(ReplicationLogged("a line is aside", warning=True))) == (
+    assert log_text(member.feed(ReplicationLogged("a line is aside", warning=True))) == (
         "a line is aside"
     )
 
 
 def test_a_vote_names_the_state_of_the_voter() -> None:
-    """As of the moment of the vote."""
     member = Member(RULES)
     member.feed(ReplicaChanged(copy_of(5)))
     member.wait(3000)
@@ -1082,21 +1050,21 @@ def test_a_vote_names_the_state_of_the_voter() -> None:
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_the_daemon_hears_of_an_ended_controllee_only_in_a_pause(*, paused: bool) -> None:
+def test_the_daemon_hears_of_an_ended_scheduler_only_in_a_pause(*, paused: bool) -> None:
     """An ordinary restart must not wait for a version of the last writes."""
     hold = Hold(A, is_pause=paused, because="work", since=0, until=0)
     rules = replace(RULES, hold=hold)
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     assert not leader_update(rules, member.state).stopped
     ended = replace(member.state.controllee, state=ControlleeState.STOPPED)
     assert leader_update(rules, replace(member.state, controllee=ended)).stopped == paused
 
 
-def test_the_daemon_hears_that_no_controllee_runs_while_the_last_copy_is_made() -> None:
-    member = leaving()
+def test_the_daemon_hears_that_no_scheduler_runs_while_the_last_copy_is_made() -> None:
+    member = leader_in_handover()
     assert not leader_update(RULES, member.state).stopped
-    effects = member.feed(dead(member))
-    assert asked(effects).action is FLUSH
+    effects = member.feed(stop_of(member))
+    assert only_run(effects).action is FLUSH
     told = leader_update(RULES, member.state)
     assert (told.leads, told.started, told.stopped) == (True, True, True)
 

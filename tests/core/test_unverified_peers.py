@@ -7,7 +7,7 @@ from hadelect.core.events import HandshakeFailed
 from hadelect.core.messages import Report
 from hadelect.core.queries.misfits import unverified_peer
 from hadelect.core.vocabulary import Arbitration, Role
-from tests.core.member import A, B, C, D, Member, peer_state, reasons, rules_of
+from tests.core.member import A, B, C, D, Member, log_text, peer_state, rules_of
 from tests.core.test_pool_config import config_of
 
 FAILED = HandshakeFailed(B, "a hadelect of another authority answers")
@@ -15,12 +15,12 @@ NONE = rules_of(arbitration=Arbitration.NONE)
 
 
 def test_a_new_member_does_not_lead_while_another_pool_answers():
-    member, told = Member(NONE, found=None), ()
+    member, effects = Member(NONE, found=None), ()
     for _ in range(40):
-        told += member.feed(FAILED) + member.wait(500)
+        effects += member.feed(FAILED) + member.wait(500)
     assert member.role() is Role.PASSIVE
-    assert reasons(told).count("hadelect init --force --from") == 1
-    assert "has found no leader" in reasons(member.wait(30_000)), "nobody answers there any more"
+    assert log_text(effects).count("hadelect init --force --from") == 1
+    assert "has found no leader" in log_text(member.wait(30_000)), "nobody answers there any more"
 
 
 def test_a_verified_majority_is_enough():
@@ -36,7 +36,7 @@ def test_a_verified_majority_is_enough():
     [(NONE, Record(config=config_of(A, B, C)), B), (rules_of(), None, B), (NONE, None, D)],
     ids=["it was part of the pool", "votes decide", "no peer"],
 )
-def test_other_members_are_not_stopped(rules, found, peer):
+def test_a_failed_handshake_blocks_only_a_new_member_in_mode_none(rules, found, peer):
     member = Member(rules, found)
-    assert not reasons(member.feed(HandshakeFailed(peer, FAILED.because)))
+    assert not log_text(member.feed(HandshakeFailed(peer, FAILED.because)))
     assert not unverified_peer(rules, member.state)

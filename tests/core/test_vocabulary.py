@@ -21,8 +21,10 @@ from tests.core.member import A, B, D, rules_of
     "above, position, expected",
     [(0, 0, 64), (0, 1, 1), (0, 2, 2), (64, 0, 128), (64, 1, 65), (65, 1, 129), (66, 1, 129)],
 )
-def test_next_term(above: int, position: int, expected: int) -> None:
-    """The lowest term above all known whose remainder by 64 is the candidate's position."""
+def test_the_next_term_is_the_lowest_higher_one_that_belongs_to_the_member(
+    above: int, position: int, expected: int
+) -> None:
+    """A term belongs to the member whose position is the term's remainder by 64."""
     assert next_term(Term(above), position) == expected
 
 
@@ -32,7 +34,6 @@ def test_next_term(above: int, position: int, expected: int) -> None:
     other=st.integers(0, TERM_STRIDE - 1),
 )
 def test_no_two_members_can_take_the_same_term(above: int, one: int, other: int) -> None:
-    """Terms are unique: two positions never lead to one number, and every number is higher."""
     mine, theirs = next_term(Term(above), one), next_term(Term(above), other)
     assert (mine == theirs) == (one == other)
     assert above < mine <= above + TERM_STRIDE
@@ -41,14 +42,16 @@ def test_no_two_members_can_take_the_same_term(above: int, one: int, other: int)
 @pytest.mark.parametrize(
     "lease, promise", [(3000, 3030), (1000, 1020), (500, 520), (10_000, 10_100), (2001, 2022)]
 )
-def test_a_promise_is_longer_than_the_lease(lease: int, promise: int) -> None:
-    """One per cent more, at least 20 ms."""
+def test_a_promise_is_one_per_cent_and_at_least_20_ms_longer_than_the_lease(
+    lease: int, promise: int
+) -> None:
     assert promise_length(Millis(lease)) == promise
 
 
 @given(lease=st.integers(200, 600_000), fast=st.floats(0.995, 1.005), slow=st.floats(0.995, 1.005))
-def test_silence_outlasts_authority(lease: int, fast: float, slow: float) -> None:
-    """With clock rates within half a per cent of each other's second, the promise ends last."""
+def test_a_promise_covers_the_lease_if_the_clocks_drift_by_half_a_per_cent(
+    lease: int, fast: float, slow: float
+) -> None:
     promise_in_true_ms = promise_length(Millis(lease)) / fast
     authority_in_true_ms = lease / slow
     assert promise_in_true_ms >= authority_in_true_ms * (1.01 * 0.995 / 1.005) - 1
@@ -67,6 +70,7 @@ def test_silence_outlasts_authority(lease: int, fast: float, slow: float) -> Non
         (Leadership(Term(5), D), Leadership(Term(5), Name("x")), True),
     ],
 )
-def test_which_of_two_leaders_stays(one: Leadership, other: Leadership, stays: bool) -> None:
-    """The higher priority; equal ones: the lower term, then the larger name, stops."""
+def test_two_leaders_are_ranked_by_priority_then_by_term_and_then_by_name(
+    one: Leadership, other: Leadership, stays: bool
+) -> None:
     assert outranks(rules_of(), one, other) is stays

@@ -1,4 +1,4 @@
-"""Who is granted what: every refusal and what voids a promise."""
+"""When a member votes or acks, when it refuses, and what ends its promise."""
 
 import pytest
 
@@ -35,7 +35,7 @@ from hadelect.core.vocabulary import (
     promise_length,
 )
 from tests.core.member import (
-    LISTEN,
+    LISTEN_MS,
     SECRETS,
     WITHOUT_LOCK,
     A,
@@ -44,7 +44,7 @@ from tests.core.member import (
     Member,
     hash_of,
     leader_of,
-    of,
+    of_type,
     peer_state,
     proof_of,
     rules_of,
@@ -56,7 +56,9 @@ LEASE = Millis(3000)
 LONGEST_SILENCE = promise_length(LONGEST_LEASE_MS)
 
 
-def claim(name: Name, term: int, sent_at: int = 7, proof: DeathProof | None = None) -> VoteRequest:
+def vote_request(
+    name: Name, term: int, sent_at: int = 7, proof: DeathProof | None = None
+) -> VoteRequest:
     return VoteRequest(Term(term), Millis(sent_at), LEASE, hash_of(SECRETS[name]), proof)
 
 
@@ -68,43 +70,37 @@ def refusals(effects: tuple[object, ...]) -> list[VoteDenial]:
     return [refused.refusal for refused in sent(effects, Refused)]  # type: ignore[arg-type]
 
 
-def test_a_vote_leaves_only_after_it_is_on_disk() -> None:
-    """The vote waits in the Persist that makes it durable, and echoes the claim's send time."""
-    told = Member(rules_of(C)).hear(A, claim(A, 64))
-    (persist,) = of(told, Persist)
+def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:
+    effects = Member(rules_of(C)).hear(A, vote_request(A, 64))
+    (persist,) = of_type(effects, Persist)
     assert persist.record.vote == A
     assert persist.record.promised_to == A
     assert persist.then == (Send(A, Vote(Term(64), Millis(7), mark=NO_MARK)),)
 
 
 def test_a_voter_grants_nobody_else_before_its_promise_ends() -> None:
-    """Until lease + 1 % after receipt it refuses; then it grants a higher term."""
     voter = Member(rules_of(C))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.now = Millis(3029)
-    assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
     voter.now = Millis(3030)
-    assert sent(voter.hear(B, claim(B, 65)), Vote)
+    assert sent(voter.hear(B, vote_request(B, 65)), Vote)
 
 
-def test_another_life_of_a_name_is_another_candidate() -> None:
-    """A second daemon under the leader's name, on another machine, gets no vote while the leader
-    may count on us.
-    """
+def test_a_second_daemon_under_the_same_name_is_another_candidate() -> None:
+    """It may run on another machine, while the first daemon relies on our promise."""
     voter = Member(rules_of(C))
     voter.hear(A, hello("first"))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.hear(A, hello("second"))
     voter.now = Millis(3029)
-    assert refusals(voter.hear(A, claim(A, 128))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.PROMISED]
     voter.hear(A, hello("first"))
-    assert sent(voter.hear(A, claim(A, 192)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 192)), Vote)
 
 
-def test_whom_others_hear_lead_is_not_who_asks_for_votes() -> None:
-    """Two daemons under one name, and the one that leads has no link to us: its double, on a copy
-    of its disk, would be elected beside it.
-    """
+def test_a_clone_of_a_leader_that_peers_still_reach_gets_no_vote() -> None:
+    """The real leader has no link to this voter, so only the peers' reports protect it."""
     voter = Member(rules_of(C))
     voter.hear(A, hello("first"))
     voter.follow(A, 64)
@@ -113,130 +109,122 @@ def test_whom_others_hear_lead_is_not_who_asks_for_votes() -> None:
     for _ in range(4):
         voter.wait(1000)
         voter.hear(B, heard)
-        told = voter.hear(A, PreVote(voter.now, None, None, peer_state()))
-        assert [reply.refusal for reply in sent(told, PreVoteReply)] == [VoteDenial.LEADER_ALIVE]
-        assert refusals(voter.hear(A, claim(A, 128))) == [VoteDenial.LEADER_ALIVE]
+        effects = voter.hear(A, PreVote(voter.now, None, None, peer_state()))
+        assert [reply.refusal for reply in sent(effects, PreVoteReply)] == [VoteDenial.LEADER_ALIVE]
+        assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.LEADER_ALIVE]
     voter.wait(3000)
-    assert sent(voter.hear(A, claim(A, 128)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 128)), Vote)
 
 
-def test_the_same_claim_is_granted_again() -> None:
-    """A claim heard twice is one vote, written once."""
+def test_a_repeated_vote_request_is_granted_at_once() -> None:
     voter = Member(rules_of(C))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
-    assert of(voter.hear(A, claim(A, 64)), Send) == [
+    assert of_type(voter.hear(A, vote_request(A, 64)), Send) == [
         Send(A, Vote(Term(64), Millis(7), mark=NO_MARK))
     ]
 
 
-def test_a_claim_of_an_old_term_is_refused() -> None:
-    """Also when nothing is promised any more; the refusal tells the highest term known."""
+def test_a_request_for_an_old_term_is_refused_with_the_highest_known_term() -> None:
     voter = Member(rules_of(C), found=Record(term=Term(640), vote=B, clean=True))
-    told = voter.hear(A, claim(A, 64))
-    assert refusals(told) == [VoteDenial.OLD_TERM]
-    assert sent(told, Refused)[0].peer_state.known_term == 640
+    effects = voter.hear(A, vote_request(A, 64))
+    assert refusals(effects) == [VoteDenial.OLD_TERM]
+    assert sent(effects, Refused)[0].peer_state.known_term == 640
 
 
-def test_withdraw_frees_the_voter() -> None:
-    """But only the withdrawal of that very candidacy."""
+def test_only_the_withdrawal_of_its_own_candidate_and_term_frees_a_voter() -> None:
     voter = Member(rules_of(C))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.hear(A, Withdraw(Term(128)))
     voter.hear(B, Withdraw(Term(64)))
-    assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
     voter.hear(A, Withdraw(Term(64)))
-    assert sent(voter.hear(B, claim(B, 65)), Vote)
+    assert sent(voter.hear(B, vote_request(B, 65)), Vote)
 
 
 @pytest.mark.parametrize("arbitration", WITHOUT_LOCK)
-def test_a_live_leader_is_protected(arbitration: Arbitration) -> None:
-    """A voter that hears a leader refuses pre-votes and votes, and names it."""
+def test_a_voter_with_a_live_leader_refuses_pre_votes_and_votes(arbitration: Arbitration) -> None:
     voter = Member(rules_of(C, arbitration))
     voter.hear(A, say_alive(A, 64))
     question = PreVote(Millis(1), None, None, peer_state())
     reply = sent(voter.hear(B, question), PreVoteReply)[0]
     assert (reply.refusal, reply.peer_state.leader) == (VoteDenial.LEADER_ALIVE, A)
-    assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.LEADER_ALIVE]
+    assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.LEADER_ALIVE]
 
 
 def test_a_secret_voids_the_promise_whoever_shows_it() -> None:
-    """A candidate brings the proof along: one hearer of a death notice convinces all."""
+    """So it is enough that the candidate has received the death notice."""
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     forged = DeathProof(Term(64), A, "00" * 32)
-    assert refusals(voter.hear(B, claim(B, 65, proof=forged))) == [VoteDenial.LEADER_ALIVE]
-    assert sent(voter.hear(B, claim(B, 65, proof=proof_of(A, 64))), Vote)
+    assert refusals(voter.hear(B, vote_request(B, 65, proof=forged))) == [VoteDenial.LEADER_ALIVE]
+    assert sent(voter.hear(B, vote_request(B, 65, proof=proof_of(A, 64))), Vote)
 
 
-def test_a_leader_known_from_others_only_is_not_protected_against_the_proof_of_its_end() -> None:
-    """The hash that would check it was told to those who hear the leader; nothing is owed to a
-    leader that never spoke to us. Of a leadership before that one the proof says nothing.
-    """
+def test_a_death_proof_for_a_leader_that_only_peers_reach_is_accepted_unchecked() -> None:
+    """The voter lacks the hash to check the proof, but has promised nothing to that leader."""
     voter = Member(rules_of(C, Arbitration.NONE))
     voter.wait(1000)
     voter.hear(B, Report(peer_state(term=Term(64), leader=A)))
     assert voter.state.leader == A
     for proof in (None, proof_of(A, 0), proof_of(B, 65)):
-        assert refusals(voter.hear(B, claim(B, 65, proof=proof))) == [VoteDenial.LEADER_ALIVE]
-    assert sent(voter.hear(B, claim(B, 65, proof=proof_of(A, 64))), Vote)
+        assert refusals(voter.hear(B, vote_request(B, 65, proof=proof))) == [
+            VoteDenial.LEADER_ALIVE
+        ]
+    assert sent(voter.hear(B, vote_request(B, 65, proof=proof_of(A, 64))), Vote)
 
 
-def test_a_released_leadership_is_over_for_good() -> None:
-    """Later Alives and claims of it are echoes."""
+def test_heartbeats_and_vote_requests_of_a_dead_leadership_have_no_effect() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     voter.feed(DeathNotice(proof_of(A, 64)))
     assert voter.hear(A, say_alive(A, 64)) == ()
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.OLD_TERM]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.OLD_TERM]
 
 
-def test_a_resignation_counts_from_the_leader_itself_or_with_the_secret() -> None:
-    """A third member's word without the secret is nothing."""
+def test_a_resignation_without_the_secret_is_valid_only_from_the_leader_itself() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     forged = Resign(DeathProof(Term(64), A, "11" * 32), None, "so they say")
     assert voter.hear(B, forged) == ()
     voter.hear(A, Resign(DeathProof(Term(64), A, ""), B, "supervisor frozen"))
-    assert sent(voter.hear(B, claim(B, 65)), Vote)
+    assert sent(voter.hear(B, vote_request(B, 65)), Vote)
 
 
-def test_a_mute_members_ack_does_not_count() -> None:
-    """It may have voted for a later candidate that still counts on it; it is patient, no more."""
+def test_an_ack_under_a_vote_embargo_promises_nothing() -> None:
+    """The member may have forgotten a vote on which a later candidate still relies."""
     voter = Member(rules_of(C), found=None)
     voter.hear(B, Report(peer_state()))
-    (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
+    (answer,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
     assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     assert voter.state.leader == A
     voter.now = Millis(3030)
-    assert of(voter.hear(A, say_alive(A, 64)), Persist)
+    assert of_type(voter.hear(A, say_alive(A, 64)), Persist)
 
 
-def test_a_mute_member_grants_nothing() -> None:
-    """Without a record it owes silence to somebody it has forgotten, for a lease."""
+def test_a_member_without_a_record_gives_no_vote_for_a_lease() -> None:
+    """It may have forgotten a promise."""
     voter = Member(rules_of(C), found=None)
     for peer in (A, B):
         voter.hear(peer, Report(peer_state(never_saw_leader=False)))
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
     voter.now = Millis(3030)
-    assert sent(voter.hear(A, claim(A, 64)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 64)), Vote)
 
 
-def test_a_forgetful_member_votes_after_it_has_learned_the_terms() -> None:
-    """Of a majority of the others; fewer do if none of them ever knew a leadership."""
+def test_a_member_without_a_record_votes_only_after_it_has_learned_the_terms() -> None:
+    """It needs a majority of the others. Fewer are enough if they have never seen a leader."""
     voter = Member(rules_of(C), found=None, now=Millis(0))
     voter.now = LONGEST_SILENCE
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
     voter.hear(A, Report(peer_state(never_saw_leader=False)))
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
     voter.hear(A, Report(peer_state(never_saw_leader=True)))
-    assert sent(voter.hear(A, claim(A, 64)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 64)), Vote)
 
 
-def test_without_memory_silence_is_as_long_as_any_lease_may_be() -> None:
-    """It may have promised as much to whom it does not hear. Once all others have said how long
-    they may count on a promise, the longest of these is enough.
-    """
+def test_a_vote_embargo_has_the_maximum_length_until_all_peers_report_their_leases() -> None:
+    """The member may have promised the longest possible lease to a peer that it does not reach."""
     voter = Member(rules_of(C), found=None)
     voter.hear(A, Report(peer_state(longest_lease_ms=Millis(9000), never_saw_leader=False)))
     assert voter.state.embargo_until == LONGEST_SILENCE
@@ -246,20 +234,20 @@ def test_without_memory_silence_is_as_long_as_any_lease_may_be() -> None:
     assert remembers.state.embargo_until < 0
 
 
-def test_a_record_of_another_boot_may_be_a_backup() -> None:
-    """What it says is kept; but its member is silent as if it had none, until it promises anew."""
+def test_a_record_of_another_boot_causes_a_vote_embargo_but_its_terms_stay_valid() -> None:
+    """The record may come from a backup."""
     record = Record(term=Term(65), vote=B, led=Term(65), clean=True)
     voter = Member(rules_of(C), found=record, current=False)
-    assert refusals(voter.hear(A, claim(A, 128))) == [VoteDenial.MUTE]
+    assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.MUTE]
     voter.now = LONGEST_SILENCE
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.OLD_TERM]
-    (vote,) = of(voter.hear(A, claim(A, 128)), Persist)
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.OLD_TERM]
+    (vote,) = of_type(voter.hear(A, vote_request(A, 128)), Persist)
     assert not vote.record.started_without_record
 
 
 @pytest.mark.parametrize("asks", [True, False], ids=["votes again", "acks again"])
-def test_a_backup_is_one_until_something_new_is_promised(asks: bool) -> None:
-    """Also if it names the very leadership that asks: else every later restart would be silent."""
+def test_a_record_of_another_boot_is_trusted_again_after_the_next_promise(asks: bool) -> None:
+    """Otherwise every later restart would cause a vote embargo."""
     record = Record(
         term=Term(64),
         vote=A,
@@ -270,29 +258,29 @@ def test_a_backup_is_one_until_something_new_is_promised(asks: bool) -> None:
     )
     voter = Member(rules_of(C), found=record, current=False)
     voter.now = LONGEST_SILENCE
-    told = voter.hear(A, claim(A, 64) if asks else say_alive(A, 64))
-    assert not of(told, Persist)[-1].record.started_without_record
+    effects = voter.hear(A, vote_request(A, 64) if asks else say_alive(A, 64))
+    assert not of_type(effects, Persist)[-1].record.started_without_record
 
 
 def test_mode_none_trusts_a_record_of_another_boot() -> None:
-    """There a vote is asked of all that are reached, and whoever leads refuses by itself."""
+    """In this mode, a candidate asks all reachable members, and a leader refuses by itself."""
     voter = Member(rules_of(C, Arbitration.NONE), found=Record(), current=False)
     assert voter.state.embargo_until < 0
 
 
-def test_an_alive_that_a_later_claim_has_overtaken_lowers_no_promise() -> None:
-    """Else the end of the older leadership would free the voter of the newer one."""
+def test_a_late_heartbeat_of_an_older_term_does_not_lower_the_promise() -> None:
+    """Otherwise the end of the older leadership would free the voter from the newer one."""
     voter = Member(rules_of(C))
     voter.follow(A, 64)
-    voter.hear(A, claim(A, 128))
-    (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
+    voter.hear(A, vote_request(A, 128))
+    (answer,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
     assert answer.message.peer_state.leader is None
     assert voter.state.promise
     assert voter.state.promise.term == 128
 
 
-def test_a_peer_with_a_longer_lease_speaks_less_often_and_is_reached() -> None:
-    """While a change of the lease is rolled out nobody seems to come and go."""
+def test_a_peer_with_a_longer_lease_is_taken_as_reachable_for_that_lease() -> None:
+    """It sends its reports less often."""
     member = Member(rules_of(C))
     member.hear(A, Report(peer_state(longest_lease_ms=Millis(20_000))))
     member.hear(B, Report(peer_state(longest_lease_ms=Millis(1000))))
@@ -300,13 +288,12 @@ def test_a_peer_with_a_longer_lease_speaks_less_often_and_is_reached() -> None:
     assert reached(member.rules, member.state, Millis(19_999)) == (A,)
 
 
-def test_a_forgetful_member_in_mode_none_learns_from_those_it_reaches() -> None:
-    """It cannot wait for members that are down."""
+def test_mode_none_a_member_without_a_record_needs_only_the_terms_of_reachable_peers() -> None:
     voter = Member(rules_of(C, Arbitration.NONE), found=None)
     voter.now = Millis(4000)
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.BLANK]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
     voter.hear(A, Report(peer_state(never_saw_leader=False)))
-    assert sent(voter.hear(A, claim(A, 64)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 64)), Vote)
 
 
 @pytest.mark.parametrize(
@@ -323,68 +310,67 @@ def test_a_forgetful_member_in_mode_none_learns_from_those_it_reaches() -> None:
         (Record(clean=True, embargo_until=Millis(700)), 700),
     ],
 )
-def test_a_restart_honours_what_the_earlier_life_promised(found: Record, until: int) -> None:
-    """A clean record tells until when; else silence is owed for the longest lease ever promised."""
+def test_a_restart_honours_the_stored_promise(found: Record, until: int) -> None:
+    """Only a clean stop stores the end of the promise. After a crash, it lasts a whole lease."""
     voter = Member(rules_of(C), found=found)
     if until:
         voter.now = Millis(until - 1)
-        assert refusals(voter.hear(B, claim(B, 65))) in ([VoteDenial.PROMISED], [VoteDenial.MUTE])
+        assert refusals(voter.hear(B, vote_request(B, 65))) in (
+            [VoteDenial.PROMISED],
+            [VoteDenial.MUTE],
+        )
     voter.now = Millis(until)
-    assert sent(voter.hear(B, claim(B, 129)), Vote)
+    assert sent(voter.hear(B, vote_request(B, 129)), Vote)
 
 
 @pytest.mark.parametrize("clean", [True, False])
-def test_a_restarted_voter_remembers_to_which_life_it_promised(clean: bool) -> None:
-    """Else a second daemon under the leader's name only has to be quicker than the leader."""
+def test_a_restarted_voter_remembers_to_which_daemon_it_has_promised(clean: bool) -> None:
+    """Otherwise a clone of the leader would only have to be quicker than the leader."""
     before = Member(rules_of(C))
     before.hear(A, hello("first"))
-    told = before.follow(A, 64)
+    effects = before.follow(A, 64)
     if clean:
-        told = before.feed(Shutdown("SIGTERM"))
-    found = of(told, Persist)[-1].record
+        effects = before.feed(Shutdown("SIGTERM"))
+    found = of_type(effects, Persist)[-1].record
     voter = Member(rules_of(C), found=found)
     voter.hear(A, hello("second"))
-    assert refusals(voter.hear(A, claim(A, 128))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.PROMISED]
     voter.hear(A, hello("first"))
-    assert sent(voter.hear(A, claim(A, 128)), Vote)
+    assert sent(voter.hear(A, vote_request(A, 128)), Vote)
 
 
-def test_a_restarted_voter_is_freed_by_the_secret_it_remembers() -> None:
-    """The hash is in the record, too."""
+def test_a_restarted_voter_accepts_a_death_proof_by_the_stored_hash() -> None:
     found = Record(promised_term=Term(64), promised_to=A, promised_hash=hash_of(SECRETS[A]))
     voter = Member(rules_of(C), found=found)
-    assert sent(voter.hear(B, claim(B, 65, proof=proof_of(A, 64))), Vote)
+    assert sent(voter.hear(B, vote_request(B, 65, proof=proof_of(A, 64))), Vote)
 
 
 def test_a_member_in_pre_grants_nothing() -> None:
-    """Nobody knows yet what still runs there."""
+    """A scheduler of its last run may still be alive."""
     voter = Member(rules_of(C), ready=False)
-    assert refusals(voter.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
+    assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
 
 
-def test_a_full_disk_is_no_vote() -> None:
-    """The vote never leaves, and the next claim is refused at once."""
+def test_a_voter_with_a_full_disk_refuses_votes_and_retries_the_write() -> None:
     voter = Member(rules_of(C))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.feed(PersistFailed(voter.state.record.serial, "No space left on device"))
     voter.hear(A, Withdraw(Term(64)))
-    assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.NO_STORE]
+    assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.NO_STORE]
     assert not voter.state.fitness.controllee
-    told = voter.wait(6000)
-    voter.feed(Persisted(of(told, Persist)[-1].record.serial))
+    effects = voter.wait(6000)
+    voter.feed(Persisted(of_type(effects, Persist)[-1].record.serial))
     assert voter.state.fitness.store == ""
 
 
-def test_a_witness_is_granted_nothing() -> None:
-    """A witness votes, and never leads."""
+def test_a_witness_that_asks_for_votes_is_refused() -> None:
     voter = Member(rules_of(B, members=(A, B), witnesses=(C,)))
-    assert refusals(voter.hear(C, claim(C, 66))) == [VoteDenial.NOT_A_MEMBER]
+    assert refusals(voter.hear(C, vote_request(C, 66))) == [VoteDenial.NOT_A_MEMBER]
 
 
-def test_nothing_is_granted_beside_an_own_dying_tree() -> None:
-    """An ex-leader votes only after its supervisor has verified the end of its tree."""
+def test_a_former_leader_votes_only_after_its_scheduler_is_dead() -> None:
     member = Member(rules_of(A))
-    member.wait(LISTEN)
+    member.wait(LISTEN_MS)
     member.feed(Persisted(member.state.record.serial))
     member.hear(B, PreVoteReply(member.now, None, peer_state()))
     member.feed(Persisted(member.state.record.serial))
@@ -393,7 +379,7 @@ def test_nothing_is_granted_beside_an_own_dying_tree() -> None:
     member.hear(B, Vote(Term(64), since))
     assert member.role() is Role.LEADER
     member.now = Millis(member.now + 3000)
-    assert refusals(member.hear(B, claim(B, 65))) == [VoteDenial.PROMISED]
+    assert refusals(member.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
     assert member.state.controllee.state is ControlleeState.STOPPING
     dead = ControlleeChanged(
         Term(64),
@@ -403,71 +389,68 @@ def test_nothing_is_granted_beside_an_own_dying_tree() -> None:
         next_secret_hash=hash_of("next"),
     )
     assert sent(member.feed(dead), Resign)
-    assert sent(member.hear(B, claim(B, 65)), Vote)
+    assert sent(member.hear(B, vote_request(B, 65)), Vote)
 
 
-def test_a_higher_unled_term_strands_nobody() -> None:
-    """A member that voted for a candidacy that failed follows the old leader again."""
+def test_a_voter_follows_the_old_leader_again_after_its_candidate_withdraws() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
     voter.now = Millis(4000)
-    voter.hear(B, claim(B, 65))
+    voter.hear(B, vote_request(B, 65))
     voter.feed(Persisted(voter.state.record.serial))
-    (answer,) = of(voter.hear(A, say_alive(A, 64)), Send)
+    (answer,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
     assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     voter.hear(B, Withdraw(Term(65)))
-    (persist,) = of(voter.hear(A, say_alive(A, 64)), Persist)
+    (persist,) = of_type(voter.hear(A, say_alive(A, 64)), Persist)
     assert persist.then[0].message.peer_state.leader == A  # type: ignore[union-attr]
 
 
-def test_no_ack_before_the_promise_is_durable() -> None:
-    """The first ack of a leadership waits for the disk; so do those that follow meanwhile."""
+def test_an_ack_names_the_leader_only_after_the_promise_is_on_disk() -> None:
     voter = Member(rules_of(C))
-    (persist,) = of(voter.hear(A, say_alive(A, 64, 1)), Persist)
+    (persist,) = of_type(voter.hear(A, say_alive(A, 64, 1)), Persist)
     assert len(persist.then) == 1
-    (answer,) = of(voter.hear(A, say_alive(A, 64, 2)), Send)
+    (answer,) = of_type(voter.hear(A, say_alive(A, 64, 2)), Send)
     assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     voter.feed(Persisted(persist.record.serial))
-    assert of(voter.hear(A, say_alive(A, 64, 3)), Send)
+    assert of_type(voter.hear(A, say_alive(A, 64, 3)), Send)
 
 
-def test_a_voter_remembers_over_a_restart_that_its_candidate_led() -> None:
-    """Seed 203185: only a witness could tell the next winner that its state was outdated."""
+def test_a_voter_stores_that_its_candidate_has_led() -> None:
+    """A witness may be the only member that can tell the next winner that its copy is outdated."""
     voter = Member(rules_of(C))
-    voter.hear(A, claim(A, 64))
+    voter.hear(A, vote_request(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
-    told = voter.hear(A, say_alive(A, 64, 1))
-    assert of(told, Send)  # The ack does not wait for this write.
-    assert [one.record.led for one in of(told, Persist)] == [64]
-    assert not of(voter.hear(A, say_alive(A, 64, 2)), Persist)
+    effects = voter.hear(A, say_alive(A, 64, 1))
+    assert of_type(effects, Send)  # The ack does not wait for this write.
+    assert [one.record.led for one in of_type(effects, Persist)] == [64]
+    assert not of_type(voter.hear(A, say_alive(A, 64, 2)), Persist)
 
 
 def test_a_longer_lease_is_written_before_it_is_promised() -> None:
-    """The longest lease ever promised is what a restart must sit out."""
+    """After a crash, the member must wait for the longest lease that it has promised."""
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64, 1))
     voter.feed(Persisted(voter.state.record.serial))
     longer = replace(say_alive(A, 64, 2), lease_ms=Millis(9000))
-    (persist,) = of(voter.hear(A, longer), Persist)
+    (persist,) = of_type(voter.hear(A, longer), Persist)
     assert persist.record.longest_lease_ms == 9000
 
 
-def test_a_long_lease_is_forgotten_once_its_silence_is_over() -> None:
-    """Who once had a lease of ten minutes does not hold up a cold start for ever."""
+def test_a_long_lease_is_forgotten_once_its_promise_has_ended() -> None:
+    """Otherwise one lease of ten minutes would delay every later cold start."""
     voter = Member(rules_of(C))
     voter.hear(A, replace(say_alive(A, 64, 1), lease_ms=Millis(600_000)))
     voter.feed(Persisted(voter.state.record.serial))
     voter.now = Millis(500_000)
-    assert not of(voter.hear(A, say_alive(A, 64, 2)), Persist)
+    assert not of_type(voter.hear(A, say_alive(A, 64, 2)), Persist)
     assert voter.state.record.longest_lease_ms == 600_000
     voter.now = Millis(606_000)
-    (persist,) = of(voter.hear(A, say_alive(A, 64, 3)), Persist)
+    (persist,) = of_type(voter.hear(A, say_alive(A, 64, 3)), Persist)
     assert persist.record.longest_lease_ms == 3000
 
 
-def test_goodbye_and_leader_are_heard() -> None:
-    """A member that said goodbye is not reached any more; a leader's hash is remembered."""
+def test_a_goodbye_marks_the_peer_as_gone_and_an_announced_leader_is_remembered() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, Report(peer_state()))
     voter.hear(A, Goodbye("clean stop"))
@@ -479,47 +462,43 @@ def test_goodbye_and_leader_are_heard() -> None:
 
 
 @pytest.mark.parametrize("clean", [False, True])
-def test_a_forgetful_member_that_restarts_is_still_forgetful(clean: bool) -> None:
-    """A crash loop on an empty disk is not a memory: the record says that nothing is known."""
-    (persist,) = of(Member(rules_of(C), found=None).boot_effects, Persist)
+def test_a_restart_after_a_lost_record_keeps_the_vote_embargo(clean: bool) -> None:
+    (persist,) = of_type(Member(rules_of(C), found=None).boot_effects, Persist)
     again = Member(
         rules_of(C), found=replace(persist.record, clean=clean, embargo_until=Millis(900))
     )
     for peer in (A, B):
         again.hear(peer, Report(peer_state(never_saw_leader=False)))
     again.now = Millis(899)
-    assert refusals(again.hear(A, claim(A, 64))) == [VoteDenial.MUTE]
+    assert refusals(again.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
     assert again.state.embargo_until == (900 if clean else 3030)
     again.now = again.state.embargo_until
-    (vote,) = of(again.hear(A, claim(A, 64)), Persist)
+    (vote,) = of_type(again.hear(A, vote_request(A, 64)), Persist)
     assert not vote.record.started_without_record
 
 
 def test_a_leader_votes_for_nobody() -> None:
-    """It is the leader that is alive."""
     member = leader_of(rules_of(), B, C)
-    assert refusals(member.hear(B, claim(B, 65))) == [VoteDenial.LEADER_ALIVE]
+    assert refusals(member.hear(B, vote_request(B, 65))) == [VoteDenial.LEADER_ALIVE]
 
 
-def test_a_claim_of_a_released_leadership_is_an_echo() -> None:
-    """Although its term is the highest ever heard of."""
+def test_a_vote_request_of_a_dead_leadership_is_refused_although_its_term_is_highest() -> None:
     voter = Member(rules_of(B))
     voter.hear(C, Leader(Term(66), LEASE, hash_of(SECRETS[C])))
     voter.feed(DeathNotice(proof_of(C, 66)))
-    assert refusals(voter.hear(C, claim(C, 66))) == [VoteDenial.OLD_TERM]
+    assert refusals(voter.hear(C, vote_request(C, 66))) == [VoteDenial.OLD_TERM]
 
 
-def test_no_term_below_one_that_was_led() -> None:
-    """A candidate that never heard of it is told, so that the token never goes back."""
+def test_no_vote_is_given_for_a_term_below_one_that_had_a_leader() -> None:
+    """The term is a fencing token, and must never go back."""
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 128))
-    told = voter.hear(B, claim(B, 65, proof=proof_of(A, 128)))
-    assert refusals(told) == [VoteDenial.OLD_TERM]
-    assert sent(told, Refused)[0].peer_state.known_term == 128
+    effects = voter.hear(B, vote_request(B, 65, proof=proof_of(A, 128)))
+    assert refusals(effects) == [VoteDenial.OLD_TERM]
+    assert sent(effects, Refused)[0].peer_state.known_term == 128
 
 
-def test_a_withdrawal_of_the_leader_that_is_followed_changes_no_patience() -> None:
-    """Only a voter that follows nobody looks for another at once."""
+def test_a_withdrawal_of_the_followed_leader_does_not_shorten_the_wait_for_it() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     voter.hear(A, Withdraw(Term(64)))
@@ -527,49 +506,47 @@ def test_a_withdrawal_of_the_leader_that_is_followed_changes_no_patience() -> No
 
 
 def test_mode_none_a_voter_follows_nobody_beside_its_candidate() -> None:
-    """The candidate may count on the vote."""
+    """The candidate may rely on the vote."""
     voter = Member(rules_of(C, Arbitration.NONE))
-    voter.hear(A, claim(A, 64))
-    (answer,) = of(voter.hear(B, say_alive(B, 65)), Send)
+    voter.hear(A, vote_request(A, 64))
+    (answer,) = of_type(voter.hear(B, say_alive(B, 65)), Send)
     assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
 
 
-def test_a_slow_disk_answers_the_repeated_claim() -> None:
-    """One write per vote; silence is promised anew each time it is asked for."""
+def test_a_repeated_vote_request_needs_no_second_write_and_renews_the_promise() -> None:
     voter = Member(rules_of(C))
     voter.feed(Persisted(1))
-    (persist,) = of(voter.hear(A, claim(A, 64, 7)), Persist)
+    (persist,) = of_type(voter.hear(A, vote_request(A, 64, 7)), Persist)
     voter.now = Millis(500)
-    assert voter.hear(A, claim(A, 64, 507)) == ()
+    assert voter.hear(A, vote_request(A, 64, 507)) == ()
     voter.feed(Persisted(persist.record.serial))
     voter.now = Millis(1000)
-    assert sent(voter.hear(A, claim(A, 64, 1007)), Vote) == [
+    assert sent(voter.hear(A, vote_request(A, 64, 1007)), Vote) == [
         Vote(Term(64), Millis(1007), mark=NO_MARK)
     ]
     voter.now = Millis(4029)
-    assert refusals(voter.hear(B, claim(B, 65))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
 
 
-def test_a_leader_that_asks_for_votes_leads_no_more() -> None:
-    """Nobody protects it against others any longer than the promise lasts."""
+def test_a_leader_that_asks_for_pre_votes_is_not_followed_but_keeps_its_promise() -> None:
     voter = Member(rules_of(B))
     voter.hear(A, say_alive(A, 64))
     voter.hear(A, PreVote(Millis(1), None, None, peer_state()))
     assert voter.state.leader is None
-    assert refusals(voter.hear(C, claim(C, 66))) == [VoteDenial.PROMISED]
+    assert refusals(voter.hear(C, vote_request(C, 66))) == [VoteDenial.PROMISED]
 
 
 def test_a_standby_that_restarts_acks_the_leader_its_record_names() -> None:
-    """Whatever its disk does now: the promise is on it already."""
+    """The promise is on disk already, so a full disk does not matter."""
     found = Record(promised_term=Term(64), promised_to=A, longest_lease_ms=LEASE)
     voter = Member(rules_of(C), found=found)
     voter.feed(PersistFailed(1, "No space left on device"))
-    (ack,) = of(voter.hear(A, say_alive(A, 64)), Send)
+    (ack,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
     assert ack.message.peer_state.leader == A  # type: ignore[union-attr]
 
 
-def test_mode_none_nobody_stands_before_it_has_heard_the_others() -> None:
-    """In the first lease of a life: else a member that has just started reaches nobody and wins."""
+def test_mode_none_a_member_that_has_just_started_waits_for_the_reports_of_its_peers() -> None:
+    """Otherwise it would reach nobody yet, and win alone."""
     found = Record(promised_term=Term(64), promised_to=A, promised_hash=hash_of(SECRETS[A]))
     voter = Member(rules_of(C, Arbitration.NONE), found=found)
     voter.feed(DeathNotice(proof_of(A, 64)))
@@ -581,24 +558,23 @@ def test_mode_none_nobody_stands_before_it_has_heard_the_others() -> None:
     assert voter.role() is Role.ELECTION
 
 
-def test_a_term_of_somebody_else_is_nonsense() -> None:
-    """Terms are unique by position; a faulty peer's claim to another's is dropped."""
+def test_a_message_with_a_term_that_is_not_the_senders_is_ignored() -> None:
     voter = Member(rules_of(C))
-    assert voter.hear(A, claim(A, 65)) == ()
+    assert voter.hear(A, vote_request(A, 65)) == ()
     assert voter.hear(A, say_alive(A, 0)) == ()
     assert voter.state.leader is None
 
 
-def test_an_ack_counts_for_what_a_crash_leaves() -> None:
-    """While a record is being written, the disk may keep the old one or the new one."""
+def test_a_long_lease_is_not_acked_while_a_shorter_one_is_being_written() -> None:
+    """A crash may leave the old record or the new one."""
     voter = Member(rules_of(C))
     long = replace(say_alive(A, 64), lease_ms=Millis(14_000))
     voter.hear(A, long)
     voter.feed(Persisted(voter.state.record.serial))
     voter.now = Millis(voter.now + 12_000)
-    (shorter,) = of(voter.hear(A, say_alive(A, 64)), Persist)
+    (shorter,) = of_type(voter.hear(A, say_alive(A, 64)), Persist)
     assert shorter.record.longest_lease_ms == LEASE
-    assert not of(voter.hear(A, long), Send)
+    assert not of_type(voter.hear(A, long), Send)
 
 
 def test_mode_none_a_term_that_is_over_is_followed_again_with_another_secret() -> None:

@@ -1,7 +1,7 @@
-"""Run one catcher in this process, against whatever `hadelect` is in the current directory.
+"""Run one catcher in this process, against the `hadelect` in the current directory.
 
-`python catch.py KIND NAME…`: exit code 0 = nothing went wrong, 3 = caught; any other: the
-catcher itself failed.
+Call it as `python catch.py KIND NAME…`. The exit code is 3 if the catcher has found a fault, and 0
+if it has found none. Any other code means that the catcher itself is broken.
 """
 
 import os
@@ -11,8 +11,8 @@ from pathlib import Path
 sys.path.insert(0, str(Path.cwd()))
 
 
-def differs(name: str) -> str:
-    """How a recorded trace differs from what happens, or which promise is broken in it."""
+def trace_failure(name: str) -> str:
+    """Return how the run differs from its recorded trace, or which promise it breaks."""
     from tests.simulator.limits import LimitReached  # noqa: PLC0415 - only what this catcher needs
     from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
     from tests.simulator.trace import difference  # noqa: PLC0415
@@ -25,8 +25,8 @@ def differs(name: str) -> str:
         return str(broken)
 
 
-def breaks(seed: str, kind: str) -> str:
-    """Which promise this day breaks."""
+def day_failure(seed: str, kind: str) -> str:
+    """Return the promise that this simulated day breaks."""
     from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
     from tests.simulator.swarm import bad_day  # noqa: PLC0415
 
@@ -37,8 +37,8 @@ def breaks(seed: str, kind: str) -> str:
     return ""
 
 
-def breaks_replicating(seed: str) -> str:
-    """Which promise a day with replication breaks."""
+def replicated_day_failure(seed: str) -> str:
+    """Return the promise that this simulated day with replication breaks."""
     from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
     from tests.simulator.swarm import bad_day  # noqa: PLC0415
     from tests.simulator.world import REPLICATING  # noqa: PLC0415
@@ -50,15 +50,15 @@ def breaks_replicating(seed: str) -> str:
     return ""
 
 
-def finds(depth: str) -> str:
-    """Which law an exhaustive search to this depth sees broken, in either pool."""
+def search_failure(depth: str) -> str:
+    """Return the invariant that an exhaustive search to this depth finds broken."""
     from tests.simulator.explore import POOLS, search  # noqa: PLC0415
 
     found = (search(pool, int(depth), 60.0) for pool in POOLS)
     return next(filter(None, (each.violation for each in found)), "")
 
 
-def fails(names: list[str]) -> str:
+def pytest_failure(names: list[str]) -> str:
     import pytest  # noqa: PLC0415
 
     calm = ("cacheprovider",)
@@ -73,24 +73,24 @@ def fails(names: list[str]) -> str:
     return "" if code == 0 else "a test failed"
 
 
-def caught(kind: str, names: list[str]) -> str:
-    """What went wrong; empty = nothing."""
+def first_failure(kind: str, names: list[str]) -> str:
+    """Return what the catcher has found, or "" if it has found nothing."""
     match kind:
         case "story":
-            return next(filter(None, map(differs, names)), "")
+            return next(filter(None, map(trace_failure, names)), "")
         case "aimed" | "verdict":
-            return next(filter(None, (breaks(name, kind) for name in names)), "")
+            return next(filter(None, (day_failure(name, kind) for name in names)), "")
         case "replicated":
-            return next(filter(None, map(breaks_replicating, names)), "")
+            return next(filter(None, map(replicated_day_failure, names)), "")
         case "explored":
-            return next(filter(None, map(finds, names)), "")
+            return next(filter(None, map(search_failure, names)), "")
         case "test":
-            return fails(names)
+            return pytest_failure(names)
     sys.exit(2)
 
 
 if __name__ == "__main__":
     os.environ["PYTHONPATH"] = str(Path.cwd())
-    what = caught(sys.argv[1], sys.argv[2:])
+    what = first_failure(sys.argv[1], sys.argv[2:])
     print(what)
     sys.exit(3 if what else 0)

@@ -1,4 +1,4 @@
-"""Single faults of hadelect/core: what a tired programmer could have written."""
+"""Mutants of the election and the membership."""
 
 from tests.mutations.mutant import Mutant, aimed, explored, story, test
 
@@ -8,47 +8,47 @@ PROMISES = (
         "core/election/lease.py",
         "    if promise and not is_owed_to(state, promise, sender):\n",
         "    if promise and not promise.leader:\n",
-        "a vote is a promise of silence: two majorities share this voter",
+        "two majorities share this voter, and each elects a leader",
         aimed(0, 25),
     ),
     Mutant(
-        "votes while its own tree may live",
+        "votes while its own scheduler may live",
         "core/queries/blockers.py",
         "    if not is_tree_dead(state):\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
-        "the winner starts beside a tree that is still dying here",
-        test("core/test_voter.py::test_nothing_is_granted_beside_an_own_dying_tree"),
+        "the winner starts beside a scheduler that is still dying here",
+        test("core/test_voter.py::test_a_former_leader_votes_only_after_its_scheduler_is_dead"),
     ),
     Mutant(
         "votes against a live leader",
         "core/election/lease.py",
         "    if leader_lives(state, now) and not is_known_only_indirectly(",
         "    if not leader_lives(state, now) and not is_known_only_indirectly(",
-        "one member that is deaf moves the leader (promise 2)",
-        test("core/test_voter.py::test_a_live_leader_is_protected"),
+        "one member that cannot reach the leader moves the scheduler",
+        test("core/test_voter.py::test_a_voter_with_a_live_leader_refuses_pre_votes_and_votes"),
     ),
     Mutant(
-        "believes the double of a leader",
+        "believes a clone of the leader",
         "core/election/voter.py",
         " and state.told_at <= state.heard_at:",
         ":",
         "a second daemon under the leader's name is elected beside it",
-        test("core/test_voter.py::test_whom_others_hear_lead_is_not_who_asks_for_votes"),
+        test("core/test_voter.py::test_a_clone_of_a_leader_that_peers_still_reach_gets_no_vote"),
     ),
     Mutant(
-        "votes while mute",
+        "votes under a vote embargo",
         "core/queries/blockers.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
-        "who lost its memory may have promised silence to another",
-        test("core/test_voter.py::test_a_mute_member_grants_nothing"),
+        "a member that has lost its record may have promised its vote to another",
+        test("core/test_voter.py::test_a_member_without_a_record_gives_no_vote_for_a_lease"),
     ),
     Mutant(
         "votes before it is ready",
         "core/queries/blockers.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.embargo_until:\n",
-        "something of an earlier life may still run here",
+        "a scheduler of the last run may still be alive here",
         test("core/test_voter.py::test_a_member_in_pre_grants_nothing"),
     ),
     Mutant(
@@ -57,15 +57,17 @@ PROMISES = (
         "    if state.fitness.store:\n        return VoteDenial.NO_STORE\n",
         "",
         "a promise that is nowhere written is forgotten",
-        test("core/test_voter.py::test_a_full_disk_is_no_vote"),
+        test(
+            "core/test_voter.py::test_a_voter_with_a_full_disk_refuses_votes_and_retries_the_write"
+        ),
     ),
     Mutant(
         "votes before its vote is durable",
         "core/election/lease.py",
         "state.persist(record, vote)\n",
         "state.persist(record)\n    state.do(vote)\n",
-        "killed between the two it votes again, for another",
-        test("core/test_voter.py::test_a_vote_leaves_only_after_it_is_on_disk"),
+        "after a crash before the write, it votes again for another candidate",
+        test("core/test_voter.py::test_a_vote_is_sent_only_after_it_is_on_disk"),
     ),
     Mutant(
         "acks before its promise is durable",
@@ -73,34 +75,36 @@ PROMISES = (
         "alive.term)), ack)\n",
         "alive.term)))\n    state.do(ack)\n",
         "the leader counts on a promise that a crash forgets",
-        test("core/test_voter.py::test_no_ack_before_the_promise_is_durable"),
+        test("core/test_voter.py::test_an_ack_names_the_leader_only_after_the_promise_is_on_disk"),
     ),
     Mutant(
         "acks without a promise",
         "core/election/lease.py",
         "    state.promise = Promise(alive.term, leader, until,",
         "    state.promise = Promise(alive.term, leader, state.now,",
-        "the leader's authority grows, the voter's silence does not",
+        "the leader's lease is extended, but the voter's promise is not",
         test(
-            "core/test_voter.py::test_a_restart_honours_what_the_earlier_life_promised",
+            "core/test_voter.py::test_a_restart_honours_the_stored_promise",
             "core/test_voter.py::test_a_voter_grants_nobody_else_before_its_promise_ends",
             "core/test_leader.py::test_a_clean_stop_writes_down_what_is_still_promised",
         ),
     ),
     Mutant(
-        "who spoke after a stall is heard in the future",
+        "a stall moves a peer's last message into the future",
         "core/member.py",
         "heard_at=min(state.now, Millis(peer.heard_at + late))",
         "heard_at=Millis(peer.heard_at + late)",
-        "a dead member counts as reached for as long as we were frozen: a drain leaves nobody",
-        test("core/test_candidate.py::test_who_spoke_after_a_stall_is_not_heard_in_the_future"),
+        "a dead peer seems reachable for as long as the stall, so a drain may leave no leader",
+        test(
+            "core/test_candidate.py::test_a_stall_does_not_move_the_time_of_a_peers_last_message_into_the_future"
+        ),
     ),
     Mutant(
-        "any word of a silent leader is an answer to our question",
+        "any probe reply is taken for the answer to our probe",
         "core/election/candidate.py",
         "        return  # Not an answer to our last probes.\n",
         "        pass\n",
-        "one who sends old answers in a dead leader's name keeps everybody from taking over",
+        "old replies in a dead leader's name prevent the failover",
         test("core/test_candidate.py::test_a_leader_that_answers_a_probe_is_left_alone"),
     ),
     Mutant(
@@ -108,27 +112,31 @@ PROMISES = (
         "core/election/lease.py",
         "    longest = longest_owed(state, alive.lease_ms)\n",
         "    longest = state.record.longest_lease_ms or alive.lease_ms\n",
-        "after a crash it is silent for too short a time",
+        "after a crash, its promise ends too early",
         test("core/test_voter.py::test_a_longer_lease_is_written_before_it_is_promised"),
     ),
     Mutant(
-        "acks for what a later record takes back",
+        "acks a long lease while a shorter one is being written",
         "core/election/lease.py",
         "alive.lease_ms <= max(record.longest_lease_ms, agreed_lease(state))\n",
         "True\n",
-        "a power cut leaves the shorter lease on disk: it is silent for too short a time",
-        test("core/test_voter.py::test_an_ack_counts_for_what_a_crash_leaves"),
+        "a power cut leaves the shorter lease on disk, and its promise ends too early",
+        test(
+            "core/test_voter.py::test_a_long_lease_is_not_acked_while_a_shorter_one_is_being_written"
+        ),
     ),
     Mutant(
         "counts acks of an earlier leadership",
         "core/election/leader.py",
         "    if ack.term != state.term and ",
         "    if not ack.term and ",
-        "the silence that was promised then is over: two controllees",
-        test("core/test_leader.py::test_an_ack_that_follows_another_does_not_count"),
+        "the promise of that ack has ended, so two schedulers may run",
+        test(
+            "core/test_leader.py::test_an_ack_with_a_wrong_leader_term_or_time_does_not_extend_the_lease"
+        ),
     ),
     Mutant(
-        "a vote promises no silence",
+        "a vote includes no promise",
         "core/election/lease.py",
         "    until = promise_end(state, sender, asked.lease_ms)\n",
         "    until = state.now\n",
@@ -141,14 +149,14 @@ PROMISES = (
         "    return bool(secret) and hashlib",
         "    return bool(secret) or hashlib",
         "a forged or mixed-up notice voids the promises to a living leader",
-        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_moves_nobody"),
+        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_is_ignored"),
     ),
     Mutant(
         "no allowance for drift",
         "core/vocabulary.py",
         "    return Millis(lease_ms + max(20, -(-lease_ms // 100)))\n",
         "    return lease_ms\n",
-        "a voter with a fast clock is silent for less than the leader's lease",
+        "the promise of a voter with a fast clock ends before the leader's lease",
         test("core/test_vocabulary.py"),
     ),
     Mutant(
@@ -167,18 +175,18 @@ RESTARTS = (
         "core/member.py",
         "    if found is not None:\n        restore_promise(",
         "    if False:\n        restore_promise(",
-        "whoever backs a leader restarts and elects another",
+        "a voter restarts, and elects a second leader",
         explored(5),
     ),
     Mutant(
-        "no silence after a wipe",
+        "no vote embargo after a lost record",
         "core/member.py",
         "embargo_until=Millis(now + silence) if embargoed and not needs_nobody else LONG_AGO,\n",
         "embargo_until=LONG_AGO,\n",
         "a member that lost its disk may have promised anything",
         test(
-            "core/test_voter.py::test_a_forgetful_member_that_restarts_is_still_forgetful",
-            "core/test_voter.py::test_a_mute_member_grants_nothing",
+            "core/test_voter.py::test_a_restart_after_a_lost_record_keeps_the_vote_embargo",
+            "core/test_voter.py::test_a_member_without_a_record_gives_no_vote_for_a_lease",
         ),
     ),
     Mutant(
@@ -187,15 +195,17 @@ RESTARTS = (
         "    exact = found.clean and same_boot\n",
         "    exact = found.clean\n",
         "after a reboot the clock starts anew: the promise seems over, or never ends",
-        test("core/test_promise_checks.py::test_an_instant_of_another_boot_says_nothing"),
+        test(
+            "core/test_promise_checks.py::test_a_stored_promise_lasts_its_full_length_again_after_a_reboot"
+        ),
     ),
     Mutant(
-        "the end of a promise of a crashed life is guessed short",
+        "a promise is too short after a crash",
         "core/member.py",
         "if exact else Millis(state.now + promise_length(Millis(longest)))\n",
         "if exact else Millis(state.now + rules.round_ms)\n",
-        "it speaks while the leader still counts on its silence",
-        test("core/test_voter.py::test_a_restart_honours_what_the_earlier_life_promised"),
+        "it votes while the leader still relies on its promise",
+        test("core/test_voter.py::test_a_restart_honours_the_stored_promise"),
     ),
     Mutant(
         "a clean stop forgets its promise",
@@ -203,15 +213,17 @@ RESTARTS = (
         "        promised_until=promise.until if promise else Millis(0),\n",
         "        promised_until=Millis(0),\n",
         "`systemctl restart` of a voter makes room for a second leader",
-        test("core/test_voter.py::test_a_restarted_voter_remembers_to_which_life_it_promised"),
+        test(
+            "core/test_voter.py::test_a_restarted_voter_remembers_to_which_daemon_it_has_promised"
+        ),
     ),
     Mutant(
-        "a clean stop forgets that it was mute",
+        "a clean stop forgets the vote embargo",
         "core/election/resign.py",
         "        embargo_until=Millis(max(0, state.embargo_until)),\n",
         "        embargo_until=Millis(0),\n",
-        "two restarts after a wipe, and it speaks too early",
-        test("core/test_promise_checks.py::test_a_mute_member_that_stops_writes_down_until_when"),
+        "a member that has lost its record votes too early after a restart",
+        test("core/test_promise_checks.py::test_a_clean_restart_does_not_shorten_the_vote_embargo"),
     ),
     Mutant(
         "something is promised after the last record",
@@ -225,7 +237,7 @@ RESTARTS = (
 
 AUTHORITY = (
     Mutant(
-        "authority lasts a lease too long",
+        "the lease lasts twice as long",
         "core/election/lease.py",
         "            ends.append(latest_first[others_needed - 1])\n",
         "            ends.append(Millis(latest_first[others_needed - 1] + rules.lease_ms))\n",
@@ -233,61 +245,67 @@ AUTHORITY = (
         aimed(0, 6),
     ),
     Mutant(
-        "authority counts from the receipt of the ack",
+        "the lease begins later than the heartbeat was sent",
         "core/election/lease.py",
         "    until = Millis(ack.sent_at + lease_ms)\n",
         "    until = Millis(leading.alive_due + lease_ms)\n",
-        "a message that was under way for long makes a lease longer than the silence",
+        "a delayed ack makes the lease longer than the voter's promise",
         test(
-            "core/test_promise_checks.py::test_an_ack_that_was_under_way_for_long_is_worth_as_much_less"
+            "core/test_promise_checks.py::test_the_lease_begins_when_the_heartbeat_is_sent_not_when_its_ack_arrives"
         ),
     ),
     Mutant(
-        "authority with one ack too few",
+        "a lease with one ack too few",
         "core/election/lease.py",
         "        others_needed = len(one) // 2 + 1 - (rules.me in one)\n",
         "        others_needed = max(1, len(one) // 2 - (rules.me in one))\n",
         "a minority of five keeps its leader beside the majority's",
-        test("core/test_leader.py::test_authority_counts_from_the_send_time_that_a_majority_acked"),
+        test(
+            "core/test_leader.py::test_the_lease_begins_at_the_newest_send_time_that_a_majority_has_acked"
+        ),
     ),
     Mutant(
-        "an ack of one who follows another counts",
+        "counts the ack of a member that follows another leader",
         "core/election/leader.py",
         "    if peer_state.leader != rules.me:\n",
         "    if peer_state.leader is rules:\n",
-        "it has promised its silence to the other",
-        test("core/test_leader.py::test_an_ack_that_follows_another_does_not_count"),
+        "that voter has given its promise to the other leader",
+        test(
+            "core/test_leader.py::test_an_ack_with_a_wrong_leader_term_or_time_does_not_extend_the_lease"
+        ),
     ),
     Mutant(
-        "an ack of a mute member names the leader",
+        "an ack under a vote embargo names the leader",
         "core/election/voter.py",
         "    if is_vote_embargoed(rules, state, state.now):\n",
         "    if state.now < 0:\n",
         "it may have voted for a later candidate and forgotten it",
-        test("core/test_voter.py::test_a_mute_members_ack_does_not_count"),
+        test("core/test_voter.py::test_an_ack_under_a_vote_embargo_promises_nothing"),
     ),
     Mutant(
-        "authority is not looked at first",
+        "the end of the lease is noticed a lease too late",
         "core/member.py",
         "state.now >= state.leading.authority_until:\n",
         "state.now >= state.leading.authority_until + rules.lease_ms:\n",
-        "a leader that slept goes on as if nothing had been",
-        test("core/test_leader.py::test_an_isolated_leader_of_a_majority_gives_up_in_time"),
+        "a leader that was frozen goes on without a lease",
+        test(
+            "core/test_leader.py::test_mode_majority_an_isolated_leader_kills_its_scheduler_and_steps_down"
+        ),
     ),
     Mutant(
-        "no margin between SIGKILL and the end of authority",
+        "no margin between SIGKILL and the end of the lease",
         "core/election/lease.py",
         "    deadline = max(leading.deadline, due)\n",
         "    deadline = max(leading.deadline, until)\n",
-        "the tree still dies when the next one starts",
-        test("core/test_leader.py::test_every_gain_of_authority_moves_the_deadline"),
+        "the old scheduler is still dying when the next one starts",
+        test("core/test_leader.py::test_an_ack_that_extends_the_lease_moves_the_deadline"),
     ),
     Mutant(
         "a lease is acked before its configuration is on disk",
         "core/election/lease.py",
         " and state.durable >= state.config_serial else 0",
         " else 0",
-        "after a crash it is silent for the old lease only",
+        "after a crash, its promise covers only the old lease",
         test("core/test_reload.py"),
     ),
     Mutant(
@@ -295,7 +313,7 @@ AUTHORITY = (
         "core/membership/pool_config.py",
         "config=config, longest_lease_ms=owed,",
         "config=config,",
-        "acks wait for a slow disk: a reload ends the controllee (promise 2)",
+        "acks wait for a slow disk: a reload ends the scheduler",
         test("core/test_reload.py"),
     ),
     Mutant(
@@ -311,19 +329,19 @@ AUTHORITY = (
         "core/election/lease.py",
         "        state.do(Extend(state.term, deadline))\n",
         "        pass\n",
-        "every controllee is killed after a lease (promise 2)",
+        "every scheduler is killed after a lease",
         story("case11_alive_in_time"),
     ),
     Mutant(
-        "mode none: authority outlasts the last Alive by two leases",
+        "mode none: the lease lasts twice as long",
         "core/election/lease.py",
         "    until = Millis(state.now + rules.lease_ms)\n",
         "    until = Millis(state.now + 2 * rules.lease_ms)\n",
-        "a frozen leader's controllee runs beside the next one",
+        "a frozen leader's scheduler runs beside the next one",
         aimed(0, 25),
     ),
     Mutant(
-        "mode none: the senior of two leaders yields",
+        "mode none: the leader with the higher priority yields",
         "core/election/leader.py",
         "    elif not outranks(rules,",
         "    elif outranks(rules,",
@@ -331,11 +349,11 @@ AUTHORITY = (
         story("case10_leader_hears_a_leader"),
     ),
     Mutant(
-        "mode none: yields to a senior leader at the first word of others",
+        "mode none: yields to a rival at the first report of a third member",
         "core/election/leader.py",
         "told_of=(rival, heard_at))\n    return False\n",
         "told_of=(rival, heard_at))\n    return True\n",
-        "who was frozen while that one died ends the next one's controllee",
+        "a member that wakes up reports a dead leader, and the new leader stops its scheduler",
         story("fault_frozen_while_the_leader_died_none"),
     ),
     Mutant(
@@ -343,7 +361,7 @@ AUTHORITY = (
         "core/election/leader.py",
         "        if rival.term > state.term:\n",
         "        if rival.term != state.term:\n",
-        "an echo of the past moves the leader",
+        "a late heartbeat of an old term moves the scheduler",
         test(
             "core/test_leader.py::test_mode_majority_a_later_leadership_ends_an_earlier_one",
             "core/test_random_events.py",
@@ -357,7 +375,7 @@ CANDIDATES = (
         "core/election/candidate.py",
         "        return rules.has_majority(candidacy.grants) and",
         "        return len(candidacy.grants) >= rules.majority - 1 and",
-        "two win at once",
+        "two candidates win at once",
         aimed(0, 6),
     ),
     Mutant(
@@ -373,11 +391,11 @@ CANDIDATES = (
         "core/member.py",
         "    if state.durable < state.promise_serial:\n",
         "    if state.durable < 0:\n",
-        "the controllee is moved every lease while its disk hangs (promise 2)",
+        "the scheduler is moved every lease while its disk hangs",
         story("story_a_primary_whose_disk_hangs"),
     ),
     Mutant(
-        "two that split the votes ask again in step",
+        "after a split vote, both candidates ask again at the same moment",
         "core/election/candidate.py",
         "    if bound_to_others(candidacy):",
         "    if not rules.voters:",
@@ -391,38 +409,42 @@ CANDIDATES = (
         "core/election/candidate.py",
         "    granted = (rules.me,) if durable else ()\n",
         "    granted = (rules.me,)\n",
-        "killed and started again it votes for another in the same term",
+        "after a crash, it gives a second vote to another candidate",
         test("core/test_candidate.py", "core/test_voter.py"),
     ),
     Mutant(
-        "counts votes for an earlier claim",
+        "counts votes for an earlier request",
         "core/election/candidate.py",
         "    if (vote.term, vote.sent_at) == (candidacy.term, candidacy.since):\n",
         "    if vote.term == candidacy.term:\n",
-        "the voter's silence began before the lease that it is counted for",
+        "the voter's promise begins and ends before the leader's lease",
         test(
-            "core/test_candidate.py::test_a_vote_for_another_round_does_not_count",
-            "core/test_candidate.py::test_a_vote_that_a_slow_disk_kept_back_counts_for_the_repeated_claim",
+            "core/test_candidate.py::test_a_vote_with_another_term_or_send_time_is_ignored",
+            "core/test_candidate.py::test_a_repeated_vote_request_needs_a_new_vote_and_gives_a_later_deadline",
         ),
     ),
     Mutant(
-        "leads on votes that are worth nothing any more",
+        "leads on votes that came too late",
         "core/election/candidate.py",
         "    elif authority_until - claimed_margin(rules, candidacy.lease_ms) <= state.now:\n",
         "    elif authority_until + rules.lease_ms <= state.now:\n",
         "it starts after its deadline",
-        test("core/test_candidate.py::test_votes_that_come_too_late_are_of_no_use"),
+        test(
+            "core/test_candidate.py::test_a_candidate_withdraws_if_the_votes_arrive_after_its_deadline"
+        ),
     ),
     Mutant(
-        "stands although it promised silence",
+        "is a candidate despite its promise to another member",
         "core/queries/blockers.py",
         "    if promise and promise.leader != rules.me:\n",
         "    if promise and not promise.leader:\n",
         "its own vote counts twice",
-        test("core/test_promise_checks.py::test_who_promised_silence_does_not_stand"),
+        test(
+            "core/test_promise_checks.py::test_a_promise_to_another_member_blocks_a_candidacy_until_it_ends"
+        ),
     ),
     Mutant(
-        "stands while mute",
+        "is a candidate under a vote embargo",
         "core/queries/blockers.py",
         "    if now < state.embargo_until:\n",
         "    if now < 0:\n",
@@ -430,14 +452,14 @@ CANDIDATES = (
         test("core/test_candidate.py"),
     ),
     Mutant(
-        "stands beside its own dying tree",
+        "is a candidate while its own scheduler is dying",
         "core/queries/blockers.py",
         "    if state.controllee.state is not ControlleeState.STOPPED:\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
-        "it starts a second controllee on its own host",
+        "it starts a second scheduler on its own host",
         test(
-            "core/test_candidate.py::test_a_member_that_waits_for_its_own_tree_does_not_stand",
-            "core/test_candidate.py::test_a_controllee_that_turns_out_undead_ends_a_candidacy",
+            "core/test_candidate.py::test_a_member_says_why_it_cannot_be_a_candidate_while_it_or_its_scheduler_stops",
+            "core/test_candidate.py::test_a_scheduler_that_cannot_be_killed_ends_the_candidacy",
         ),
     ),
     Mutant(
@@ -445,8 +467,10 @@ CANDIDATES = (
         "core/election/candidate.py",
         "    silent = unanswered(rules, state, candidacy)\n",
         "    silent = ()\n",
-        "two lead that can talk",
-        test("core/test_candidate.py::test_mode_none_needs_every_reached_member"),
+        "two members lead although they reach each other",
+        test(
+            "core/test_candidate.py::test_mode_none_waits_for_the_answer_of_every_reachable_member"
+        ),
     ),
     Mutant(
         "mode none: a round without an answer is absence",
@@ -457,26 +481,28 @@ CANDIDATES = (
         story("fault_link_blinks_none"),
     ),
     Mutant(
-        "mode none: no term above those of who follows nobody",
+        "mode none: a leader ignores the terms of members that follow nobody",
         "core/election/leader.py",
         "        take_higher_term(rules, state)\n\n\ndef yield_to",
         "        pass\n\n\ndef yield_to",
-        "to the others a leader that lost its memory is over: they ask and are refused for ever",
+        "a leader that has lost its record reuses a term, and the others never follow it",
         test(
             "core/test_leader.py::"
             "test_mode_none_a_leader_goes_above_the_terms_of_those_who_follow_nobody"
         ),
     ),
     Mutant(
-        "gives up without a word",
+        "a candidate withdraws without telling its voters",
         "core/election/roles.py",
         "        state.send(rules.peers, Withdraw(candidacy.term))\n",
         "        pass\n",
         "its voters are bound for a lease: nobody leads",
-        test("core/test_candidate.py::test_a_hopeless_candidate_withdraws"),
+        test(
+            "core/test_candidate.py::test_a_candidate_that_a_majority_refuses_withdraws_and_tries_again"
+        ),
     ),
     Mutant(
-        "mode none: stands at once after a long sleep",
+        "mode none: is a candidate at once after a long freeze",
         "core/member.py",
         "    if late >= rules.lease_ms and not rules.counts_votes:\n",
         "    if late < 0:\n",
@@ -484,12 +510,14 @@ CANDIDATES = (
         test("core/test_candidate.py::test_after_a_stall_of_a_lease_mode_none_listens_for_a_lease"),
     ),
     Mutant(
-        "a stall does not extend patience",
+        "a stall does not extend the wait for the leader",
         "core/member.py",
         "    state.patience_until = Millis(state.patience_until + extra)\n",
         "",
-        "a busy host moves the leader (promise 2)",
-        test("core/test_candidate.py::test_a_stalled_member_extends_its_patience_by_its_own_stall"),
+        "a busy host moves the leader",
+        test(
+            "core/test_candidate.py::test_a_member_waits_longer_for_the_leader_by_its_own_stall_up_to_one_lease"
+        ),
     ),
 )
 
@@ -500,18 +528,20 @@ ENDINGS = (
         "Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT",
         "Cause.UNFIT",
         "the history and the monitor blame the member for the network",
-        test("core/test_leader.py::test_why_a_leader_resigns_whose_daemon_has_killed_the_tree"),
+        test(
+            "core/test_leader.py::test_a_kill_by_the_daemon_is_a_lost_lease_from_the_deadline_on_and_unfitness_before"
+        ),
     ),
     Mutant(
-        "leaves the lead, not its controllee",
+        "steps down without killing its scheduler",
         "core/election/roles.py",
         "        state.do(EndLeadership(state.term, kill=True, because=because))\n",
         "",
-        "the tree runs until its deadline, beside a member that follows another",
+        "the scheduler runs until its deadline, beside a member that follows another",
         story("case10_leader_hears_a_leader"),
     ),
     Mutant(
-        "resigns before its tree is dead",
+        "resigns before its scheduler is dead",
         "core/election/resign.py",
         "    actions.stop(rules, state, leaving)\n",
         "    actions.stop(rules, state, leaving)\n    resign(rules, state, leaving)\n",
@@ -519,12 +549,14 @@ ENDINGS = (
         aimed(0, 8),
     ),
     Mutant(
-        "a third member's word ends a leadership",
+        "a third member ends a leadership without the secret",
         "core/election/resign.py",
         "    if proof.leader != sender and not proves(state, proof):\n",
         "    if proof.leader == '':\n",
-        "whoever is mistaken frees the voters of a living leader",
-        test("core/test_promise_checks.py::test_a_third_members_resignation_moves_nobody"),
+        "one mistaken member frees the voters of a living leader",
+        test(
+            "core/test_promise_checks.py::test_a_resignation_that_a_third_member_passes_on_needs_the_secret"
+        ),
     ),
     Mutant(
         "a notice needs no secret",
@@ -532,31 +564,33 @@ ENDINGS = (
         "    if not proves(state, proof) or Leadership",
         "    if Leadership",
         "any datagram frees the voters of a living leader",
-        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_moves_nobody"),
+        test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_is_ignored"),
     ),
     Mutant(
-        "an echo of a dead leader is followed",
+        "a late heartbeat of a dead leader is followed",
         "core/election/voter.py",
         "    if theirs in state.released:\n",
         "    if theirs in ():\n",
-        "its voters promise silence to a dead one",
-        test("core/test_voter.py::test_a_released_leadership_is_over_for_good"),
+        "the voters are bound to a dead leader",
+        test(
+            "core/test_voter.py::test_heartbeats_and_vote_requests_of_a_dead_leadership_have_no_effect"
+        ),
     ),
     Mutant(
         "what cannot be killed counts as dead",
         "core/scheduler/lifecycle.py",
         "state=ControlleeState.STOP_FAILED)\n",
         "state=ControlleeState.STOPPED)\n",
-        "a handover moves beside a tree in state D",
-        test("core/test_candidate.py::test_a_controllee_that_turns_out_undead_ends_a_candidacy"),
+        "a handover moves beside a scheduler in state D",
+        test("core/test_candidate.py::test_a_scheduler_that_cannot_be_killed_ends_the_candidacy"),
     ),
     Mutant(
-        "terms of others are believed",
+        "a member may use a term that belongs to another",
         "core/member.py",
         "            return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)\n",
         "            return term > 0\n",
-        "two leaderships of one name: a proof for one voids the promise to the other",
-        test("core/test_voter.py::test_a_term_of_somebody_else_is_nonsense"),
+        "two leaders share a term, so a death proof for one frees the voters of the other",
+        test("core/test_voter.py::test_a_message_with_a_term_that_is_not_the_senders_is_ignored"),
     ),
     Mutant(
         "a vote for a term that was led",
@@ -564,10 +598,10 @@ ENDINGS = (
         "    newest = max(state.record.term, state.record.led, state.term)\n",
         "    newest = state.record.term\n",
         "the fencing token goes backwards",
-        test("core/test_voter.py::test_no_term_below_one_that_was_led"),
+        test("core/test_voter.py::test_no_vote_is_given_for_a_term_below_one_that_had_a_leader"),
     ),
     Mutant(
-        "any term is believed of others",
+        "an implausible term is believed",
         "core/queries/terms.py",
         "if term <= proven + TERM_LEAP)",
         "if term)",
@@ -586,52 +620,63 @@ ENDINGS = (
         test("core/test_terms.py::test_a_record_is_believed_whatever_it_says"),
     ),
     Mutant(
-        "who lost its memory learns from nonsense",
+        "a member without a record learns the terms from an implausible report",
         "core/queries/terms.py",
         " if p.peer_state and credible(state, p.peer_state.known_term)]\n",
         " if p.peer_state]\n",
         "it takes a term that it has led before, as the true number was not believed",
-        test("core/test_terms.py::test_who_lost_its_record_learns_nothing_from_nonsense"),
+        test(
+            "core/test_terms.py::test_a_member_without_a_record_does_not_learn_the_terms_from_an_implausible_report"
+        ),
     ),
     Mutant(
         "a withdrawal of somebody else frees a voter",
         "core/election/voter.py",
         "    if promise is None or (promise.term, promise.leader) != (withdrawn.term, sender):\n",
         "    if promise is None:\n",
-        "the loser's word voids the promise to the winner",
-        test("core/test_voter.py::test_withdraw_frees_the_voter", "core/test_random_events.py"),
+        "the loser's withdrawal voids the promise to the winner",
+        test(
+            "core/test_voter.py::test_only_the_withdrawal_of_its_own_candidate_and_term_frees_a_voter",
+            "core/test_random_events.py",
+        ),
     ),
     Mutant(
         "HAD_POST_STOP gets the term of whoever leads by now",
         "core/scheduler/actions.py",
         "term = of or state.term",
         "term = state.term",
-        "with another's fencing token it takes down what that one has put up",
-        test("core/test_hooks_and_probes.py::test_post_stop_speaks_of_its_own_tree"),
+        "the hook has the new leader's fencing token, and undoes that leader's set-up",
+        test(
+            "core/test_hooks_and_probes.py::test_post_stop_gets_the_term_of_its_scheduler_although_another_member_leads"
+        ),
     ),
     Mutant(
         "two lists that spell the names differently: both stay",
         "core/queries/misfits.py",
         "        return theirs.members < rules.identity.members\n",
         "        return False\n",
-        "two controllees for ever",
-        test("core/test_incompatible_members.py::test_lists_that_spell_the_names_differently"),
+        "two schedulers for ever",
+        test(
+            "core/test_incompatible_members.py::test_exactly_one_leader_stays_if_the_lists_spell_the_names_differently"
+        ),
     ),
     Mutant(
         "a restart overtakes HAD_POST_STOP",
         "core/scheduler/lifecycle.py",
         "None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at\n",
         "state.restart_at\n",
-        "the hook takes down what the running controllee needs",
+        "the hook takes down what the running scheduler needs",
         test("core/test_hooks_and_probes.py::test_a_restart_waits_for_post_stop"),
     ),
     Mutant(
-        "a start without a tree is tried again and again",
+        "a start that the supervisor cannot make is tried again and again",
         "core/scheduler/fitness_changes.py",
         "(state.restart_at is not None or starts)\n",
         "state.restart_at is not None\n",
         "nothing runs while a fit member could lead",
-        test("core/test_leader.py::test_a_start_that_meets_no_tree_is_not_tried_again"),
+        test(
+            "core/test_leader.py::test_a_restart_that_the_supervisor_cannot_make_is_not_tried_again"
+        ),
     ),
 )
 
@@ -642,7 +687,7 @@ MEMBERS = (
         "    if config.id < id_of(mine) or not is_ours(",
         "    if not is_ours(",
         "a member counts votes by a list that the others have left",
-        test("core/test_pool_config.py::test_only_a_newer_value_is_taken"),
+        test("core/test_pool_config.py::test_only_a_newer_configuration_is_taken"),
     ),
     Mutant(
         "one majority is enough during a change",
@@ -650,16 +695,16 @@ MEMBERS = (
         "for one in (now, before) if one])",
         "for one in (now,) if one])",
         "the old and the new list each elect a leader",
-        test("core/test_pool_config.py::test_while_both_lists_hold_a_majority_of_each_is_needed"),
+        test("core/test_pool_config.py::test_during_a_change_a_majority_of_each_list_is_needed"),
     ),
     Mutant(
         "a leader goes on although its new voters have promised nothing",
         "core/membership/pool_config.py",
         "new.is_alone or majority_until(new, acked) >= leading.authority_until\n",
         "True\n",
-        "its authority runs out: a change ends the scheduler",
+        "its lease runs out, so the change stops the scheduler",
         test(
-            "core/test_pool_config.py::test_a_leader_goes_on_once_both_lists_have_the_value_and_have_promised"
+            "core/test_pool_config.py::test_a_change_proceeds_once_majorities_of_both_lists_have_stored_it_and_acked"
         ),
     ),
     Mutant(
@@ -678,7 +723,7 @@ MEMBERS = (
         "    if has_older_config(state, sender, asked.config):\n",
         "    if False:\n",
         "it counts the votes of members that were removed",
-        test("core/test_pool_config.py::test_a_candidate_with_an_older_value_gets_no_vote"),
+        test("core/test_pool_config.py::test_a_candidate_with_an_older_configuration_gets_no_vote"),
     ),
     Mutant(
         "only the leader tells a member that it was removed",
@@ -689,12 +734,14 @@ MEMBERS = (
         story("members_removed_without_the_leaders_word_none"),
     ),
     Mutant(
-        "who is being removed may lead",
+        "a member that is being removed may lead",
         "core/membership/pool_config.py",
         "members=now.members, witnesses=now.witnesses + leaving)",
         "members=now.members + leaving, witnesses=now.witnesses)",
         "the change that removes it ends its scheduler",
-        test("core/test_pool_config.py::test_who_is_only_in_the_old_list_votes_and_never_leads"),
+        test(
+            "core/test_pool_config.py::test_a_member_that_is_only_in_the_old_list_votes_and_never_leads"
+        ),
     ),
     Mutant(
         "mode none: a list counts before all have it",
@@ -702,7 +749,7 @@ MEMBERS = (
         "        return all(name in offer.holders for name in there)\n",
         "        return any(name in offer.holders for name in there)\n",
         "members that hear each other go by two lists",
-        test("core/test_pool_config.py::test_mode_none_waits_for_all_that_it_reaches"),
+        test("core/test_pool_config.py::test_mode_none_a_change_waits_for_all_reachable_members"),
     ),
     Mutant(
         "the end of an earlier change is taken for the success of the next",
@@ -713,7 +760,7 @@ MEMBERS = (
         test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
-        "who was off while all others were replaced stays alone",
+        "a member that was off while all others were replaced stays alone",
         "core/membership/pool_config.py",
         "    return has_listened and not was_alone and not reached(rules, state, state.now)\n",
         "    return False\n",
@@ -724,7 +771,7 @@ MEMBERS = (
 
 HOLDS = (
     Mutant(
-        "who keeps the scheduler needs the votes of the others",
+        "the holder needs the votes of the others",
         "core/membership/pool_config.py",
         "    if settings.hold and not settings.hold.length_ms:\n",
         "    if False:\n",
@@ -736,7 +783,7 @@ HOLDS = (
         "core/membership/pool_config.py",
         "        needed += [name for name in electors(own, before) if name not in absent]\n",
         "        pass\n",
-        "with one lost disk, a majority knows nothing of it",
+        "after one lost disk, a majority does not know of the hold",
         test("core/test_hold.py"),
     ),
     Mutant(
@@ -760,7 +807,7 @@ HOLDS = (
         "core/member.py",
         "not (same_boot and record.held_until)",
         "not record.held_until",
-        "it is read on another clock",
+        "the stored end is compared with the clock of another boot",
         test("core/test_hold.py"),
     ),
     Mutant(
@@ -792,7 +839,7 @@ HOLDS = (
         "core/membership/hold.py",
         "    if leader_lives(state, state.now):\n",
         '    return ""\n    if False:\n',
-        "it overrules a later pause: two controllees",
+        "it overrules a later pause: two schedulers",
         story("held_given_up_by_an_outdated_member"),
     ),
     Mutant(
@@ -800,7 +847,7 @@ HOLDS = (
         "core/membership/pool_config.py",
         "config.before if is_dropped else config.now",
         "config.now",
-        "a voter does not know of it",
+        "a voter does not know of the hold",
         story("held_beginning_interrupted"),
     ),
     Mutant(
@@ -809,7 +856,7 @@ HOLDS = (
         "for one in (now, before) if one])",
         "for one in (now,) if one])",
         "the others elect a leader beside the one that needs no votes",
-        test("core/test_pool_config.py::test_while_both_lists_hold_a_majority_of_each_is_needed"),
+        test("core/test_pool_config.py::test_during_a_change_a_majority_of_each_list_is_needed"),
     ),
     Mutant(
         "a holder that was given up leads at once when it returns",
@@ -817,7 +864,7 @@ HOLDS = (
         "    elif rules.holds:  # Wait for the peers. They may know that our hold has ended.\n"
         "        listens = min(listens, CALL_MS)\n",
         "    elif rules.holds:\n        listens = 0\n",
-        "another member leads since",
+        "another member has become the leader meanwhile",
         test("core/test_hold.py::test_the_holder_that_restarts_alone_leads_after_it_has_listened"),
     ),
     Mutant(
@@ -862,7 +909,7 @@ LOCKS = (
         "core/election/lock.py",
         "max(Millis(sent_at + lease_ms), self._owed_until)\n",
         "Millis(sent_at + lease_ms)\n",
-        "the holder leads for the longer one",
+        "the holder still relies on the longer lease",
         test("core/test_lock.py::test_a_shorter_lease_waits_for_the_longer_one"),
     ),
     Mutant(
@@ -890,7 +937,7 @@ MISTAKES = (
         " and not peer_state.other_mode",
         "",
         "it goes back to the old mode, which its disk still allows",
-        test("core/test_mode.py::test_all_must_confirm"),
+        test("core/test_mode.py::test_all_members_must_confirm_a_new_mode"),
     ),
     Mutant(
         "a member forgets which lock is the pool's",
@@ -905,7 +952,7 @@ MISTAKES = (
         "core/election/lock.py",
         "        return self._current.number < self._newest.number\n",
         "        return False\n",
-        "it says that nobody leads",
+        "the older copy says that nobody leads, so a second member takes the lock",
         test("core/test_lock.py"),
     ),
     Mutant(
@@ -913,7 +960,7 @@ MISTAKES = (
         "core/member.py",
         "state.lock_is_copy = True",
         "state.lock_is_copy = False",
-        "the leader renews the original",
+        "the leader renews the original lock, so two members lead",
         story("operator07_a_copy_of_the_lock"),
     ),
     Mutant(
@@ -921,7 +968,7 @@ MISTAKES = (
         "core/queries/misfits.py",
         "peer.misfit.double and is_recent",
         "is_recent and False",
-        "it needs no votes",
+        "the clone needs no votes, and leads beside the holder",
         test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
@@ -945,7 +992,7 @@ MISTAKES = (
         "core/membership/pool_config.py",
         'voters) if rules.elects_itself else ""',
         'voters) if False else ""',
-        "a disable that has ended wins against its end",
+        "an outdated disable replaces the configuration that has ended it",
         test("core/test_hold_with_lost_members.py"),
     ),
     Mutant(
@@ -968,7 +1015,7 @@ MISTAKES = (
 
 NAMES_AND_MOVES = (
     Mutant(
-        "every machine under a name counts",
+        "every machine under a name has a vote",
         "core/vocabulary.py",
         "dict(self.machines).get(name, machine) == machine\n",
         "bool(name)\n",
@@ -984,7 +1031,7 @@ NAMES_AND_MOVES = (
         test("core/test_twins.py"),
     ),
     Mutant(
-        "a failed handshake is silence",
+        "a peer whose handshake fails is taken for dead",
         "core/queries/fitness.py",
         "if unverified := unverified_peer(rules, state):",
         'if unverified := "":',

@@ -1,4 +1,4 @@
-"""Single faults around the controllee: probe, hooks, fence, reload, members that do not fit."""
+"""Mutants of probes, hooks, the fence command, reloads and incompatible members."""
 
 from tests.mutations.mutant import Mutant, story, test
 
@@ -9,23 +9,29 @@ PROBES = (
         "    elif ran.outcome is Outcome.UNKNOWN:\n",
         "    elif ran.outcome is None:\n",
         "a deleted script ends every scheduler of the pool, one after the other",
-        test("core/test_hooks_and_probes.py::test_unknown_is_not_failed"),
+        test(
+            "core/test_hooks_and_probes.py::test_a_probe_that_cannot_run_is_logged_once_and_is_no_failure"
+        ),
     ),
     Mutant(
         "no start grace",
         "core/scheduler/actions.py",
         "    elif check.passed or state.now >= check.grace_until:\n",
         "    else:\n",
-        "a scheduler that reads its state for a minute is never let finish",
-        test("core/test_hooks_and_probes.py::test_start_grace"),
+        "a scheduler that needs a minute to read its state is always killed",
+        test(
+            "core/test_hooks_and_probes.py::test_failed_probes_in_the_start_grace_are_ignored_until_one_succeeds"
+        ),
     ),
     Mutant(
-        "one success forgives nothing",
+        "a successful probe does not reset the failures",
         "core/scheduler/actions.py",
         "passed=True, failures=0, because",
         "passed=True, because",
         "three failures in a month end a healthy scheduler",
-        test("core/test_hooks_and_probes.py::test_one_success_forgives"),
+        test(
+            "core/test_hooks_and_probes.py::test_a_successful_probe_resets_the_number_of_failures"
+        ),
     ),
     Mutant(
         "another probe inherits the failures",
@@ -33,7 +39,7 @@ PROBES = (
         "    if new.check_digest != rules.check_digest:\n",
         "    if new.check_digest == 0:\n",
         "the reload that corrects a probe ends the scheduler",
-        test("core/test_reload.py::test_failures_of_another_probe_do_not_count"),
+        test("core/test_reload.py::test_a_changed_probe_command_resets_the_failures"),
     ),
 )
 
@@ -44,7 +50,9 @@ HOOKS = (
         "    if ran.outcome is not Outcome.DONE:\n        resign_unfit(",
         "    if ran.outcome is Outcome.FAILED:\n        resign_unfit(",
         "the scheduler starts where its disk was to be mounted first",
-        test("core/test_hooks_and_probes.py::test_veto"),
+        test(
+            "core/test_hooks_and_probes.py::test_a_leader_whose_pre_start_fails_runs_post_stop_and_resigns"
+        ),
     ),
     Mutant(
         "HAD_PRE_STOP is skipped",
@@ -55,12 +63,14 @@ HOOKS = (
         story("story_hooks"),
     ),
     Mutant(
-        "a start that outlived its authority goes on",
+        "a start goes on after the deadline",
         "core/scheduler/actions.py",
         "    if leading.deadline <= state.now:\n",
         "    if leading.deadline <= 0:\n",
         "a slow HAD_PRE_START starts beside the next leader",
-        test("core/test_hooks_and_probes.py::test_authority_is_checked_again_after_pre_start"),
+        test(
+            "core/test_hooks_and_probes.py::test_a_pre_start_that_outlasts_the_deadline_starts_nothing_and_runs_again"
+        ),
     ),
     Mutant(
         "hooks run side by side",
@@ -78,7 +88,7 @@ FENCES = (
         "core/scheduler/actions.py",
         "    return None if over or is_back(rules, state.peer(silent.leader), state) else silent\n",
         "    return None\n",
-        "mode none takes over from a leader that only its link has lost",
+        "in mode none, a standby takes over from a leader that is only cut off",
         story("story_fence_command"),
     ),
     Mutant(
@@ -145,7 +155,7 @@ RELOADS = (
         "reload.py",
         "    if never:\n",
         "    if never is None:\n",
-        "half of a file is taken whose other half is another pool's",
+        "a reload applies a part of a file that belongs to another pool",
         test("had/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
@@ -160,15 +170,15 @@ RELOADS = (
 
 MISFITS = (
     Mutant(
-        "a promise is to a name",
+        "a promise is valid for every daemon under that name",
         "core/election/lease.py",
         " and promise.life in {",
         " or promise.life in {",
         "a second daemon under the leader's name is elected while the leader counts on the promise",
-        test("core/test_voter.py::test_another_life_of_a_name_is_another_candidate"),
+        test("core/test_voter.py::test_a_second_daemon_under_the_same_name_is_another_candidate"),
     ),
     Mutant(
-        "whoever comes last has the name",
+        "the daemon that connects last gets the name",
         "had/network/peers.py",
         "        if hello.life == self.life:\n",
         "        if hello:\n",
@@ -204,15 +214,15 @@ MISFITS = (
         story("members_all_others_replaced"),
     ),
     Mutant(
-        "who has lost its record is mute for its own lease only",
+        "the vote embargo lasts only for the member's own lease",
         "core/member.py",
         "    silence = promise_length(LONGEST_LEASE_MS) if majority else promised\n",
         "    silence = promised\n",
-        "it gives a second leader the vote on which one with a longer lease counts",
+        "it votes for a second leader while the first one relies on a longer lease",
         story("lost_disk_file_with_defaults"),
     ),
     Mutant(
-        "a backup counts as a memory",
+        "a record from a backup is trusted",
         "core/member.py",
         "    if rules.counts_votes and not same_boot:\n",
         "    if majority and found is None:\n",
@@ -220,19 +230,19 @@ MISFITS = (
         story("restored_backup", "restored_backup_of_this_boot"),
     ),
     Mutant(
-        "one voter's word ends the silence of who lost its disk",
+        "one peer's report ends the vote embargo",
         "core/election/lease.py",
         " and None not in peer_states:\n",
         " and any(peer_states):\n",
-        "the one that is missing may be the leader with the longest lease",
+        "the missing peer may be the leader with the longest lease",
         story("lost_disk_file_with_defaults"),
     ),
     Mutant(
-        "a claim that is under way is not told",
+        "a candidate does not report the lease that it has requested",
         "core/queries/leases.py",
         "max(rules.lease_ms, own, claimed)",
         "max(rules.lease_ms, own)",
-        "who lost its disk and had voted for it is silent for a shorter lease, reloaded since",
+        "a voter that has lost its disk waits only for a shorter lease, which was reloaded since",
         story("lost_disk_while_a_claim_is_under_way"),
     ),
     Mutant(
@@ -240,8 +250,10 @@ MISFITS = (
         "core/election/lease.py",
         "lease_ms // 6 if lease_ms > rules.lease_ms else 0",
         "0",
-        "clocks that are being corrected use up what is left of it",
-        test("core/test_reload.py::test_a_claim_keeps_the_margin_of_the_lease_that_it_said"),
+        "the clocks may drift apart by more than the margin",
+        test(
+            "core/test_reload.py::test_votes_keep_the_margin_of_the_requested_lease_after_a_reload"
+        ),
     ),
     Mutant(
         "an Alive that was overtaken lowers a promise",
@@ -250,11 +262,11 @@ MISFITS = (
         "state.term",
         "the end of the older leadership frees the voter of the newer one",
         test(
-            "core/test_voter.py::test_an_alive_that_a_later_claim_has_overtaken_lowers_no_promise"
+            "core/test_voter.py::test_a_late_heartbeat_of_an_older_term_does_not_lower_the_promise"
         ),
     ),
     Mutant(
-        "hearsay does not grow old",
+        "a peer's report of the leader does not grow old",
         "core/election/voter.py",
         "    state.told_at = Millis(heard_at - rules.stall_ms)",
         "    state.told_at = state.now",
@@ -266,7 +278,7 @@ MISFITS = (
         "core/queries/peers.py",
         "    return rules.has_majority((name, *peer_state.hears))\n",
         "    return True\n",
-        "a primary that cannot win takes the controllee away again and again",
+        "a primary that cannot win takes the scheduler away again and again",
         story("story_a_primary_that_cannot_win"),
     ),
     Mutant(
@@ -276,7 +288,7 @@ MISFITS = (
         "and len(there) > len(rules.voters):\n",
         "the last members in mode none elect one of them beside the majority's",
         test(
-            "core/test_incompatible_members.py::test_mode_none_misfits_that_are_a_majority_could_lead"
+            "core/test_incompatible_members.py::test_mode_none_elects_nobody_beside_a_majority_of_misfits_in_mode_majority"
         ),
     ),
     Mutant(

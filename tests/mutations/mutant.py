@@ -1,7 +1,7 @@
-"""What a mutant is, and how it is planted: one fault in an otherwise whole copy of the project.
+"""A mutant is one deliberate fault in a copy of the project.
 
-A planted tree is links to the files of this one, but for the one file that has the fault. Whoever
-runs in it (and every process that it starts) runs the mutant.
+The copy consists of links to this checkout, apart from the one file with the fault. Every process
+that is started in the copy runs the faulty code.
 """
 
 import os
@@ -14,10 +14,10 @@ ROOT = Path(__file__).parent.parent.parent
 
 @dataclass(frozen=True, slots=True)
 class Catcher:
-    """The cheapest thing that must go wrong: a trace, days of the swarm, or a test."""
+    """The cheapest check that must fail because of a mutant."""
 
-    kind: str  # story, aimed, verdict, explored or test.
-    names: tuple[str, ...]  # Of traces; seeds; a depth; or node ids of pytest.
+    kind: str  # One of the cases in catch.py.
+    names: tuple[str, ...]  # Names of traces, seeds, a depth, or node ids of pytest.
 
     def __str__(self) -> str:
         return f"{self.kind} {' '.join(self.names)}"
@@ -25,52 +25,52 @@ class Catcher:
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One single fault. `text` stands exactly once in `file`."""
+    """One fault: `instead` replaces `text`, which must occur exactly once in `file`."""
 
     name: str
     file: str
     text: str
     instead: str
-    danger: str  # Why this must never be.
+    danger: str  # The harm that the fault would do.
     caught_by: Catcher
 
 
 def story(*names: str) -> Catcher:
-    """These recorded traces differ."""
+    """One of these traces must differ from its record."""
     return Catcher("story", names)
 
 
 def aimed(first: int, count: int) -> Catcher:
-    """One of these aimed days breaks a promise."""
+    """One of these aimed days must break a promise."""
     return Catcher("aimed", tuple(str(seed) for seed in range(first, first + count)))
 
 
 def tried(first: int, count: int) -> Catcher:
-    """On one of these days, the trial shows that the verdict of `status` was wrong."""
+    """On one of these days, a failover must show that the verdict of `status` was wrong."""
     return Catcher("verdict", tuple(str(seed) for seed in range(first, first + count)))
 
 
 def replicated(*seeds: int) -> Catcher:
-    """One of these days with replication breaks a promise."""
+    """One of these days with replication must break a promise."""
     return Catcher("replicated", tuple(str(seed) for seed in seeds))
 
 
 def explored(depth: int) -> Catcher:
-    """A search through every order of so many events sees a law broken."""
+    """A search through every order of so many events must find a broken invariant."""
     return Catcher("explored", (str(depth),))
 
 
 def test(*names: str) -> Catcher:
-    """One of these tests fails. Named `path::test`, below tests/."""
+    """One of these tests must fail. A name is `path::test`, with a path below tests/."""
     return Catcher("test", tuple(f"tests/{name}" for name in names))
 
 
 class StaleMutantError(Exception):
-    """The text to be replaced is not there exactly once: the list must follow the code."""
+    """The mutant's text does not occur exactly once in the source."""
 
 
 def mutated(mutant: Mutant) -> str:
-    """The source of the mutant's file, with the fault."""
+    """Return the source of the mutant's file, with the fault."""
     source = (ROOT / "hadelect" / mutant.file).read_text()
     found = source.count(mutant.text)
     if found != 1:
@@ -83,13 +83,13 @@ def mutated(mutant: Mutant) -> str:
 
 
 def plant(mutant: Mutant, place: Path) -> None:
-    """Make `place` the project with this one fault."""
+    """Make a copy of the project with this fault in `place`."""
     source = mutated(mutant)
     shutil.copy(ROOT / "pyproject.toml", place)
     shutil.copytree(ROOT / "tests", place / "tests", ignore=_no_cache, copy_function=os.symlink)
     package = place / "hadelect"
     target = Path(mutant.file)
-    for depth in range(len(target.parts)):  # A folder on the way is real, all beside it is linked.
+    for depth in range(len(target.parts)):  # Only the folders above the faulty file are real.
         folder = Path(*target.parts[:depth])
         (package / folder).mkdir()
         for entry in (ROOT / "hadelect" / folder).iterdir():

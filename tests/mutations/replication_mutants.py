@@ -1,4 +1,4 @@
-"""Single faults of replication, as each referee of the simulator is there to see."""
+"""Mutants of the replication."""
 
 from tests.mutations.mutant import Mutant, story, test, tried
 
@@ -78,7 +78,7 @@ REPLICATION = (
         "True",
         "a start of a mixed pool is taken for an election without a start",
         test(
-            "core/test_marks.py::test_beside_a_voter_of_an_earlier_release_every_leadership_counts"
+            "core/test_marks.py::test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started"
         ),
     ),
     Mutant(
@@ -122,17 +122,17 @@ REPLICATION = (
         ),
     ),
     Mutant(
-        "a copy of what was there before is used",
+        "an outdated early copy is used",
         "replication/store/snapshot.py",
         "        if self.early_copies is not None:\n            self.early_copies.drop(entry)\n",
         "        if self.early_copies is not None:\n",
-        "a version whose shadow is not what its digests say",
+        "the second copy does not match the digests of its version",
         test(
             "replication/test_early_copies.py::test_an_early_copy_is_not_used_if_the_file_changes_afterwards"
         ),
     ),
     Mutant(
-        "a line that lost is not saved",
+        "the losing side of a fork is not saved",
         "core/replication/saving.py",
         "    if contains(lineage, held) or (\n",
         "    if lineage or (\n",
@@ -148,11 +148,11 @@ REPLICATION = (
         " or state.held:",
         "the successor starts without what the old leader wrote last",
         test(
-            "core/replication/test_prepare_flush_restore.py::test_a_flush_waits_for_its_successor"
+            "core/replication/test_prepare_flush_restore.py::test_a_flush_waits_for_its_successor_although_a_third_member_has_the_version"
         ),
     ),
     Mutant(
-        "a planned move goes to who cannot have the last changes",
+        "a planned move goes to a member that cannot get the last changes",
         "core/scheduler/start_gate.py",
         "    if because := no_link(rules, state, to):\n",
         '    if because := "":\n',
@@ -160,7 +160,7 @@ REPLICATION = (
         story("state_daemons_apart"),
     ),
     Mutant(
-        "whoever holds something is good enough",
+        "a member with any version fetches no newer one",
         "core/replication/lineages.py",
         "        if newer(theirs.version, mine) or mends:\n",
         "        if mine is None:\n",
@@ -168,19 +168,21 @@ REPLICATION = (
         test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
     Mutant(
-        "only a leader has something to give",
+        "versions are fetched only from a leader",
         "core/replication/lineages.py",
         "        if peer.up and peer.advert and state.now",
         "        if peer.up and peer.advert and peer.advert.leads and state.now",
         "a winner starts on its old copy beside a member that has the newest",
-        test("core/replication/test_policy.py::test_who_was_away_catches_up_from_anybody"),
+        test(
+            "core/replication/test_policy.py::test_a_returning_member_catches_up_without_a_leader"
+        ),
     ),
     Mutant(
         "our last writes come before what a later leader wrote",
         "core/replication/provenance.py",
         " and not overtaken\n",
         "\n",
-        "the newest state, whole on this disk, is written over by it",
+        "the snapshot overwrites the newest version on this disk",
         test(
             "core/replication/test_provenance.py"
             "::test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here"
@@ -193,7 +195,7 @@ REPLICATION = (
         "",
         "all that was written in that leadership is taken back",
         test(
-            "core/replication/test_prepare_flush_restore.py::test_restore_that_waited_when_a_controllee_started"
+            "core/replication/test_prepare_flush_restore.py::test_a_waiting_restore_is_dropped_when_a_scheduler_starts"
         ),
     ),
     Mutant(
@@ -201,29 +203,33 @@ REPLICATION = (
         "core/replication/prepare.py",
         "    if state.now >= preparing.until:\n        return False\n",
         "    return False\n",
-        "more is lost than was said: who still looks at its files has the newest",
+        "a peer that still scans its files has the newest writes, and they are lost",
         test(
-            "core/replication/test_prepare_flush_restore.py::test_a_winner_waits_for_who_is_still_looking"
+            "core/replication/test_prepare_flush_restore.py::test_a_winner_waits_for_a_peer_that_still_scans_its_files"
         ),
     ),
     Mutant(
-        "an old leader speaks of its files, not of what it holds",
+        "an old leader calls its version complete although its files have more",
         "core/replication/reports.py",
         "complete = sure and not state.awaits_had and",
         "complete = not state.awaits_had and",
         "its disk was full: others take its last version for all that it wrote",
-        test("core/replication/test_lag.py::test_an_old_leader_that_could_take_no_version"),
+        test(
+            "core/replication/test_lag.py::test_an_old_leader_that_could_make_no_version_advertises_the_age_of_its_last_one"
+        ),
     ),
     Mutant(
-        "a report on the copy counts, whenever it was made",
+        "a ready copy needs no permit",
         "core/scheduler/start_gate.py",
         "leading.permit is Permit.GIVEN and mine.ready",
         "mine.ready",
-        "who takes over from a leader of milliseconds starts without what that one wrote",
-        test("core/test_start_gate.py::test_state_that_is_current_needs_a_permit_too"),
+        "the successor of a very short leadership starts without its writes",
+        test(
+            "core/test_start_gate.py::test_a_current_copy_needs_a_permit_too_but_no_wait_is_logged"
+        ),
     ),
     Mutant(
-        "whoever led last says all, though its files were lost",
+        "the last leader calls its copy complete although its files were lost",
         "core/replication/provenance.py",
         "Provenance(gap=BreakCause.VANISHED)",
         "Provenance(record.term, Phase.REPLACED)",
@@ -234,7 +240,7 @@ REPLICATION = (
         ),
     ),
     Mutant(
-        "who led last is written down when there is time",
+        "the last leader's term is not stored at once",
         "core/replication/reports.py",
         "    is_urgent = facts[1:] != sent.note[1:]",
         "    is_urgent = False",
@@ -242,21 +248,21 @@ REPLICATION = (
         test("core/replication/test_lag.py::test_a_later_leadership_is_stored_at_once"),
     ),
     Mutant(
-        "what is not whole here is not asked for",
+        "a damaged version is not fetched again",
         "core/replication/lineages.py",
         "        mends = state.held_is_damaged and holder is None and theirs == lineage\n",
         "        mends = False\n",
-        "a copy that was written to is never the leader's again",
+        "a damaged copy is never repaired",
         test(
-            "core/replication/test_policy.py::test_a_damaged_copy_that_is_not_whole_here_comes_from_another"
+            "core/replication/test_policy.py::test_a_damaged_copy_that_cannot_be_rebuilt_locally_is_fetched_again"
         ),
     ),
     Mutant(
-        "a place is given twice",
+        "a version number is used twice",
         "core/replication/versions.py",
         "lineage.version.sequence + 1 if",
         "lineage.version.sequence if",
-        "two contents have one name: who has the older one believes that it has the newer",
+        "a member with the older content believes that it has the newer one",
         test("core/replication/test_policy.py::test_everybody_gets_what_the_leader_wrote"),
     ),
     Mutant(
@@ -264,15 +270,17 @@ REPLICATION = (
         "core/replication/versions.py",
         "    alike = one.store == end.store or 0 in {one.store, end.store}\n",
         "    alike = True\n",
-        "in mode none a term that led twice, as a store was lost, overwrites what it wrote first",
-        test("core/replication/test_simulator_findings.py::test_a_term_that_led_twice"),
+        "in mode none, a term that is reused after a lost store overwrites its first writes",
+        test(
+            "core/replication/test_simulator_findings.py::test_the_writes_of_a_reused_term_are_saved_when_a_later_term_replaces_them"
+        ),
     ),
     Mutant(
         "installs without the lock",
         "replication/store/switch.py",
         "            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)\n",
         "            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)\n",
-        "the state is exchanged under a running controllee",
+        "the state is exchanged under a running scheduler",
         test(
             "replication/test_store.py::test_a_received_version_is_not_installed_while_a_scheduler_runs"
         ),
@@ -316,16 +324,18 @@ REPLICATION = (
         "    elif state.writes:\n",
         "it leads without a scheduler until an operator comes, though others have the state",
         test(
-            "core/replication/test_prepare_flush_restore.py::test_a_leader_whose_state_is_gone_gets_it_from_another"
+            "core/replication/test_prepare_flush_restore.py::test_a_leader_whose_state_is_gone_fetches_it_from_a_standby"
         ),
     ),
     Mutant(
-        "a leadership that nobody followed counts as if all had",
+        "the lag assumes that every member had our versions",
         "core/replication/lag.py",
         "        if match.led > record.confirmed.term:\n",
         "        if False:\n",
-        "more is lost than was said: another went on from before",
-        test("core/replication/test_lag.py::test_who_leads_after_us_may_go_on_from_before"),
+        "a later leader has continued an older state, so a start loses more than the lag said",
+        test(
+            "core/replication/test_lag.py::test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again"
+        ),
     ),
     Mutant(
         "a start on no state is forgotten with its consent",
@@ -335,7 +345,7 @@ REPLICATION = (
         "its first version is refused, or taken for an accident",
         test(
             "core/replication/test_provenance.py"
-            "::test_a_start_on_nothing_stays_quiet_though_its_first_version_fails"
+            "::test_an_empty_start_raises_no_alarm_although_its_first_version_fails"
         ),
     ),
     Mutant(
@@ -344,7 +354,9 @@ REPLICATION = (
         "    if found.lag is None:  #",
         "    if True:  #",
         "after a restart, a start loses more than the lag said",
-        test("core/replication/test_lag.py::test_a_restart_does_not_forget_who_never_had_our_line"),
+        test(
+            "core/replication/test_lag.py::test_a_restart_does_not_forget_which_member_never_had_our_lineage"
+        ),
     ),
     Mutant(
         "a member that missed a fork leads, and the lag ignores it",
@@ -354,28 +366,26 @@ REPLICATION = (
         "a start loses more than the lag said",
         test(
             "core/replication/test_lag.py"
-            "::test_a_member_that_never_had_our_line_may_continue_its_own"
+            "::test_the_lag_includes_the_fork_if_the_new_leader_never_had_our_lineage"
         ),
     ),
     Mutant(
-        "a line that lacks what was here is as young as that",
+        "an installed fork inherits the lag of the copy that it replaces",
         "core/replication/lag.py",
         "    if not continues_last:\n",
         "    if False:\n",
         "more is lost than was said, and without consent",
-        test(
-            "core/replication/test_lag.py::test_a_line_that_went_another_way_is_as_old_as_who_has_it_says"
-        ),
+        test("core/replication/test_lag.py::test_an_installed_fork_brings_the_lag_of_its_sender"),
     ),
     Mutant(
-        "what others have now of an old leadership, all who led since had",
+        "a confirmation about an old leadership is valid for later ones",
         "core/replication/hearsay.py",
         " and vouched.term >= state.terms.last_start",
         "",
-        "its leader starts again, and loses more than was said",
+        "a start loses more than the lag said",
         test(
             "core/replication/test_lag.py"
-            "::test_a_word_is_worth_nothing_once_a_later_leadership_is_heard_of"
+            "::test_an_old_leaders_confirmation_is_void_once_a_later_leadership_is_known"
         ),
     ),
     Mutant(
@@ -384,7 +394,9 @@ REPLICATION = (
         "    elif event.lacks_state and not leading.lacked:\n",
         "    elif False:\n",
         "its member stays away for six minutes though its state is whole beside it",
-        test("core/test_start_gate.py::test_a_start_that_finds_no_state_has_it_brought_back"),
+        test(
+            "core/test_start_gate.py::test_a_start_without_the_state_files_is_a_crash_only_the_second_time_in_a_row"
+        ),
     ),
     Mutant(
         "the start after a pause asks nobody",
@@ -411,18 +423,18 @@ REPLICATION = (
         test("core/test_start_gate.py::test_a_leader_that_never_ran_makes_way_for_a_newer_state"),
     ),
     Mutant(
-        "an answer about less counts for all that HAD has heard",
+        "a permit also covers versions that the daemon did not know",
         "core/scheduler/start_gate.py",
         "considered = newest([leading.considered, mine.known])",
         "considered = newest([newest_heard(state), mine.known])",
         "a member without a copy starts on nothing, beside one that has the state",
         test(
             "core/test_start_gate.py"
-            "::test_a_state_that_is_heard_of_during_the_preparation_is_asked_about"
+            "::test_a_newer_version_during_the_preparation_causes_one_more_request"
         ),
     ),
     Mutant(
-        "only a ready member is an heir",
+        "a winner that cannot start hands over only to a ready member",
         "core/scheduler/start_gate.py",
         "(copy.ready or (mine.problem and copy.version is not None))",
         "copy.ready",
@@ -441,11 +453,11 @@ REPLICATION = (
         ),
     ),
     Mutant(
-        "who led before says that nothing is missing",
+        "an earlier leader may confirm that nothing is missing",
         "core/replication/lag.py",
         " and advert.wrote >= max(state.terms.last_start, heard_of):",
         ":",
-        "what a later leader wrote, and no version has, is lost unsaid",
+        "the writes of a later leader that no version has are lost without a report",
         test(
             "core/replication/test_lag.py"
             "::test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything"
@@ -458,7 +470,7 @@ REPLICATION = (
         "Had()",
         "a leader's own writes go aside while its scheduler is started again",
         test(
-            "core/replication/test_simulator_findings.py::test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state"
+            "core/replication/test_simulator_findings.py::test_a_leader_whose_daemon_is_restarted_keeps_its_own_state"
         ),
     ),
     Mutant(
@@ -588,15 +600,12 @@ REPLICATION = (
         ),
     ),
     Mutant(
-        "the stored lag is believed for any line",
+        "the stored lag is believed for any lineage",
         "core/replication/lag.py",
         "    return without_times(record)\n",
         "    return record\n",
-        "after a crash, a line that lacks writes is as young as the one before",
-        test(
-            "core/replication/test_lag.py"
-            "::test_a_stored_lag_about_another_line_says_nothing_of_the_held_one"
-        ),
+        "after a crash, a lineage that lacks writes has the lag of the one before",
+        test("core/replication/test_lag.py::test_a_stored_lag_about_another_lineage_is_not_used"),
     ),
     Mutant(
         "a new term confirms the copies",
@@ -696,7 +705,7 @@ REPLICATION = (
         "return True",
         "nobody judges an administrator's unnoticed changes in a pause",
         test(
-            "core/replication/test_background_comparison.py::test_a_leader_whose_scheduler_has_ended_compares_as_before"
+            "core/replication/test_background_comparison.py::test_a_leader_whose_scheduler_has_ended_does_not_compare_in_the_background"
         ),
     ),
 )

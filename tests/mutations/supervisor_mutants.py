@@ -1,8 +1,8 @@
-"""Single faults of the supervisor, the init, and the daemon's side of them: store and client."""
+"""Mutants of the supervisor, its init process, its client in HAD, and the record file."""
 
 from tests.mutations.mutant import Mutant, test
 
-KEEPER = (
+CONTROLLEE_MANAGER = (
     Mutant(
         "a kill is reported as the stop that was asked for",
         "supervisor/controllee_manager.py",
@@ -12,12 +12,12 @@ KEEPER = (
         test("supervisor/test_controllee.py::test_sigkill_follows_only_after_the_stop_timeout"),
     ),
     Mutant(
-        "notice before verification",
+        "the death notice is sent before the scheduler is dead",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",
         "        self._tree.is_orphan = True\n        self._send_death_notice()\n"
         "        self._kill(self._tree)\n",
-        "a peer starts beside a tree that hangs in the kernel",
+        "a peer starts beside a scheduler that hangs in the kernel",
         test(
             "supervisor/test_unkillable_scheduler.py::test_the_death_notice_waits_until_the_scheduler_is_gone"
         ),
@@ -31,21 +31,21 @@ KEEPER = (
         test("e2e/test_service_address.py::test_the_address_is_never_on_two_hosts[daemon killed]"),
     ),
     Mutant(
-        "the tree outlives its daemon",
+        "the scheduler outlives its daemon",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",
         "        self._tree.is_orphan = True\n",
-        "nobody extends it, nobody ends it before its deadline: the failover takes a lease",
+        "the scheduler runs until its deadline, so the failover takes a lease",
         test(
             "supervisor/test_whole_tree.py::test_the_tree_is_dead_before_the_notice_reveals_the_secret[forks]"
         ),
     ),
     Mutant(
-        "a start beside a dying tree",
+        "a start beside a dying scheduler",
         "supervisor/controllee_manager.py",
         '        if tree and tree.kill_loop:\n            return "the previous',
         '        if tree and not tree:\n            return "the previous',
-        "two on one host",
+        "two schedulers run on one host",
         test(
             "supervisor/test_unkillable_scheduler.py::test_a_failed_stop_blocks_the_secret_and_the_next_start"
         ),
@@ -65,27 +65,27 @@ KEEPER = (
         '            tree.stop_reason = because or "stopped by command"\n'
         "            self._terms.release(term)\n"
         "            self._report_released(term, because)\n",
-        "peers start while the controllee still stops",
+        "peers start while the scheduler still stops",
         test(
             "supervisor/test_unkillable_scheduler.py::test_a_failed_stop_blocks_the_secret_and_the_next_start"
         ),
     ),
     Mutant(
-        "nobody but the init holds the deadline",
+        "only the init enforces the deadline",
         "supervisor/controllee_manager.py",
         "        self._loop.at(tree.deadline + _GUARD_MS, check)\n",
         "        self._loop.at(tree.deadline + 60_000, check)\n",
-        "daemon and init frozen: the tree runs on",
+        "the scheduler runs on if the daemon and the init are frozen",
         test(
             "supervisor/test_daemon_failures.py::test_the_supervisor_kills_if_daemon_and_init_are_frozen"
         ),
     ),
     Mutant(
-        "what an earlier life left is not looked for",
+        "nobody looks for processes of the last run",
         "supervisor/previous_run.py",
         "    left = recorded_leftover(spec.state_dir, reaper)\n",
         "    left = None\n",
-        "a controllee of an earlier life runs beside the next one",
+        "a scheduler of the last run runs beside the next one",
         test(
             "supervisor/test_previous_run.py::test_a_recorded_process_is_killed_before_the_supervisor_is_ready"
         ),
@@ -98,7 +98,7 @@ SUPERVISOR_ITSELF = (
         "supervisor/supervisor.py",
         "        if packet is None:\n            return None\n",
         "        if packet is None:\n            break\n",
-        "a controllee starts whose death is announced",
+        "a scheduler starts whose death is announced",
         test("supervisor/test_commands.py::test_the_unread_orders_of_a_dead_daemon_are_dropped"),
     ),
     Mutant(
@@ -122,7 +122,7 @@ SUPERVISOR_ITSELF = (
         "supervisor/controllee_manager.py",
         "        self.secret = os.urandom(32).hex()\n        return secret\n",
         "        return secret\n",
-        "the proof of the first one's end ends the second, which lives",
+        "the death proof of the first leadership frees the voters of the second",
         test(
             "supervisor/test_terms.py",
             "supervisor/test_whole_tree.py::test_a_stop_reveals_the_secret_and_ends_the_term[forks]",
@@ -137,11 +137,11 @@ SUPERVISOR_ITSELF = (
         test("supervisor/test_terms.py"),
     ),
     Mutant(
-        "a second life on the same state directory",
+        "a second supervisor on the same state directory",
         "supervisor/previous_run.py",
         "            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)\n",
         "            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)\n",
-        "two supervisors of one member start two controllees",
+        "two supervisors of one member start two schedulers",
         test(
             "supervisor/test_previous_run.py::test_a_second_had_on_the_same_state_directory_names_the_first_and_exits"
         ),
@@ -151,7 +151,7 @@ SUPERVISOR_ITSELF = (
         "supervisor/previous_run.py",
         "    if started and start_time(pid) == started:",
         "    if started:",
-        "a stranger that has the pid now is killed",
+        "an unrelated process that has the pid now is killed",
         test(
             "supervisor/test_previous_run.py::test_another_process_with_the_recorded_pid_is_left_alone"
         ),
@@ -177,11 +177,11 @@ INIT = (
         test("supervisor/test_prelude.py::test_a_prelude_ends_with_the_leadership"),
     ),
     Mutant(
-        "the init keeps its deadline too late",
+        "the init kills too late",
         "supervisor/init.py",
         "        self._deadline = self._loop.at(at_ms, self._on_deadline)\n",
         "        self._deadline = self._loop.at(at_ms + 60_000, self._on_deadline)\n",
-        "authority is over, the tree lives",
+        "the scheduler runs after the end of the lease",
         test(
             "supervisor/test_daemon_failures.py::test_the_init_kills_if_daemon_and_supervisor_are_frozen"
         ),
@@ -192,11 +192,11 @@ INIT = (
         '        self._set_deadline(packets.number(body, "deadline"))\n',
         "        if not self._deadline:\n"
         '            self._set_deadline(packets.number(body, "deadline"))\n',
-        "every controllee is killed after a lease (promise 2)",
+        "every scheduler is killed after a lease",
         test("supervisor/test_commands.py::test_extend_moves_the_deadline"),
     ),
     Mutant(
-        "an end of the first process is no end",
+        "a crash of the main process is ignored in the grace period",
         "supervisor/init.py",
         "        if crashed or not (self._daemonised or in_grace):\n",
         "        if not (self._daemonised or in_grace):\n",
@@ -223,7 +223,7 @@ DAEMON = (
         "supervisor/double_slot_file.py",
         "    os.fdatasync(fd)\n",
         "",
-        "a vote is said that a loss of power forgets",
+        "a vote is sent, and then lost in a power cut",
         test("state_dir/test_record_file.py::test_a_write_fails_if_it_cannot_be_synced"),
     ),
     Mutant(
@@ -231,7 +231,7 @@ DAEMON = (
         "supervisor/double_slot_file.py",
         "slot.sequence % SLOTS * SLOT_BYTES)\n",
         "slot.sequence % 1 * SLOT_BYTES)\n",
-        "interrupted, nothing whole is left",
+        "an interrupted write leaves no whole record",
         test(
             "state_dir/test_record_file.py::test_a_torn_slot_leaves_the_other",
             "state_dir/test_record_file.py::test_what_was_written_is_found",
@@ -246,22 +246,22 @@ DAEMON = (
         test("state_dir/test_record_file.py::test_a_torn_slot_leaves_the_other"),
     ),
     Mutant(
-        "a failed write is told as done",
+        "a failed write is reported as done",
         "state_dir/record_file.py",
         '                failed = f"{self.path}: {error}"\n',
         '                failed = ""\n',
-        "votes leave that are on no disk",
+        "votes are sent that are on no disk",
         test(
             "state_dir/test_record_file.py::test_a_failed_write_is_reported_and_a_later_write_succeeds"
         ),
     ),
     Mutant(
-        "a failed write lets go what waited for it",
+        "a failed write sends the messages that waited for it",
         "had/driver.py",
         "            self.hear(PersistFailed(serial, failed))\n"
         "            return\n        carry_out(",
         "            self.hear(PersistFailed(serial, failed))\n        carry_out(",
-        "votes leave that are on no disk",
+        "votes are sent that are on no disk",
         test(
             "had/test_driver.py::test_a_message_that_depends_on_a_write_is_sent_only_after_it_succeeds"
         ),
@@ -277,21 +277,21 @@ DAEMON = (
         ),
     ),
     Mutant(
-        "who wakes first takes the others for dead",
+        "a daemon that wakes up first takes its supervisor for dead",
         "had/supervision/client.py",
         "        elif now > self._acks.due + LATE_MS and not was_asleep:\n",
         "        elif now < 0:\n",
-        "a machine that slept a second kills its controllee without need",
+        "a machine that slept a second kills its scheduler without need",
         test(
             "had/test_supervisor_client.py::test_after_a_suspend_the_supervisor_gets_time_to_answer"
         ),
     ),
     Mutant(
-        "a look that failed is not repeated",
+        "a failed search for processes of the last run is not repeated",
         "supervisor/controllee_manager.py",
         "        if not self._leftover_is_known:\n",
         "        if not self._leftover_is_known:\n            self._leftover_is_known = True\n",
-        "an earlier life's controllee runs on beside the new one",
+        "a scheduler of the last run runs beside the new one",
         test("supervisor/test_shortages.py::test_a_configuration_is_tried_again"),
     ),
     Mutant(
@@ -306,12 +306,12 @@ DAEMON = (
         ),
     ),
     Mutant(
-        "the daemon says STOPPED without a look",
+        "the daemon reports STOPPED without checking",
         "had/supervision/client.py",
         "        if self._fence is None:\n",
         "        if self._fence:\n            return self._on_killed(because)\n"
         "        if self._fence is None:\n",
-        "it resigns beside a living tree",
+        "it resigns beside a living scheduler",
         test(
             "supervisor/test_daemon_failures.py::test_the_daemon_kills_if_supervisor_and_init_are_frozen"
         ),
@@ -396,4 +396,4 @@ MEMORY = (
     ),
 )
 
-SUPERVISOR = (*KEEPER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN, *MEMORY)
+SUPERVISOR = (*CONTROLLEE_MANAGER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN, *MEMORY)

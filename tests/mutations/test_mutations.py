@@ -1,4 +1,4 @@
-"""Does the proof work? Each single fault of the list is caught by the one that should catch it."""
+"""The other tests can fail: each mutant is found by its catcher."""
 
 import os
 import subprocess
@@ -15,11 +15,10 @@ from tests.mutations.supervisor_mutants import SUPERVISOR
 
 MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION)
 CATCH = Path(__file__).parent / "catch.py"
-PATIENCE_S = 280  # On a busy machine; a catcher takes seconds.
+PATIENCE_S = 280  # A catcher takes seconds, but much longer on a busy machine.
 
 
-def run(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[str]:
-    """The catcher against the project at `place`."""
+def run_catcher(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[str]:
     environment = {
         **{
             key: value
@@ -46,10 +45,9 @@ def run(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[str]:
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 @pytest.mark.release
-def test_a_fault_is_caught(mutant: Mutant, tmp_path: Path) -> None:
-    """The mutant does not survive the catcher that is named for it."""
+def test_a_mutant_is_found_by_its_catcher(mutant: Mutant, tmp_path: Path) -> None:
     plant(mutant, tmp_path)
-    done = run(mutant.caught_by, tmp_path)
+    done = run_catcher(mutant.caught_by, tmp_path)
     assert done.returncode == 3, (
         f"survived {mutant.caught_by}: {mutant.danger}\n"
         f"{done.stdout[-2000:]}\n{done.stderr[-2000:]}"
@@ -58,19 +56,17 @@ def test_a_fault_is_caught(mutant: Mutant, tmp_path: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.release
-def test_without_a_fault_the_aimed_days_are_good() -> None:
-    """All other catchers are among the tests; these days are lived for the mutants alone."""
+def test_the_aimed_days_pass_without_a_mutant() -> None:
+    """The other catchers are ordinary tests, but these days run only for the mutants."""
     catchers = (mutant.caught_by for mutant in MUTANTS)
     days = {name for catcher in catchers if catcher.kind == "aimed" for name in catcher.names}
-    done = run(Catcher("aimed", tuple(days)), ROOT)
+    done = run_catcher(Catcher("aimed", tuple(days)), ROOT)
     assert done.returncode == 0, f"{done.stdout[-3000:]}\n{done.stderr[-2000:]}"
 
 
 @pytest.mark.full
-def test_every_fault_can_be_planted(tmp_path: Path) -> None:
-    """Its text stands exactly once in the code, and the result is a program: any catcher would fail
-    by a syntax error or an unknown name, and prove nothing.
-    """
+def test_every_mutant_can_be_planted_and_is_valid_python(tmp_path: Path) -> None:
+    """A syntax error or an unknown name would fail any catcher, and so prove nothing."""
     for mutant in MUTANTS:
         (tmp_path / f"{mutant.name.replace('/', ' ')}.py").write_text(mutated(mutant))
     lint = [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select=F821"]
@@ -79,15 +75,13 @@ def test_every_fault_can_be_planted(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_list_is_long_enough() -> None:
-    """At least 40 faults, at least 12 of them in the supervisor and its client; no name twice."""
+def test_there_are_enough_mutants_and_their_names_are_unique() -> None:
     assert len(MUTANTS) >= 40
     assert len(SUPERVISOR) >= 12
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
 
 
-def test_a_list_that_does_not_follow_the_code_is_no_list() -> None:
-    """A text that is not there exactly once is an error, with the place to mend."""
+def test_a_mutant_whose_text_is_missing_names_the_file() -> None:
     stale = Mutant("stale", "core/election/lease.py", "no such text", "", "", Catcher("test", ()))
     with pytest.raises(StaleMutantError, match="stands 0 times in hadelect/core/election/lease.py"):
         mutated(stale)

@@ -23,7 +23,7 @@ from hadelect.status.pages import line_of, page
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from tests.core.member import with_peer
-from tests.core.test_hooks_and_probes import DONE, FAILED, checked, probe
+from tests.core.test_hooks_and_probes import DONE, FAILED, finish_next_probe, probed_leader
 from tests.faults import pools
 from tests.status.standby_state import (
     FACTS,
@@ -280,16 +280,16 @@ def test_a_member_whose_configuration_differs_from_all_others_names_itself_once(
 
 
 def test_probes_that_fail_within_the_start_grace_are_a_warning_until_one_passes() -> None:
-    member = checked(start_grace_ms=Millis(5000))
+    member = probed_leader(start_grace_ms=Millis(5000))
 
     def warned() -> bool:
         view = status_of(replace(FACTS, rules=member.rules), {}, member.state, member.now)
         return any("has passed yet" in text for text in view.warnings)
 
     assert not warned()
-    probe(member, FAILED)
+    finish_next_probe(member, FAILED)
     assert warned()
-    probe(member, DONE)
+    finish_next_probe(member, DONE)
     assert not warned()
 
 

@@ -1,8 +1,7 @@
-"""A few replication daemons on a table: real policies; files, streams and HADs by hand.
+"""The real policies of a few replication daemons, with simulated files, streams, HADs and time.
 
-Content is the set of writes that are in it. Referees watch every step: nothing is replaced that is
-not contained in what comes or kept aside, nothing is installed while a scheduler runs, and one
-place has one content.
+Each write is a number, and the content of a state is the set of its writes. The pool asserts that
+an installation loses no write without a saved copy, and that a version number has one content.
 """
 
 from collections.abc import Callable
@@ -37,41 +36,41 @@ def digest_of(content: Content) -> str:
     return ",".join(map(str, sorted(content))) or "-"
 
 
-def said(daemon: "Daemon", matter: effects.Matter) -> list[str]:
-    return [emit.because for emit in daemon.told if emit.matter is matter]
+def logged(daemon: "Daemon", matter: effects.Matter) -> list[str]:
+    return [emit.because for emit in daemon.log if emit.matter is matter]
 
 
-def warned(daemon: "Daemon") -> list[str]:
-    return [emit.because for emit in daemon.told if emit.warning]
+def logged_warnings(daemon: "Daemon") -> list[str]:
+    return [emit.because for emit in daemon.log if emit.warning]
 
 
 def term(number: int, name: Name = A) -> Term:
-    """The number-th term that this member may lead."""
+    """Return the `number`-th term that this member may lead."""
     return Term(number * 64 + (A, B, C).index(name))
 
 
 @dataclass
 class Disk:
-    """What outlives the daemon."""
+    """What outlives a restart of the daemon."""
 
-    live: Content | None = EMPTY  # None: missing.
+    live: Content | None = EMPTY  # None if the files are missing.
     held: Lineage | None = None
     kept: dict[Version, Content] = field(default_factory=dict)
-    torn: bool = False  # What is held is not whole here any more.
+    torn: bool = False  # The held version cannot be rebuilt from this disk.
     received: Lineage | None = None
-    asides: list[Content] = field(default_factory=list)
-    saves: list[Save] = field(default_factory=list)  # Of each of `asides`.
+    saved_copies: list[Content] = field(default_factory=list)
+    saves: list[Save] = field(default_factory=list)  # The reason for each of `saved_copies`.
     no_room_to_save: bool = False
     other_directory: bool = False
-    changed_at: Millis = Millis(0)  # The live files.
+    changed_at: Millis = Millis(0)  # When the live files last changed.
     boot: int = 0
     provenance: tuple[Provenance, Millis, int] | None = None  # With its time and boot.
     note: effects.Note = field(default_factory=lambda: effects.Note(None, UNKNOWN_MS))
     noted_at: Millis = Millis(0)
-    number: int = field(default_factory=count(1).__next__)  # Of the store.
+    number: int = field(default_factory=count(1).__next__)  # The number of the store.
 
     def put(self, content: Content | None, now: Millis) -> None:
-        """Other live files, of which no daemon is told."""
+        """Replace the live files, without an event for the daemon."""
         self.live, self.changed_at = content, now
 
 
@@ -80,9 +79,9 @@ class NoRoomToSave(Exception):
 
 
 class Daemon:
-    """Implements ReplicationEffectHandler: work waits until the pool lets it be done."""
+    """One policy with its ReplicationEffectHandler. Its work waits until `do_work` is called."""
 
-    def __init__(self, pool: "Pool", name: Name, disk: Disk) -> None:
+    def __init__(self, pool: "PolicyPool", name: Name, disk: Disk) -> None:
         self.pool, self.name, self.disk = pool, name, disk
         self.rules = ReplicationRules(
             name,
@@ -96,13 +95,13 @@ class Daemon:
         self.fails: dict[type[effects.Work], events.Failure] = {}
         self.done: list[effects.ActionDone] = []
         self.answers: list[effects.Answer] = []
-        self.told: list[effects.Emit] = []
+        self.log: list[effects.Emit] = []
         self.announced: list[effects.Announce] = []
         self.replica = Replica()
         self.unsettled = False
         self.waived = False
         self.after_switch: Callable[[], None] = lambda: None
-        self.blind = False  # Nothing checks its files.
+        self.blind = False  # If true, the periodic check of a leader's files does not run.
         decided = boot(self.rules, self.found(), pool.now)
         self.state: State = decided.state
         carry_out(decided.effects, self)
@@ -134,7 +133,7 @@ class Daemon:
         hash(self.state)
         carry_out(decided.effects, self)
 
-    # --- hands ---------------------------------------------------------------------------------
+    # --- the effect handler ---
 
     def begin(self, effect: effects.Work) -> None:
         assert not self.work, "one piece at a time"
@@ -151,7 +150,7 @@ class Daemon:
         self.announced.append(effect)
         pool = self.pool
         if frozenset({self.name, effect.to}) in pool.streams and self.name not in pool.silenced:
-            self.pool.words.append((self.name, effect.to, effect.advert))
+            self.pool.adverts.append((self.name, effect.to, effect.advert))
 
     def report(self, effect: effects.Report) -> None:
         self.replica = effect.replica
@@ -172,16 +171,16 @@ class Daemon:
         self.disk.note, self.disk.noted_at = effect, self.pool.now
 
     def emit(self, effect: effects.Emit) -> None:
-        self.told.append(effect)
+        self.log.append(effect)
 
-    # --- the files -----------------------------------------------------------------------------
+    # --- the files ---
 
     @property
     def writing(self) -> bool:
         return self.name in self.pool.running
 
     def write(self, number: int, *, seen: bool = True, settled: bool = True) -> None:
-        """Somebody writes to the live files."""
+        """Write to the live files. Without `seen`, inotify misses the write."""
         self.disk.live = (self.disk.live or EMPTY) | {number}
         self.disk.changed_at = self.pool.now
         if seen:
@@ -190,25 +189,25 @@ class Daemon:
         if seen and settled:
             self.settle()
 
-    def lose_live(self) -> None:
-        """Somebody removes the live files."""
+    def delete_files(self) -> None:
+        """Delete the live files."""
         self.disk.put(None, self.pool.now)
         self.feed(events.Changed(settled=True))
 
-    def put_live(self, *numbers: int) -> None:
-        """Somebody replaces the live files."""
+    def replace_files(self, *numbers: int) -> None:
+        """Replace the live files."""
         self.disk.put(frozenset(numbers), self.pool.now)
         self.feed(events.Changed(settled=False))
         self.feed(events.Changed(settled=True))
 
     def settle(self) -> None:
-        """It has been quiet for a while."""
+        """Report that the writes have paused."""
         if self.unsettled:
             self.unsettled = False
             self.feed(events.Changed(settled=True))
 
     def do_work(self) -> None:
-        """The piece that waits is done, or fails as `fails` says."""
+        """Do the pending work, or let it fail as `fails` says."""
         effect = self.work.pop(0)
         failure = self.fails.get(type(effect))
         if effect.id in self.cancelled:
@@ -248,7 +247,7 @@ class Daemon:
 
     def hold(self, lineage: Lineage, content: Content) -> Lineage:
         assert lineage.version.digest == digest_of(content)
-        self.pool.taken(lineage.version)
+        self.pool.assert_one_content(lineage.version)
         self.disk.held, self.disk.kept[lineage.version] = lineage, content
         return lineage
 
@@ -276,9 +275,9 @@ class Daemon:
         parted_at = disk.changed_at if how.parted_ms is None else self.pool.now - how.parted_ms
         if disk.changed_at - parted_at > effects.LEFTOVER_MS:
             how = Save(how.because, Concern.ALARM)
-        disk.asides.append(content)
+        disk.saved_copies.append(content)
         disk.saves.append(how)
-        name = f"copy-{len(disk.asides)}"
+        name = f"copy-{len(disk.saved_copies)}"
         return (events.Saved(name, how.because, how.concern is Concern.ALARM),)
 
     def snapped(self, effect: effects.Snapshot, held: Content) -> events.Event:
@@ -288,7 +287,7 @@ class Daemon:
         if self.disk.held and live == held:
             return events.Snapped(effect.id, None, self.writing)
         saved = self.save(held, gap and saving.before_break(gap), unsaved=effect.unsaved)
-        self.disk.received = None  # It was where the new version is copied to.
+        self.disk.received = None  # The new version overwrites the received one.
         self.disk.other_directory = False
         lineage = self.hold(self.next(effect, live, gap), live)
         return events.Snapped(effect.id, lineage, self.writing, saved)
@@ -320,10 +319,10 @@ class Daemon:
         if not live <= new | (held if held_stays else EMPTY):
             saved = self.save(live, effect.save_live, unsaved=effect.unsaved) + saved
         if not (disk.no_room_to_save and effect.unsaved):
-            self.pool.replaced(disk, new)
+            self.pool.assert_nothing_lost(disk, new)
         disk.live, disk.held, disk.received = new, effect.lineage, None
         disk.changed_at, disk.other_directory = self.pool.now, False
-        self.after_switch()  # Before it is answered.
+        self.after_switch()  # The policy has not got the result yet.
         self.after_switch = lambda: None
         return events.Installed(effect.id, saved)
 
@@ -336,7 +335,7 @@ class Daemon:
             case None:
                 new = live
             case str():
-                new = disk.asides[int(effect.source.removeprefix("copy-")) - 1]
+                new = disk.saved_copies[int(effect.source.removeprefix("copy-")) - 1]
             case version:
                 new = disk.kept[version]
         how = saving.before_break(effect.cause)
@@ -347,34 +346,34 @@ class Daemon:
         return events.Restored(effect.id, lineage, tuple(saved))
 
 
-class Pool:
+class PolicyPool:
     def __init__(self, *names: Name, compares_in_background: bool = False) -> None:
         self.compares_in_background = compares_in_background
         self.names = names or (A, B, C)
         self.now = Millis(1_000_000)
         self.streams: set[frozenset[Name]] = set()
-        self.words: list[tuple[Name, Name, Advert]] = []
+        self.adverts: list[tuple[Name, Name, Advert]] = []
         self.running: set[Name] = set()
-        self.silenced: set[Name] = set()  # Their words are lost, though their streams are up.
+        self.silenced: set[Name] = set()  # Their adverts are lost, but their streams stay up.
         self.places: dict[tuple[int, int], str] = {}
         self.disks = {name: Disk() for name in self.names}
         self.daemons: dict[Name, Daemon] = {}
-        self.given_up: set[int] = set()  # By operators.
+        self.given_up: set[int] = set()  # Writes that an operator has destroyed.
         self.serial = 0
         self.elected: dict[Term, Millis] = {}
         self.begun: list[tuple[Name, effects.Work]] = []
 
-    # --- referees ------------------------------------------------------------------------------
+    # --- referees ---
 
-    def taken(self, version: Version) -> None:
+    def assert_one_content(self, version: Version) -> None:
         assert self.places.setdefault(version.place, version.digest) == version.digest
 
-    def replaced(self, disk: Disk, new: Content) -> None:
+    def assert_nothing_lost(self, disk: Disk, new: Content) -> None:
         for old in (disk.live or EMPTY, disk.kept[disk.held.version] if disk.held else EMPTY):
             lost = old - new - self.given_up
-            assert not lost or any(lost <= aside for aside in disk.asides), f"{lost} lost"
+            assert not lost or any(lost <= aside for aside in disk.saved_copies), f"{lost} lost"
 
-    # --- what happens --------------------------------------------------------------------------
+    # --- machines, network and time ---
 
     def start(self, *names: Name, connect: bool = True, work: bool = True) -> None:
         for name in names or self.names:
@@ -391,16 +390,16 @@ class Pool:
         self.daemons.pop(name, None)
 
     def reboot(self, name: Name, *, off_ms: int = 0) -> None:
-        """Its power is cut. Its daemon is not started again."""
+        """Cut the machine's power. The daemon is not started again."""
         self.stop(name)
         self.disks[name].boot += 1
         if name in self.running:
             self.running.discard(name)
-            self.tell(None)
+            self.tell_leader(None)
         self.wait(off_ms)
 
     def mount(self, name: Name, *numbers: int) -> None:
-        """Another directory hides the live files. The daemon ends, and is not started again."""
+        """Hide the live files under another directory, and stop the daemon."""
         self.stop(name)
         self.disks[name].put(frozenset(numbers), self.now)
         self.disks[name].other_directory = True
@@ -418,20 +417,20 @@ class Pool:
         if both not in self.streams:
             return
         self.streams.discard(both)
-        self.words = [word for word in self.words if frozenset(word[:2]) != both]
+        self.adverts = [word for word in self.adverts if frozenset(word[:2]) != both]
         self.daemons[one].feed(events.PeerDown(other))
         self.daemons[other].feed(events.PeerDown(one))
 
     def deliver(self) -> bool:
-        if not self.words:
+        if not self.adverts:
             return False
-        sender, to, advert = self.words.pop(0)
+        sender, to, advert = self.adverts.pop(0)
         if to in self.daemons and sender in self.daemons:
             self.daemons[to].feed(events.Heard(sender, advert))
         return True
 
     def run(self, *, work: bool = True, most: int = 2_000) -> None:
-        """Until nobody has anything to do at this instant."""
+        """Deliver the adverts and do the work, until nothing is left at this instant."""
         for _ in range(most):
             busy = self.deliver()
             for daemon in list(self.daemons.values()):
@@ -443,7 +442,7 @@ class Pool:
         raise AssertionError("it never rests")
 
     def wait(self, milliseconds: int, *, settled: bool = True, work: bool = True) -> None:
-        """Time goes by, everybody is woken when it wants to be."""
+        """Advance the simulated time, with a Tick whenever a daemon asks for one."""
         end = self.now + milliseconds
         for one in self.daemons.values() if settled else ():
             one.settle()
@@ -463,9 +462,9 @@ class Pool:
             self.run(work=work)
         self.now = Millis(end)
 
-    # --- HAD -----------------------------------------------------------------------------------
+    # --- HAD ---
 
-    def tell(
+    def tell_leader(
         self,
         leader: Name | None,
         number: Term = NO_TERM,
@@ -473,7 +472,7 @@ class Pool:
         started: bool = True,
         stopped: bool = False,
     ) -> None:
-        """All HADs know the leader."""
+        """Let every HAD tell its daemon who leads."""
         since = self.elected.setdefault(number, self.now)
         for name, one in self.daemons.items():
             told = events.LeaderUpdate(leader, number)
@@ -484,15 +483,15 @@ class Pool:
     def prepare(
         self, name: Name, number: Term, known: Version | None = None
     ) -> effects.ActionDone | None:
-        """A winner asks for its state; None: no answer yet."""
-        self.tell(name, number, started=False)
+        """Let a winner ask for a permit, and return the answer if there is one yet."""
+        self.tell_leader(name, number, started=False)
         self.serial += 1
         self.daemons[name].feed(events.Prepare(self.serial, number, known))
         self.run()
         return self.answer(name, self.serial)
 
-    def current(self, name: Name) -> bool:
-        """HAD would start here without asking: ready, and it heard of nothing newer."""
+    def is_current(self, name: Name) -> bool:
+        """Return whether the copy is ready, and no reachable daemon knows a newer version."""
         mine = self.daemons[name].replica
         heard = [self.daemons[one].replica for one in self.reached(name)]
         versions = [said for one in (mine, *heard) for said in (one.version, one.known)]
@@ -506,48 +505,48 @@ class Pool:
         return done[-1] if done else None
 
     def lead(self, name: Name, number: Term) -> None:
-        """It wins, prepares and starts."""
+        """Elect this member, assert that it gets a permit, and start its scheduler."""
         if not self.prepare(name, number):
             self.wait(6_000)
         answer = self.answer(name)
         assert answer
         assert answer.ok, answer.because
-        self.run_controllee(name, number)
+        self.start_scheduler(name, number)
 
-    def run_controllee(self, name: Name, number: Term) -> None:
+    def start_scheduler(self, name: Name, number: Term) -> None:
         self.running.add(name)
-        self.tell(name, number)
+        self.tell_leader(name, number)
         self.run()
 
     def end(self) -> None:
-        """The scheduler ends, and nobody leads."""
+        """End the scheduler and the leadership."""
         self.running.clear()
-        self.tell(None)
+        self.tell_leader(None)
         self.run()
 
     def pause(self, name: Name, number: Term) -> None:
-        """The scheduler ends, and its member goes on leading."""
+        """End the scheduler, while its member stays the leader."""
         self.running.discard(name)
-        self.tell(name, number, stopped=True)
+        self.tell_leader(name, number, stopped=True)
         self.run()
 
     def ask_again(self, name: Name, number: Term) -> effects.ActionDone | None:
-        """A leader whose scheduler has ended asks for its state; None: no answer yet."""
+        """Ask for a permit for a restart, and return the answer if there is one yet."""
         self.serial += 1
         self.daemons[name].feed(events.Prepare(self.serial, number))
         self.run()
         return self.answer(name)
 
     def resume(self, name: Name, number: Term) -> None:
-        """As HAD does, it asks first if its copy is not ready."""
+        """Start the scheduler again. A copy that is not ready must get a permit first."""
         if not self.daemons[name].replica.ready:
             answer = self.ask_again(name, number)
             assert answer
             assert answer.ok, answer.because
-        self.run_controllee(name, number)
+        self.start_scheduler(name, number)
 
     def flush(self, name: Name, number: Term, successor: Name | None) -> effects.ActionDone | None:
-        """The scheduler is dead."""
+        """End the scheduler, ask for the last copy, and return the answer if there is one yet."""
         self.running.discard(name)
         self.serial += 1
         self.daemons[name].feed(events.Flush(self.serial, number, successor))
@@ -559,7 +558,7 @@ class Pool:
         self.run()
 
     def restore(self, name: Name, source: Version | str | None) -> effects.Answer:
-        """`hadelect state restore`; with None, `hadelect state adopt`."""
+        """Do what `hadelect state restore` does, or `hadelect state adopt` if `source` is None."""
         self.daemons[name].feed(events.AskRestore(8, source, "it is better"))
         self.run()
         return self.daemons[name].answers[-1]
@@ -567,7 +566,8 @@ class Pool:
     def saved(self, name: Name) -> list[tuple[list[int], Concern]]:
         disk = self.disks[name]
         return [
-            (sorted(copy), how.concern) for copy, how in zip(disk.asides, disk.saves, strict=True)
+            (sorted(copy), how.concern)
+            for copy, how in zip(disk.saved_copies, disk.saves, strict=True)
         ]
 
     def live(self, name: Name) -> list[int]:

@@ -3,14 +3,14 @@
 from hadelect.core.replication.effects import CompareInBackground, Scan, Snapshot, Work
 from hadelect.core.replication.events import Changed, Failure, SharesFiles
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policy_pool import A, B, Pool, term
+from tests.core.replication.policy_pool import A, B, PolicyPool, term
 
 FIRST = term(1, A)
 INTERVAL_MS = 20_000
 
 
-def leading(*, in_background: bool = True) -> Pool:
-    pool = Pool(A, B, compares_in_background=in_background)
+def pool_of_two(*, in_background: bool = True) -> PolicyPool:
+    pool = PolicyPool(A, B, compares_in_background=in_background)
     pool.start()
     pool.lead(A, FIRST)
     pool.write(A, 1)
@@ -18,30 +18,30 @@ def leading(*, in_background: bool = True) -> Pool:
     return pool
 
 
-def comparisons_as_work(pool: Pool, name: Name) -> list[Work]:
+def comparisons_as_work(pool: PolicyPool, name: Name) -> list[Work]:
     begun = [work for who, work in pool.begun if who == name]
     return [it for it in begun if isinstance(it, Scan) or (isinstance(it, Snapshot) and it.full)]
 
 
 def test_leader_and_standby_compare_in_the_background() -> None:
     """Only the leader asks to read the files."""
-    pool = leading()
+    pool = pool_of_two()
     pool.wait(2 * INTERVAL_MS)
     assert pool.daemons[A].comparisons == [CompareInBackground(is_written=True)] * 2
     assert pool.daemons[B].comparisons == [CompareInBackground(is_written=False)] * 2
     assert not pool.begun
 
 
-def test_without_the_rule_it_is_a_piece_of_work() -> None:
-    pool = leading(in_background=False)
+def test_without_the_option_the_comparison_is_ordinary_work() -> None:
+    pool = pool_of_two(in_background=False)
     pool.wait(INTERVAL_MS)
     for name in (A, B):
         assert comparisons_as_work(pool, name)
         assert not pool.daemons[name].comparisons
 
 
-def test_what_it_reports_is_taken_on_the_leader_and_repaired_on_a_standby() -> None:
-    pool = leading()
+def test_a_found_change_becomes_a_version_on_the_leader_and_is_repaired_on_a_standby() -> None:
+    pool = pool_of_two()
     pool.wait(INTERVAL_MS)
     for name, number in ((B, 9), (A, 2)):
         pool.daemons[name].write(number, seen=False)
@@ -52,7 +52,7 @@ def test_what_it_reports_is_taken_on_the_leader_and_repaired_on_a_standby() -> N
 
 
 def test_the_last_version_of_a_planned_move_is_a_full_one() -> None:
-    pool = leading()
+    pool = pool_of_two()
     pool.wait(INTERVAL_MS)
     pool.daemons[A].write(2, seen=False)
     answer = pool.flush(A, FIRST, B)
@@ -62,7 +62,7 @@ def test_the_last_version_of_a_planned_move_is_a_full_one() -> None:
 
 
 def test_after_a_failed_snapshot_all_files_are_read_at_once() -> None:
-    pool = leading()
+    pool = pool_of_two()
     pool.daemons[A].fails[Snapshot] = Failure.DISK
     pool.write(A, 2)
     pool.wait(2 * INTERVAL_MS)
@@ -70,9 +70,9 @@ def test_after_a_failed_snapshot_all_files_are_read_at_once() -> None:
     assert not pool.daemons[A].comparisons
 
 
-def test_a_leader_whose_scheduler_has_ended_compares_as_before() -> None:
-    """An administrator's changes are a break, so somebody must judge them."""
-    pool = leading()
+def test_a_leader_whose_scheduler_has_ended_does_not_compare_in_the_background() -> None:
+    """An administrator's changes are a break, so the policy must judge them."""
+    pool = pool_of_two()
     pool.pause(A, FIRST)
     pool.begun.clear()
     pool.wait(INTERVAL_MS)
@@ -81,7 +81,7 @@ def test_a_leader_whose_scheduler_has_ended_compares_as_before() -> None:
 
 
 def test_a_standby_leaves_shared_files_alone() -> None:
-    pool = leading()
+    pool = pool_of_two()
     pool.daemons[B].feed(SharesFiles((A,)))
     pool.wait(INTERVAL_MS)
     assert not pool.daemons[B].comparisons

@@ -32,8 +32,8 @@ EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
 )
 
 
-class Hands:
-    """Remembers which of its methods was called."""
+class Recorder:
+    """An effect handler that records its calls."""
 
     def __init__(self) -> None:
         self.called: list[tuple[str, object]] = []
@@ -43,13 +43,11 @@ class Hands:
 
 
 @pytest.mark.parametrize("effect, method", EFFECTS, ids=lambda value: str(value)[:20])
-def test_each_effect_has_its_hand(effect: effects.Effect, method: str) -> None:
-    """An effect reaches exactly the method of its name."""
-    hands = Hands()
+def test_each_effect_reaches_exactly_its_method(effect: effects.Effect, method: str) -> None:
+    hands = Recorder()
     carry_out([effect], typing.cast("typing.Any", hands))
     assert hands.called == [(method, effect)]
 
 
-def test_all_effects_are_here() -> None:
-    """None was forgotten above."""
+def test_the_table_has_every_kind_of_effect() -> None:
     assert {type(effect) for effect, _ in EFFECTS} == set(typing.get_args(effects.Effect))

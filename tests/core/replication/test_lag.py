@@ -1,4 +1,4 @@
-"""How old a copy may be: never younger than what is said."""
+"""The lag of a copy: a start on that copy must never lose more than the lag says."""
 
 from copy import deepcopy
 
@@ -13,32 +13,31 @@ from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
 from hadelect.core.replication.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, Pool, term
-from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
+from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, PolicyPool, term
+from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crash_leader, pool_with_leader
 
 
-def lag(pool: Pool, name: Name) -> int:
-    """At this instant."""
+def lag(pool: PolicyPool, name: Name) -> int:
+    """Return the member's lag at this instant."""
     one = pool.daemons[name]
     one.feed(events.Tick())
     return lag_ms(one.rules, one.state)
 
 
-def age(pool: Pool, name: Name) -> int:
+def age(pool: PolicyPool, name: Name) -> int:
     return age_ms(replace(pool.daemons[name].state, now=pool.now))
 
 
-def test_equal_copies_of_an_idle_pool_show_0() -> None:
-    pool = leading()
+def test_equal_copies_of_an_idle_pool_have_no_lag() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     for _ in range(60):
         pool.wait(17)
         assert lag(pool, A) == lag(pool, B) == pool.daemons[C].replica.lag_ms == 0
 
 
-def test_silence_of_the_files_proves_nothing() -> None:
-    """The leader's daemon cannot check them: all copies grow old, and HAD hears of it at once."""
-    pool = leading()
+def test_the_lag_grows_while_the_leader_cannot_check_its_files() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.daemons[A].blind = True
     pool.wait(FRESH_MS)
@@ -47,17 +46,16 @@ def test_silence_of_the_files_proves_nothing() -> None:
     assert lag(pool, B) == 8_000
 
 
-def test_a_write_ends_the_0_though_no_version_has_it() -> None:
-    pool = leading()
+def test_the_lag_grows_from_a_write_that_no_version_has_yet() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.daemons[A].write(2, settled=False)
     pool.wait(700, settled=False)
     assert lag(pool, B) == 700
 
 
-def test_a_scrape_is_told_how_old_it_is_now() -> None:
-    """Not how old it was when it was said last: a second ago, perhaps."""
-    pool = leading()
+def test_a_scrape_gets_the_lag_of_its_own_moment() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     later = Millis(pool.now + 1_700)
     assert [lag_at(one.rules, one.state, later) for one in pool.daemons.values()] == [
@@ -67,9 +65,8 @@ def test_a_scrape_is_told_how_old_it_is_now() -> None:
     ]
 
 
-def test_it_counts_from_the_first_write_that_is_not_here() -> None:
-    """A leader that cannot take a snapshot lets all copies grow old, though it beats."""
-    pool = leading()
+def test_the_lag_grows_from_the_first_missing_write_while_snapshots_fail() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     pool.daemons[A].write(2)
@@ -80,47 +77,43 @@ def test_it_counts_from_the_first_write_that_is_not_here() -> None:
     assert lag(pool, B) <= 500
 
 
-def test_a_write_that_goes_on_during_the_snapshot() -> None:
-    """What was taken is as old as the beginning of the snapshot."""
-    pool = leading()
+def test_a_write_during_a_snapshot_makes_the_lag_begin_with_that_snapshot() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.daemons[A].write(2)
     pool.now = Millis(pool.now + 200)
     pool.daemons[A].write(3, settled=False)
     pool.run()
-    assert pool.live(B) == [1, 2, 3]  # The table's snapshots take what is there at their end.
+    assert pool.live(B) == [1, 2, 3]  # A simulated snapshot reads the files at its end.
     pool.wait(800, settled=False)
     assert 1_000 <= lag(pool, B) <= 1_500
 
 
-def test_it_stands_still_when_nobody_leads() -> None:
-    pool = leading()
+def test_the_lag_stops_growing_when_nobody_leads() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
-    crashed(pool)
+    crash_leader(pool)
     before = lag(pool, B)
     pool.wait(100_000)
     assert lag(pool, B) == before <= 500
 
 
-def test_had_hears_how_old_it_is() -> None:
-    """Every second while another leads, though it be the same as before: HAD lets it grow. When
-    nobody leads, at once: HAD lets it stand still.
-    """
-    pool = leading()
+def test_had_gets_the_lag_every_second_and_at_once_when_the_leader_is_gone() -> None:
+    """HAD lets the lag grow between two reports, but only while another member leads."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     for _ in range(5):
         pool.daemons[B].replica = Replica()
         pool.wait(1_000)
         assert pool.daemons[B].replica.version
     pool.now = Millis(pool.now + 170)
-    crashed(pool)
+    crash_leader(pool)
     pool.run()
     assert 170 < pool.daemons[B].replica.lag_ms == lag(pool, B)
 
 
-def test_it_grows_while_the_leader_cannot_be_heard() -> None:
-    """HAD's word is enough for it: the leader leads, its replication daemon is silent."""
-    pool = leading()
+def test_the_lag_grows_while_the_leaders_daemon_is_unreachable() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.cut(A, B)
     pool.stop(C)
@@ -128,11 +121,11 @@ def test_it_grows_while_the_leader_cannot_be_heard() -> None:
     assert 60_000 <= lag(pool, B) <= 60_500
 
 
-def test_who_led_last_is_current_until_another_leads() -> None:
-    pool = leading()
+def test_the_last_leader_has_no_lag_until_another_member_leads() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     pool.wait(50_000)
     assert lag(pool, A) == 0
@@ -147,8 +140,8 @@ def test_who_led_last_is_current_until_another_leads() -> None:
     assert 30_000 <= lag(pool, A) <= 80_500
 
 
-def test_the_lower_leader_of_a_split_brain_is_not_believed() -> None:
-    pool = leading()
+def test_in_a_split_brain_the_leader_with_the_lower_term_does_not_shorten_the_lag() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     lineage = pool.disks[C].held
     high, low = Advert(lineage=lineage, leads=term(9)), Advert(lineage=lineage, leads=term(8))
@@ -159,14 +152,14 @@ def test_the_lower_leader_of_a_split_brain_is_not_believed() -> None:
     assert lag(pool, C) >= 5_000
 
 
-def test_who_was_away_believes_who_was_there() -> None:
-    """It cannot know whether somebody led meanwhile; a peer that has the same version can."""
-    pool = leading()
+def test_a_member_that_was_off_takes_the_lag_of_a_peer_with_the_same_version() -> None:
+    """Only the peer knows whether somebody has led meanwhile."""
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.stop(C)
     pool.write(A, 2)
     pool.wait(10_250)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(20_000)
     pool.start(C, connect=False)
     pool.connect(B, C)
@@ -179,9 +172,9 @@ def test_who_was_away_believes_who_was_there() -> None:
     assert lag(pool, C) <= 600
 
 
-def test_two_copies_do_not_make_each_other_younger() -> None:
+def test_two_standbys_do_not_shorten_each_others_lag() -> None:
     """Both have lost the leader, and each advert between them takes 300 ms."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(10_000)
     pool.silenced |= {A, B, C}
     for _ in range(20):
@@ -197,15 +190,15 @@ def test_two_copies_do_not_make_each_other_younger() -> None:
 
 
 @pytest.mark.ci
-def test_a_restart_makes_nothing_younger() -> None:
-    """What was noted, and the time since then: somebody may have led meanwhile."""
-    pool = leading()
+def test_a_restarted_daemon_adds_its_downtime_to_the_stored_lag() -> None:
+    """Another member may have led meanwhile."""
+    pool = pool_with_leader()
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     pool.wait(400_000)
     pool.stop(B)
     pool.stop(C)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(60_000)
     pool.start(B)
     assert not pool.daemons[B].replica.ready
@@ -213,9 +206,9 @@ def test_a_restart_makes_nothing_younger() -> None:
     assert 459_000 <= lag(pool, B) <= 461_500
 
 
-def test_who_was_down_for_long_starts_only_with_consent() -> None:
-    """Alone with a witness: the leader may have led on for as long (simulator: seed 529)."""
-    pool = leading()
+def test_a_member_that_was_down_for_long_gets_no_permit_alone() -> None:
+    """The leader may have written for all that time."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.stop(B)
     pool.stop(C)
@@ -231,27 +224,25 @@ def test_who_was_down_for_long_starts_only_with_consent() -> None:
     assert not answer.ok
 
 
-def test_the_last_leader_knows_that_nothing_is_missing() -> None:
-    """However long all were down: who follows takes its word."""
-    pool = leading()
+def test_no_copy_has_a_lag_after_a_long_outage_if_the_last_leader_returns() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     for name in (A, B, C):
         pool.stop(name)
     pool.running.discard(A)
     pool.wait(400_000)
     pool.start(A, B, C)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(1_000)
     assert [lag(pool, name) for name in (A, B, C)] == [0, 0, 0]
     assert pool.daemons[B].replica.ready
 
 
 @pytest.mark.ci
-def test_a_winner_that_has_not_started_anything_makes_nothing_older() -> None:
-    """A pool without a leader for ten minutes; its first winner has to wait for its state."""
-    pool = leading()
+def test_an_election_after_a_long_time_without_a_leader_does_not_add_to_the_lag() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(600_000)
     answer = pool.prepare(B, SECOND)
     assert answer
@@ -259,13 +250,12 @@ def test_a_winner_that_has_not_started_anything_makes_nothing_older() -> None:
     assert pool.daemons[B].replica.lag_ms <= 500
 
 
-def test_a_lag_that_stands_still_is_not_told_as_a_younger_one() -> None:
-    """Who missed the end of the leadership hears of it; the silence is not counted for it twice."""
-    pool = leading()
+def test_a_member_that_has_lost_its_note_takes_a_peers_lag_and_does_not_change_it() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.silenced.add(A)
     pool.wait(20_000)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(50_000)
     before = lag(pool, B)
     assert 20_000 <= before <= 21_000
@@ -277,16 +267,16 @@ def test_a_lag_that_stands_still_is_not_told_as_a_younger_one() -> None:
     assert before <= lag(pool, C) <= before + 100
 
 
-def test_a_leadership_that_others_saw_longer() -> None:
-    """B lost sight of the leader early: C tells it how long it led on."""
-    pool = leading()
+def test_a_standby_that_was_cut_off_has_no_lag_once_a_peer_confirms_its_version() -> None:
+    """The leader has led for another minute, but has written nothing."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.cut(A, B)
     pool.cut(B, C)
     pool.daemons[B].feed(events.LeaderUpdate(None))
     pool.wait(60_000)
     assert lag(pool, B) <= 500
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(5_000)
     pool.connect(B, C)
     pool.run()
@@ -294,36 +284,35 @@ def test_a_leadership_that_others_saw_longer() -> None:
 
 
 def test_an_old_leader_is_not_current_once_another_has_led() -> None:
-    """Seed 120: the other could take no version, and its writes are gone with it."""
-    pool = leading()
+    """The other leader could make no version, and its writes are gone with it."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert lag(pool, A) == 0
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.wait(30_000)
     pool.running.discard(B)
     pool.stop(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert 30_000 <= lag(pool, A) <= 31_500
     pool.stop(A)
-    pool.start(A)  # It remembers that.
+    pool.start(A)  # The lag is stored.
     assert lag(pool, A) >= 30_000
 
 
-def test_who_lost_its_store_did_not_write_the_newest() -> None:
-    """Seed 418: it led last, has its old versions from others, and knows that after a restart."""
-    pool = leading()
+def test_a_last_leader_that_has_lost_its_store_has_a_lag_also_after_a_restart() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.cut(A, B)
     pool.cut(A, C)
     pool.write(A, 2)
     pool.wait(5_000)
-    crashed(pool)
+    crash_leader(pool)
     pool.disks[A] = Disk()
     pool.start(A)
     pool.wait(20_000)
@@ -333,33 +322,32 @@ def test_who_lost_its_store_did_not_write_the_newest() -> None:
     assert lag(pool, A) >= 5_000
 
 
-def test_an_own_leadership_that_is_forgotten_is_another_ones() -> None:
-    """Seed 3232: it led last, alone with a witness, and lost its store; the others were away."""
-    pool = leading()
+def test_the_lag_is_unknown_after_an_own_leadership_whose_store_is_lost() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.stop(A)
     pool.stop(C)
     pool.running.discard(A)
-    pool.tell(None)
-    pool.run_controllee(B, SECOND)
+    pool.tell_leader(None)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 2)
     pool.running.discard(B)
     pool.stop(B)
     pool.disks[B] = Disk()
     pool.start(A, B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(1_000)
     assert (pool.live(B), lag(pool, B)) == ([1], 0)
     pool.daemons[B].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, B) == UNKNOWN_MS
 
 
-def test_a_daemon_that_was_frozen_does_not_know_when_its_controllee_wrote_first() -> None:
-    """Seed 4000: it hears of the start and of the write at once, both long after they were."""
-    pool = leading()
+def test_a_daemon_that_was_frozen_includes_the_freeze_in_the_age_of_its_version() -> None:
+    """It learns of the start and of the write at once, long after they have happened."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(10_000)
     pool.now = Millis(pool.now + 30_000)
     pool.daemons[A].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
@@ -371,43 +359,41 @@ def test_a_daemon_that_was_frozen_does_not_know_when_its_controllee_wrote_first(
     assert min(ages) >= 30_000
 
 
-def another_led_and_is_gone() -> Pool:
-    """B led after A, could take no version, and died; C, which followed it, was restarted."""
-    pool = leading()
+def another_led_and_is_gone() -> PolicyPool:
+    """Return a pool in which B has led after A without a version. All daemons are stopped."""
+    pool = pool_with_leader()
     pool.wait(10_250)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.wait(30_000)
     pool.running.discard(B)
     pool.stop(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.stop(C)
     return pool
 
 
-def test_who_does_not_know_who_led_last_vouches_for_nothing() -> None:
-    """A comes back and believes that it led last; C knows better."""
+def test_an_old_leader_that_has_missed_a_later_one_does_not_shorten_the_lag() -> None:
     pool = another_led_and_is_gone()
     pool.start(A, C)
     assert lag(pool, C) >= 30_000
 
 
-def test_a_word_is_worth_nothing_once_a_later_leadership_is_heard_of() -> None:
-    """C has lost its memory and believes A, until its HAD hears of the last leader."""
+def test_an_old_leaders_confirmation_is_void_once_a_later_leadership_is_known() -> None:
+    """C has lost its note, and believes A until its HAD learns of the last leader."""
     pool = another_led_and_is_gone()
     pool.disks[C].note = Note(None, UNKNOWN_MS)
     pool.start(A, C)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert lag(pool, C) == 0
     pool.daemons[C].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, C) == UNKNOWN_MS
 
 
-def test_what_a_later_leader_may_have_written_is_said() -> None:
-    """Nobody knows a version of it: the start waits for the question, and people hear of it."""
+def test_a_start_waits_for_a_later_leader_without_a_version_and_then_names_the_loss() -> None:
     pool = another_led_and_is_gone()
     pool.start(C)
     pool.wait(6_000)
@@ -422,9 +408,8 @@ def test_what_a_later_leader_may_have_written_is_said() -> None:
     )
 
 
-def test_a_leader_that_was_frozen_does_not_know_when_its_controllee_died() -> None:
-    """Seed 214: another led by then; what its peers saw of its own leadership is all it has."""
-    pool = leading()
+def test_a_leader_that_learns_late_of_its_end_has_the_lag_since_its_successors_start() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
@@ -438,23 +423,22 @@ def test_a_leader_that_was_frozen_does_not_know_when_its_controllee_died() -> No
     assert lag(pool, A) >= 20_000
 
 
-def test_an_old_leader_that_could_take_no_version() -> None:
-    """Seed 427: its disk was full, its last writes are in its own files alone."""
-    pool = leading()
+def test_an_old_leader_that_could_make_no_version_advertises_the_age_of_its_last_one() -> None:
+    """Its disk was full, so only its live files have the last writes."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
     pool.wait(20_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(5_000)
     assert lag(pool, A) == 0
     assert pool.daemons[A].announced[-1].advert.age_ms >= 25_000
 
 
-def test_a_daemon_started_beside_its_controllee_does_not_say_that_all_is_taken() -> None:
-    """Seed 186: before it has looked it knows only what its last life noted."""
-    pool = leading()
+def test_a_daemon_started_beside_its_scheduler_advertises_the_stored_age_at_first() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.stop(A)
     pool.daemons[B].feed(events.LeaderUpdate(A, FIRST))
@@ -466,9 +450,9 @@ def test_a_daemon_started_beside_its_controllee_does_not_say_that_all_is_taken()
     assert pool.daemons[A].announced[-1].advert.age_ms >= 5_000
 
 
-def test_words_that_were_held_back_are_as_old_as_they_are() -> None:
-    """Seed 149: by a link that hung, or because we were frozen; then all of them come at once."""
-    pool = leading()
+def test_delayed_adverts_do_not_shorten_the_lag() -> None:
+    """After a stalled link or a freeze, many old adverts arrive at once."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     held: list[tuple[Name, Name, Advert]] = []
     for _ in range(20):
@@ -486,15 +470,15 @@ def test_words_that_were_held_back_are_as_old_as_they_are() -> None:
     assert lag(pool, B) >= (pool.now - before) * 0.99
 
 
-def test_what_an_advert_says_a_start_could_lose() -> None:
+def test_the_lag_of_an_advert_is_its_age_without_the_idle_time() -> None:
     assert Advert(age_ms=Millis(9_000), idle_ms=Millis(7_500)).lag_ms == 1_500
     assert Advert(age_ms=Millis(9_000)).lag_ms == 9_000
     assert Advert(age_ms=UNKNOWN_MS, idle_ms=Millis(5)).lag_ms == UNKNOWN_MS
 
 
-def test_who_was_started_alone_does_not_know_that_nobody_leads() -> None:
-    """Seed 659: with a witness; the leader, which it could not reach, wrote on after that."""
-    pool = leading()
+def test_the_lag_grows_on_a_daemon_that_was_started_alone() -> None:
+    """An unreachable leader may still be writing."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     for name in (A, B, C):
         pool.stop(name)
@@ -504,9 +488,8 @@ def test_who_was_started_alone_does_not_know_that_nobody_leads() -> None:
     assert lag(pool, B) >= before + 20_000
 
 
-def test_notes_are_rare() -> None:
-    """Of a thousand versions not a thousand notes."""
-    pool = leading()
+def test_fifty_versions_cause_at_most_two_writes_of_the_note() -> None:
+    pool = pool_with_leader()
     kept: list[Note] = []
     pool.daemons[B].note = kept.append  # type: ignore[assignment, method-assign]
     for number in range(10, 60):
@@ -515,9 +498,8 @@ def test_notes_are_rare() -> None:
     assert len(kept) <= 2
 
 
-def test_beats() -> None:
-    """Twice a second of a leader, once of everybody else; at once when there is something new."""
-    pool = leading()
+def test_a_leader_advertises_twice_a_second_and_a_standby_once() -> None:
+    pool = pool_with_leader()
     pool.wait(10_000)
     before = {name: len(pool.daemons[name].announced) for name in (A, B)}
     pool.wait(10_000)
@@ -526,19 +508,17 @@ def test_beats() -> None:
     assert all(isinstance(one, Announce) for one in pool.daemons[A].announced)
 
 
-def test_a_copy_that_was_never_there_has_no_age() -> None:
-    pool = Pool()
+def test_a_member_without_a_copy_has_an_unknown_lag_once_a_version_exists() -> None:
+    pool = PolicyPool()
     pool.start()
     assert lag(pool, A) == 0
     pool.daemons[A].feed(events.Heard(B, Advert(known=Version(FIRST, 1, "x"))))
     assert lag(pool, A) == UNKNOWN_MS
 
 
-def test_old_writes_of_a_leader_whose_disk_was_full() -> None:
-    """No version has them, and another led since, whose disk was full, too. When the first one
-    leads again, on its own files, every copy lacks them.
-    """
-    pool = leading()
+def test_the_lag_includes_a_returning_leaders_old_writes_that_no_version_has() -> None:
+    """The disks of A and B are full. A leads again on its own files."""
+    pool = pool_with_leader()
     pool.wait(10_000)
     for name in (A, B):
         pool.daemons[name].fails |= dict.fromkeys((OpenTerm, Snapshot, Install), Failure.DISK)
@@ -546,49 +526,47 @@ def test_old_writes_of_a_leader_whose_disk_was_full() -> None:
     for name, number in ((B, SECOND), (A, term(3))):
         pool.wait(5_000)
         pool.running.clear()
-        pool.tell(None)
+        pool.tell_leader(None)
         pool.lead(name, number)
     assert (pool.live(A), pool.live(C)) == ([1, 2], [1])
     assert lag(pool, C) >= 10_000
 
 
-def test_last_writes_of_an_old_leader_that_were_deleted() -> None:
-    """Seed 41287: before a version had them; and its machine loses power soon after the repair."""
-    pool = leading()
+def test_last_writes_that_were_deleted_while_the_daemon_was_down_stay_in_the_lag() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
     pool.wait(5_000)
-    crashed(pool)
+    crash_leader(pool)
     pool.disks[A].live = None
     pool.start(A, connect=False)
     assert pool.live(A) == [1]
     pool.stop(A)
     pool.start(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
-    assert min(lag(pool, A), lag(pool, B)) >= 5_000  # B does not hear that all is here, either.
+    assert min(lag(pool, A), lag(pool, B)) >= 5_000
 
 
-def test_last_writes_of_an_old_leader_that_were_deleted_before_its_eyes() -> None:
-    """Seed 100141: once the copy is whole again, it is still not all that was written."""
-    pool = leading()
+def test_deleted_last_writes_stay_in_the_lag_after_the_files_are_repaired() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
     pool.wait(5_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.daemons[A].fails.clear()
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.wait(25_000)
     assert pool.live(A) == [1]
     assert lag(pool, A) >= 5_000
 
 
-def test_who_has_lost_its_had_does_not_know_that_the_leader_ended() -> None:
-    """Seed 200691: behind a broken link that leads on."""
-    pool = leading()
+def test_the_lag_grows_on_a_cut_off_daemon_whose_had_is_gone() -> None:
+    """The leader may still write behind the broken link."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.cut(A, B)
     pool.cut(B, C)
@@ -597,9 +575,8 @@ def test_who_has_lost_its_had_does_not_know_that_the_leader_ended() -> None:
     assert lag(pool, B) >= 10_000
 
 
-def test_a_peer_that_sees_a_leader_does_not_see_its_end() -> None:
-    """Seed 200691: what it sees no more, as its HAD is gone, too, may lead on."""
-    pool = leading()
+def test_the_lag_grows_on_two_cut_off_standbys_that_lose_their_hads_in_turn() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.cut(A, B)
     pool.cut(A, C)
@@ -610,8 +587,11 @@ def test_a_peer_that_sees_a_leader_does_not_see_its_end() -> None:
     assert min(lag(pool, B), lag(pool, C)) >= 12_000
 
 
-def led_apart(pool: Pool) -> None:
-    """A wrote on beyond a broken link and is gone; B led for a second, on what it had."""
+def led_apart(pool: PolicyPool) -> None:
+    """Let A write behind a broken link and stop.
+
+    Then let B lead for a second without that write.
+    """
     pool.wait(10_250)
     pool.stop(C)
     pool.cut(A, B)
@@ -623,12 +603,12 @@ def led_apart(pool: Pool) -> None:
     pool.wait(1_000)
 
 
-def test_who_leads_after_us_may_go_on_from_before() -> None:
-    """Seed 785: nobody has anything of our leadership; what it left behind lives on elsewhere."""
-    pool = leading()
+def test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again() -> None:
+    """A has no version of B, so it continues its own state."""
+    pool = pool_with_leader()
     led_apart(pool)
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(1_000)
     assert lag(pool, B) == 0
     pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
@@ -637,13 +617,13 @@ def test_who_leads_after_us_may_go_on_from_before() -> None:
 
 @pytest.mark.parametrize("then", ["lead", "restart", "lead restart", "restart lead"])
 def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
-    """Seed 24183: no peer has any of our versions yet, so A still continues the older state."""
-    pool = leading()
+    """No peer has any version of B yet, so A still continues the older state."""
+    pool = pool_with_leader()
     written_at = pool.now + 10_250  # A's last write, which B lacks.
     led_apart(pool)
     for step in then.split():
         pool.running.discard(B)
-        pool.tell(None)
+        pool.tell_leader(None)
         if step == "lead":
             pool.lead(B, term(5, B))
         else:
@@ -652,44 +632,43 @@ def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
             pool.start(B)
         pool.wait(1_000)
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     # A new run that hears no peer cannot know that nobody has led meanwhile.
     assert (lag(pool, B) == 0) == then.endswith("lead")
     pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
     assert lag(pool, B) >= pool.now - written_at
 
 
-def test_who_has_our_line_goes_on_from_it() -> None:
-    """Then no more than what it wrote since is missing."""
-    pool = leading()
+def test_the_lag_does_not_go_back_to_the_fork_if_the_next_leader_has_our_lineage() -> None:
+    pool = pool_with_leader()
     led_apart(pool)
     pool.start(C)
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.wait(1_000)
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.stop(C)
     pool.daemons[B].feed(events.LeaderUpdate(C, term(9, C)))
     assert lag(pool, B) < 2_000
 
 
-def followed_a_fork(length_ms: int) -> Pool:
-    """A wrote on behind a broken link for 20 s. Then B led without those writes, and C followed."""
-    pool = leading()
+def followed_a_fork(length_ms: int) -> PolicyPool:
+    """Let A write behind a broken link. 20 s later, B leads without that write, and C follows."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
     pool.wait(20_000)
-    crashed(pool)
+    crash_leader(pool)
     pool.lead(B, SECOND)
     pool.wait(length_ms)
     return pool
 
 
-def lag_once_a_leads_unheard(pool: Pool, name: Name) -> int:
+def lag_once_a_leads_unheard(pool: PolicyPool, name: Name) -> int:
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     for one, other in ((A, B), (A, C)):
         pool.cut(one, other)
@@ -698,13 +677,13 @@ def lag_once_a_leads_unheard(pool: Pool, name: Name) -> int:
 
 
 @pytest.mark.parametrize("name", [B, C])
-def test_a_member_that_never_had_our_line_may_continue_its_own(name: Name) -> None:
-    """Seed 25192: A leads again, with the writes that B's leadership left behind."""
+def test_the_lag_includes_the_fork_if_the_new_leader_never_had_our_lineage(name: Name) -> None:
+    """A leads again, with the write that B's leadership has left behind."""
     assert lag_once_a_leads_unheard(followed_a_fork(5_000), name) >= 25_000
 
 
 @pytest.mark.parametrize("name", [B, C])
-def test_a_member_that_was_seen_with_our_line_continues_it(name: Name) -> None:
+def test_the_lag_omits_the_fork_if_the_new_leader_was_seen_with_our_lineage(name: Name) -> None:
     pool = followed_a_fork(5_000)
     pool.start(A)
     pool.wait(11_000)
@@ -712,61 +691,62 @@ def test_a_member_that_was_seen_with_our_line_continues_it(name: Name) -> None:
 
 
 @pytest.mark.parametrize("name", [B, C])
-def test_a_member_that_was_away_for_long_may_continue_its_own_line(name: Name) -> None:
-    """An operator may have let it start on that."""
+def test_the_lag_includes_a_fork_that_is_older_than_the_limit_of_the_lag(name: Name) -> None:
+    """An operator may have allowed a start on that old state."""
     assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) >= 322_000
 
 
 @pytest.mark.parametrize("name", [B, C])
-def test_a_restart_does_not_forget_who_never_had_our_line(name: Name) -> None:
-    """Seed 108651: the daemon was restarted, and a peer then said that A had led."""
+def test_a_restart_does_not_forget_which_member_never_had_our_lineage(name: Name) -> None:
     pool = followed_a_fork(15_000)
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.wait(11_000)
     pool.stop(name)
     pool.start(name)
     assert lag_once_a_leads_unheard(pool, name) >= 35_000
 
 
-def led_beside_a_lost_line() -> Pool:
-    """B led, alone with what it wrote; then A, on what B had not got, with C, which has it all."""
-    pool = leading()
+def forked_pool() -> PolicyPool:
+    """Return a pool in which only B has the writes 1 and 3.
+
+    A has led last, and C has its 1 and 2.
+    """
+    pool = pool_with_leader()
     pool.wait(10_250)
     for one, other in ((A, B), (A, C), (B, C)):
         pool.cut(one, other)
     pool.write(A, 2)
     pool.running.discard(A)
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 3)
     pool.wait(30_000)
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     pool.connect(A, C)
     pool.daemons[A].fails = {OpenTerm: Failure.DISK}
-    pool.run_controllee(A, term(3))
+    pool.start_scheduler(A, term(3))
     pool.wait(20_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert pool.live(C) == [1, 2]
     assert lag(pool, C) <= 500
     return pool
 
 
-def test_a_line_that_went_another_way_is_as_old_as_who_has_it_says() -> None:
-    """Seed 22002406: B's is the newest, and comes without what all others had."""
-    pool = led_beside_a_lost_line()
+def test_an_installed_fork_brings_the_lag_of_its_sender() -> None:
+    """B's version has the highest term, but lacks a write that all others had."""
+    pool = forked_pool()
     pool.connect(B, C)
     pool.run()
     assert [pool.live(name) for name in (A, B, C)] == [[1, 3]] * 3
     assert min(lag(pool, name) for name in (A, B, C)) >= 50_000
 
 
-def test_a_line_that_went_another_way_is_as_old_as_its_sender_said() -> None:
-    """B is gone again before its line is installed."""
-    pool = led_beside_a_lost_line()
+def test_an_installed_fork_brings_the_lag_of_its_sender_although_that_is_gone() -> None:
+    pool = forked_pool()
     pool.daemons[C].fails = {Install: Failure.LOCKED}
     pool.connect(B, C)
     pool.run()
@@ -777,12 +757,12 @@ def test_a_line_that_went_another_way_is_as_old_as_its_sender_said() -> None:
     assert 50_000 <= lag(pool, C) <= 52_000
 
 
-def led_without_a_version() -> Pool:
-    """A led, and knows that all it wrote is everywhere; then B, whose disk is full."""
-    pool = leading()
+def led_without_a_version() -> PolicyPool:
+    """Return a pool in which B leads after A, and can make no version on its full disk."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.lead(B, SECOND)
     pool.write(B, 7)
@@ -790,22 +770,22 @@ def led_without_a_version() -> Pool:
     return pool
 
 
-def test_who_led_before_knows_nothing_of_what_was_written_after() -> None:
-    """Seed 8007291: B's daemon is new, and has not heard yet that its member leads."""
+def test_an_earlier_leader_does_not_confirm_the_version_of_the_present_one() -> None:
+    """B's daemon is restarted, and does not know at first that its member leads."""
     pool = led_without_a_version()
     pool.stop(B)
     pool.disks[B].provenance = None  # As an earlier release leaves it.
     pool.start(B)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.run()
     assert pool.daemons[B].announced[-1].advert.age_ms >= 30_000
     assert lag(pool, C) >= 30_000
 
 
-def test_who_did_not_hear_of_the_last_leadership_has_not_seen_its_end() -> None:
-    """Seed 8010502: A was behind a broken link; B is gone, and C has forgotten when it ended."""
-    pool = leading()
+def test_a_member_that_has_missed_the_last_leadership_does_not_shorten_the_lag() -> None:
+    """A was cut off, B is gone, and C was restarted."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     for name in (B, C):
         pool.cut(A, name)
@@ -825,9 +805,9 @@ def test_who_did_not_hear_of_the_last_leadership_has_not_seen_its_end() -> None:
     assert min(lag(pool, A), lag(pool, C)) >= 30_000
 
 
-def test_a_leader_that_does_not_hear_its_had_does_not_know_that_it_has_all() -> None:
-    """Seed 8007578: it was frozen, its HAD gave it up, and it sleeps again; what runs writes on."""
-    pool = leading()
+def test_a_leaders_daemon_without_its_had_confirms_no_copy() -> None:
+    """The scheduler may still be writing."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.daemons[A].feed(events.HadGone())
     pool.run()
@@ -842,10 +822,10 @@ def test_a_leader_that_does_not_hear_its_had_does_not_know_that_it_has_all() -> 
 
 
 def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
-    """A is taken out of it, and the others have other places: B's last term would be one of C's."""
-    pool = leading()
+    """Without A, the positions in the list change, and B's last term would belong to C."""
+    pool = pool_with_leader()
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.lead(B, SECOND)
     pool.write(B, 2)
     pool.running.discard(B)
@@ -865,10 +845,8 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
 
 @pytest.mark.parametrize("had_is_lost", [False, True])
 def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost: bool) -> None:
-    """Seed 7300260: C is cut off, and writes. A is elected before it hears C again, and starts
-    nothing. Then all have the newest state, and A needs no consent, if it knows that nothing ran.
-    """
-    pool = Pool()
+    """A is elected while C is cut off. Only a daemon that keeps its HAD knows that nothing ran."""
+    pool = PolicyPool()
     pool.start()
     for daemon in pool.daemons.values():
         daemon.rules = replace(daemon.rules, max_lag_ms=Millis(2_000))
@@ -879,7 +857,7 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
     pool.write(C, 2)
     pool.wait(2_000)
     pool.running.discard(C)
-    pool.tell(None, term(1, C))
+    pool.tell_leader(None, term(1, C))
     pool.wait(4_500)
     pool.connect(B, C)
     pool.run()
@@ -887,7 +865,7 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
     pool.wait(3_000)
     if had_is_lost:
         pool.daemons[A].feed(events.HadGone())
-    pool.tell(None, term(2))
+    pool.tell_leader(None, term(2))
     pool.connect(A, C)
     pool.wait(10_000)
     assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
@@ -895,18 +873,18 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
 
 
 def test_a_new_term_does_not_confirm_writes_that_nobody_has_checked() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].blind = True
     pool.daemons[A].write(2, seen=False)
     pool.wait(5_000)
-    pool.run_controllee(A, term(4))
+    pool.start_scheduler(A, term(4))
     assert pool.live(B) == [1]
     assert lag(pool, B) >= 5_000
 
 
-def test_a_stored_lag_about_another_line_says_nothing_of_the_held_one() -> None:
+def test_a_stored_lag_about_another_lineage_is_not_used() -> None:
     """The run ended between an installation and its note."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(12_000)
     pool.stop(B)
     disk = pool.disks[B]
@@ -915,9 +893,9 @@ def test_a_stored_lag_about_another_line_says_nothing_of_the_held_one() -> None:
     assert lag(pool, B) == UNKNOWN_MS
 
 
-def test_the_last_leader_shows_0_after_a_restart_only_when_its_peers_have_spoken() -> None:
-    """Seed 108651: another member may have led while its daemon was away."""
-    pool = leading()
+def test_the_last_leader_has_no_lag_after_a_restart_only_when_it_reaches_its_peers() -> None:
+    """Another member may have led while its daemon was down."""
+    pool = pool_with_leader()
     pool.end()
     pool.stop(A)
     pool.wait(5_000)
@@ -930,10 +908,10 @@ def test_the_last_leader_shows_0_after_a_restart_only_when_its_peers_have_spoken
 
 
 def test_a_restore_makes_every_copy_current() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     pool.wait(250)
-    crashed(pool).wait(6_000)
+    crash_leader(pool).wait(6_000)
     assert lag(pool, C) > 0
     assert pool.restore(B, None).ok
     pool.wait(2_000)
@@ -949,7 +927,7 @@ def test_a_record_on_another_clock_has_the_same_ages_and_unknown_stays_unknown()
 
 def test_a_later_leadership_is_stored_at_once() -> None:
     """The next run of the last leader must not believe that it wrote last."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.end()
     for number in (SECOND, THIRD):
         pool.daemons[A].feed(events.LeaderUpdate(None, number))
@@ -958,7 +936,7 @@ def test_a_later_leadership_is_stored_at_once() -> None:
 
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
     """Our HAD has not named that term to this run, but our scheduler may have written in it."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.silenced.update((A, C))
     pool.wait(20_000)
     lineage, since = pool.disks[A].held, Millis(20_000)
@@ -968,30 +946,28 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
 
 
 def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
-    """Seed 200775: A's files are replaced by others. B never hears of that, and leads on the state
-    of before. A lacks all of that state, though its line has B's version as an ancestor.
-    """
-    pool = leading()
+    """A's files are replaced, and B leads on the state from before. A lacks all of that state."""
+    pool = pool_with_leader()
     pool.wait(10_250)
     pool.stop(C)
     pool.cut(A, B)
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 5)
     pool.wait(2_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm), Failure.DISK)
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.connect(A, B)
     pool.wait(1_000)
     assert (pool.live(A), pool.live(B)) == ([5], [1])
     assert lag(pool, A) == UNKNOWN_MS
 
 
-def test_a_crash_image_that_cannot_be_replaced_has_writes_that_no_copy_has() -> None:
-    """Seeds 201671, 202639 and 202953: the last leader comes back with a full disk."""
-    pool = leading()
+def test_the_lag_includes_the_writes_of_a_crash_image_that_cannot_be_replaced() -> None:
+    """The last leader comes back from a power cut with a full disk."""
+    pool = pool_with_leader()
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
     pool.wait(4_000)
@@ -1003,9 +979,9 @@ def test_a_crash_image_that_cannot_be_replaced_has_writes_that_no_copy_has() -> 
     assert lag(pool, B) >= 4_000
 
 
-def leads_beyond_a_split() -> Pool:
-    """B has led beside A for 20 s. Now nobody leads, and A has heard nothing of B."""
-    pool = leading()
+def leads_beyond_a_split() -> PolicyPool:
+    """Return a pool in which A has led for 20 s without reaching B. Now nobody leads."""
+    pool = pool_with_leader()
     pool.stop(C)
     pool.cut(A, B)
     pool.wait(20_000)
@@ -1016,7 +992,6 @@ def leads_beyond_a_split() -> Pool:
 
 @pytest.mark.parametrize("source", ["advert", "HAD"])
 def test_a_version_proves_that_its_term_was_led(source: str) -> None:
-    """Seeds 200577 and 201449: nobody names the term itself."""
     pool, version = leads_beyond_a_split(), Version(SECOND, 1, "other")
     daemon = pool.daemons[A]
     if source == "HAD":
@@ -1027,8 +1002,7 @@ def test_a_version_proves_that_its_term_was_led(source: str) -> None:
     assert lag(pool, A) >= 20_000
 
 
-def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
-    """Seed 200870: it was removed on our side, and led on."""
+def test_the_lag_is_unknown_if_a_removed_member_has_led_beyond_a_split() -> None:
     pool = leads_beyond_a_split()
     daemon = pool.daemons[A]
     daemon.rules = replace(daemon.rules, members=(A, C), term_offsets=(0, 2))
@@ -1038,8 +1012,8 @@ def test_nobody_knows_what_a_removed_member_wrote_beyond_a_split() -> None:
 
 
 def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> None:
-    """Seed 301289: A's HAD was frozen while B took over, and wakes up cut off."""
-    pool = leading()
+    """A's HAD was frozen while B took over, and is cut off when it wakes up."""
+    pool = pool_with_leader()
     pool.stop(C)
     pool.running = {B}
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True, since=pool.now))
@@ -1051,22 +1025,22 @@ def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> 
 
 
 def test_another_leaders_confirmation_is_not_about_our_break() -> None:
-    """Seed 211557: B confirms the version before, and takes none itself."""
-    pool = leading()
+    """B confirms the version before the break, and makes no version itself."""
+    pool = pool_with_leader()
     pool.stop(C)
     pool.end()
     pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm, Snapshot), Failure.DISK)
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.wait(2_000)
     pool.end()
-    pool.daemons[A].put_live(7)
+    pool.daemons[A].replace_files(7)
     pool.wait(6_000)
     assert pool.version(A) == f"{FIRST}.3"
     assert lag(pool, A) == UNKNOWN_MS
 
 
 def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     leader, standby = pool.daemons[A], pool.daemons[B]
     pool.wait(10_000)
     pool.stop(C)
@@ -1086,7 +1060,7 @@ def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
 
 
 def test_the_age_of_the_first_copy_is_stored_at_once() -> None:
-    pool = Pool()
+    pool = PolicyPool()
     pool.start()
     pool.lead(A, FIRST)
     pool.write(A, 1)
@@ -1096,7 +1070,7 @@ def test_the_age_of_the_first_copy_is_stored_at_once() -> None:
 
 
 def test_a_standby_that_was_cut_off_does_not_end_the_lag_of_one_that_was_rebooted() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.cut(A, C)
     pool.cut(B, C)
     pool.daemons[C].feed(events.LeaderUpdate(None))
@@ -1105,26 +1079,26 @@ def test_a_standby_that_was_cut_off_does_not_end_the_lag_of_one_that_was_reboote
     pool.wait(1_000)
     pool.write(A, 2)
     pool.wait(20_000)
-    crashed(pool).start(B)
+    crash_leader(pool).start(B)
     assert lag(pool, B) >= 20_000
 
 
 def test_the_lag_does_not_end_before_the_leader_was_last_heard_here() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].blind = True
     pool.cut(A, C)
     pool.cut(B, C)
     pool.daemons[C].feed(events.LeaderUpdate(None))
     pool.wait(20_000)
     pool.daemons[B].feed(events.HadGone())
-    crashed(pool).connect(B, C)
+    crash_leader(pool).connect(B, C)
     pool.wait(5_000)
     assert lag(pool, B) == 20_000
 
 
 @pytest.mark.parametrize(("after_ms", "expected_ms"), [(1_000, 0), (20_000, 20_000)])
 def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_ms: int) -> None:
-    pool = crashed(leading())
+    pool = crash_leader(pool_with_leader())
     pool.wait(after_ms)
     pool.prepare(B, SECOND, Version(FIRST, 9, "unseen"))
     assert lag(pool, B) == expected_ms
@@ -1133,15 +1107,15 @@ def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_
 # --- A head node whose disk is a copy of another head node's disk ---
 
 
-def with_clone(of: Name, *, is_writing: bool) -> Pool:
+def with_clone(of: Name, *, is_writing: bool) -> PolicyPool:
     """Return a pool in which C has booted from a copy of that disk, and has no connection yet."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.stop(C)
     if is_writing:
         pool.daemons[A].write(2, settled=False)
     pool.disks[C] = deepcopy(pool.disks[of])
     pool.start(C, connect=False)
-    pool.tell(A, FIRST)
+    pool.tell_leader(A, FIRST)
     return pool
 
 

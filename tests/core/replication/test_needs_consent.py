@@ -12,13 +12,13 @@ from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Millis
-from tests.core.replication.policy_pool import A, B, C, Pool, term
-from tests.core.replication.test_policy import FIRST, SECOND, crashed, leading
+from tests.core.replication.policy_pool import A, B, C, PolicyPool, term
+from tests.core.replication.test_policy import FIRST, SECOND, crash_leader, pool_with_leader
 
 
-def is_refused(pool: Pool) -> bool:
+def is_refused(pool: PolicyPool) -> bool:
     """Let the leader die, and ask B for a start."""
-    crashed(pool).prepare(B, SECOND)
+    crash_leader(pool).prepare(B, SECOND)
     pool.wait(6_000)
     answer = pool.answer(B)
     assert answer
@@ -27,7 +27,7 @@ def is_refused(pool: Pool) -> bool:
 
 @pytest.mark.parametrize(("silent_ms", "refused"), [(0, False), (9_000, False), (12_000, True)])
 def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[B].rules = replace(pool.daemons[B].rules, max_lag_ms=Millis(10_000))
     pool.silenced.add(A)
     pool.wait(silent_ms)
@@ -38,7 +38,7 @@ def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
 
 def test_a_standby_without_a_copy_needs_consent() -> None:
     """It says so before the first start, because its next report would come too late."""
-    pool = Pool(A, B)
+    pool = PolicyPool(A, B)
     pool.start()
     assert pool.daemons[B].replica.needs_consent
     pool.daemons[B].fails[Fetch] = Failure.PEER
@@ -51,7 +51,7 @@ def test_a_standby_without_a_copy_needs_consent() -> None:
 
 def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() -> None:
     """A power cut closes no connection."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(2_000)
     pool.silenced.add(A)
     pool.wait(1_000)
@@ -64,7 +64,7 @@ def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() 
 
 def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
     """The leader that stays raises its term, and only then marks a start in that term."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.cut(A, B)
     pool.cut(C, B)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, True, True, False, pool.now))
@@ -77,12 +77,12 @@ def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
 
 
 def test_problems_and_warnings_have_names() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     leader = pool.daemons[A]
     alarms = tuple(ReportedFault("saved_copy_alarm", "look at it", copy) for copy in "ab")
     leader.feed(events.Warned(FaultName.SAVED_COPY_ALARM, alarms))
     leader.feed(events.Warned.about(FaultName.ROOM_SHORT, ("three",)))
     assert leader.replica.warnings == (*alarms, ReportedFault("room_short", "three"))
-    leader.lose_live()
+    leader.delete_files()
     pool.wait(1_000)
     assert leader.replica.problem.name == "state_missing"

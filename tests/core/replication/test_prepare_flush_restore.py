@@ -1,4 +1,4 @@
-"""What a winner's scheduler starts on, and when it does not start."""
+"""The requests to a replication daemon: the permit for a start, the last copy, and a restore."""
 
 import pytest
 
@@ -8,14 +8,31 @@ from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Rest
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, Pool, said, term, warned
-from tests.core.replication.test_policy import ALL, FIRST, SECOND, THIRD, crashed, leading
+from tests.core.replication.policy_pool import (
+    A,
+    B,
+    C,
+    Daemon,
+    Disk,
+    PolicyPool,
+    logged,
+    logged_warnings,
+    term,
+)
+from tests.core.replication.test_policy import (
+    ALL,
+    FIRST,
+    SECOND,
+    THIRD,
+    crash_leader,
+    pool_with_leader,
+)
 
 LONG = Millis(400_000)  # More than REPLICATION_MAX_LAG.
 
 
-def answered(pool: Pool, name: str, number: int) -> tuple[bool, str]:
-    """HAD asks, and waits as long as a peer may be waited for."""
+def ask_for_permit(pool: PolicyPool, name: str, number: int) -> tuple[bool, str]:
+    """Let the member win its `number`-th term, and return the daemon's answer after 6 s."""
     who = next(one for one in ALL if one == name)
     pool.prepare(who, term(number, who))
     pool.wait(6_000)
@@ -24,32 +41,29 @@ def answered(pool: Pool, name: str, number: int) -> tuple[bool, str]:
     return answer.ok, answer.because
 
 
-def test_nothing_was_ever_kept() -> None:
-    """The first start of all: what is there is the state."""
-    pool = Pool()
+def test_the_files_of_the_first_leader_become_the_state() -> None:
+    pool = PolicyPool()
     pool.disks[A].live = frozenset({5})
     pool.start()
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert pool.daemons[A].replica.ready
     pool.lead(A, FIRST)
     assert pool.live(B) == [5]
 
 
-def test_at_once_when_it_is_current() -> None:
-    """The fast path needs no question; asked all the same, it answers without waiting."""
-    pool = leading()
+def test_a_current_copy_gets_its_permit_at_once() -> None:
+    pool = pool_with_leader()
     pool.wait(5_000)
-    crashed(pool)
-    assert pool.current(B)
+    crash_leader(pool)
+    assert pool.is_current(B)
     answer = pool.prepare(B, SECOND)
     assert answer
     assert answer.ok
 
 
-def test_the_newest_wins_not_the_first_in_the_list() -> None:
-    """Case 41: the whole pool was down."""
-    pool = leading()
+def test_after_a_cold_start_the_winner_fetches_the_newest_version() -> None:
+    pool = pool_with_leader()
     pool.stop(B)
     pool.write(A, 2)
     for name in (A, C):
@@ -60,9 +74,9 @@ def test_the_newest_wins_not_the_first_in_the_list() -> None:
     assert pool.live(B) == [1, 2]
 
 
-def test_what_a_later_leader_wrote_is_here_though_somebody_wrote_to_the_copy() -> None:
-    """A led first, and has all of what B wrote since, when a stranger writes and B is lost."""
-    pool = leading()
+def test_a_winner_installs_a_fetched_version_although_its_files_were_changed() -> None:
+    """A has fetched B's write. Then a foreign program writes to A's files, and B is lost."""
+    pool = pool_with_leader()
     pool.running.clear()
     pool.daemons[A].fails[Install] = Failure.LOCKED
     pool.lead(B, SECOND)
@@ -74,15 +88,15 @@ def test_what_a_later_leader_wrote_is_here_though_somebody_wrote_to_the_copy() -
     pool.daemons[A].fails.clear()
     pool.lead(A, THIRD)
     assert pool.live(A) == [1, 2]
-    assert pool.disks[A].asides == [{1, 666}]
+    assert pool.disks[A].saved_copies == [{1, 666}]
 
 
-def test_a_winner_waits_for_who_is_still_looking() -> None:
+def test_a_winner_waits_for_a_peer_that_still_scans_its_files() -> None:
     """A peer may find something newer in its files."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(6_000)
     pool.daemons[A].write(2, settled=False)
-    crashed(pool)
+    crash_leader(pool)
     pool.start(A)
     pool.stop(A)
     pool.start(A, connect=False)
@@ -90,7 +104,7 @@ def test_a_winner_waits_for_who_is_still_looking() -> None:
     pool.connect(A, B)
     while pool.deliver():
         pass
-    pool.tell(B, SECOND, started=False)
+    pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     while pool.deliver():
         pass
@@ -100,12 +114,12 @@ def test_a_winner_waits_for_who_is_still_looking() -> None:
     assert pool.live(B) == [1, 2]
 
 
-def test_a_peer_that_says_nothing_is_not_waited_for_long() -> None:
-    pool = leading()
-    crashed(pool)
+def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.wait(6_000)
     pool.silenced.add(C)
-    pool.tell(B, SECOND, started=False)
+    pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].feed(events.Changed(settled=True))  # A copy that is ready asks nobody.
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
@@ -114,16 +128,16 @@ def test_a_peer_that_says_nothing_is_not_waited_for_long() -> None:
     assert pool.answer(B, 1)
     pool.wait(4_000)
     pool.daemons[B].feed(events.Changed(settled=True))
-    pool.daemons[B].feed(events.Prepare(2, SECOND))  # Silent for so long, it is not asked any more.
+    pool.daemons[B].feed(events.Prepare(2, SECOND))  # C has been silent for too long.
     pool.run()
     assert pool.answer(B, 2)
 
 
-def test_a_new_daemon_gives_its_peers_the_time_to_come() -> None:
-    """The whole pool was down, and theirs starts a little later."""
-    pool = leading()
+def test_a_new_daemon_waits_30_seconds_for_its_peers() -> None:
+    """After an outage of the whole pool, their daemons may start a little later."""
+    pool = pool_with_leader()
     pool.wait(2_000)
-    crashed(pool)
+    crash_leader(pool)
     for name in (B, C):
         pool.stop(name)
     pool.start(B)
@@ -134,19 +148,18 @@ def test_a_new_daemon_gives_its_peers_the_time_to_come() -> None:
     assert pool.answer(B) is None
     pool.wait(200)
     assert pool.answer(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     assert pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND)
 
 
-def test_who_misses_something_gives_its_holder_the_time_to_come_back() -> None:
-    """Two seconds; who misses nothing asks nobody who is not there."""
-    pool = leading()
+def test_a_winner_that_lacks_a_version_waits_two_seconds_for_its_owner() -> None:
+    pool = pool_with_leader()
     pool.wait(6_000)
     pool.stop(C)
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
+    crash_leader(pool)
     assert pool.prepare(B, SECOND) is None
     pool.wait(1_900)
     assert pool.answer(B) is None
@@ -156,12 +169,12 @@ def test_who_misses_something_gives_its_holder_the_time_to_come_back() -> None:
     assert answer.ok
 
 
-def test_had_tells_a_winner_who_led_before_it() -> None:
-    """Seed 12000955: all come back from a power cut, and A, which was away, wins in that moment."""
-    pool = leading()
+def test_a_winner_waits_for_the_previous_leader_that_had_names() -> None:
+    """All members return from a power cut, and A, which has missed B's term, wins first."""
+    pool = pool_with_leader()
     pool.stop(A)
     pool.running.clear()
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.lead(B, SECOND)
     pool.write(B, 2)
     pool.running.clear()
@@ -179,19 +192,18 @@ def test_had_tells_a_winner_who_led_before_it() -> None:
     assert pool.live(A) == [1, 2]
 
 
-def test_a_little_may_be_lost_unasked() -> None:
-    """Less than REPLICATION_MAX_LAG: it starts, and says what is missing."""
-    pool = leading()
+def test_a_loss_below_the_limit_needs_no_consent_and_is_logged() -> None:
+    pool = pool_with_leader()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
-    ok, because = answered(pool, B, 2)
+    crash_leader(pool)
+    ok, because = ask_for_permit(pool, B, 2)
     assert ok
     assert because.startswith(f"version {FIRST}.3, which cm1 wrote, cannot be fetched")
     assert "at most the changes of" in because
-    assert said(pool.daemons[B], Matter.LOSS) == [because]
-    assert because in warned(pool.daemons[B])
+    assert logged(pool.daemons[B], Matter.LOSS) == [because]
+    assert because in logged_warnings(pool.daemons[B])
 
 
 @pytest.mark.parametrize(
@@ -200,11 +212,11 @@ def test_a_little_may_be_lost_unasked() -> None:
 )
 def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_knows_more, waits):
     """If HAD has heard of a later version, the old leader's machine is up."""
-    pool = leading()
+    pool = pool_with_leader()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(silence_ms)
     known = pool.daemons[B].state.known
     known = replace(known, sequence=known.sequence + had_knows_more)
@@ -214,89 +226,85 @@ def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_kno
     assert bool(pool.answer(B, 99)) != waits
 
 
-def behind(pool: Pool, name: str = B) -> None:
-    """It hears of a newer version for an hour and cannot have it; then the leader is gone."""
+def fall_far_behind(pool: PolicyPool, name: str = B) -> None:
+    """Let the member's fetches fail for LONG, and then stop A and C."""
     who = next(one for one in ALL if one == name)
     pool.daemons[who].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     pool.wait(LONG)
     pool.stop(C)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[who].fails.clear()
 
 
-def test_much_is_lost_only_with_consent() -> None:
-    pool = leading()
-    behind(pool)
+def test_a_loss_above_the_limit_needs_consent() -> None:
+    pool = pool_with_leader()
+    fall_far_behind(pool)
     replica = pool.daemons[B].replica
     assert not replica.ready
     assert "cannot be fetched, and" in replica.problem.text
     assert replica.lag_ms >= LONG
-    ok, because = answered(pool, B, 2)
+    ok, because = ask_for_permit(pool, B, 2)
     assert not ok
     assert "bring cm1 back, or accept the loss: `hadelect state accept --accept-loss" in because
-    ok, again = answered(pool, B, 2)
+    ok, again = ask_for_permit(pool, B, 2)
     assert (ok, again) == (False, because)
-    assert said(pool.daemons[B], Matter.REFUSED) == [because]
-    assert because in warned(pool.daemons[B])
+    assert logged(pool.daemons[B], Matter.REFUSED) == [because]
+    assert because in logged_warnings(pool.daemons[B])
     pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
     assert pool.daemons[B].answers[-1].ok
-    assert pool.daemons[B].replica.problem.text == ""  # A human knows: HAD may well lead here.
-    ok, because = answered(pool, B, 2)
+    assert pool.daemons[B].replica.problem.text == ""  # With the consent, it may lead.
+    ok, because = ask_for_permit(pool, B, 2)
     assert ok
     assert "accepted: cm1 burnt (ann)" in because
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     assert pool.daemons[B].state.consent.loss == ""
 
 
-def test_who_is_to_be_brought_back_is_not_who_is_there() -> None:
-    """The member that wrote it lost its store: another may have it that is not connected; if all
-    are, nobody has it.
-    """
-    pool = Pool()
+def test_the_advice_to_bring_a_member_back_names_only_unreachable_members() -> None:
+    """The member that wrote the version has lost its store."""
+    pool = PolicyPool()
     pool.disks[A] = Disk(note=Note(Version(FIRST, 3, "1,2"), UNKNOWN_MS))
     pool.start(A, B)
     pool.wait(6_000)
-    _, because = answered(pool, A, 3)
+    _, because = ask_for_permit(pool, A, 3)
     assert "has no copy; bring cm3 back, or accept the loss of the whole" in because
     pool.start(C)
-    _, because = answered(pool, A, 4)
+    _, because = ask_for_permit(pool, A, 4)
     assert "has no copy; accept the loss of the whole state" in because
 
 
-def test_too_old_without_knowing_of_anything_newer() -> None:
-    """The leader's replication daemon was silent for an hour."""
-    pool = leading()
+def test_a_copy_that_was_cut_off_for_long_gets_no_permit_although_it_seems_newest() -> None:
+    pool = pool_with_leader()
     pool.cut(A, B)
     pool.stop(C)
     pool.wait(LONG)
     replica = pool.daemons[B].replica
     assert "its lag is unknown or above" in replica.problem.text
-    ok, because = answered(pool, B, 2)
+    ok, because = ask_for_permit(pool, B, 2)
     assert not ok
     assert "here may be too old: its lag is unknown or above" in because
 
 
-def parted_for_long() -> Pool:
-    """Nobody but A knows whether it wrote meanwhile; it is no leader any more."""
-    pool = leading()
+def parted_for_long() -> PolicyPool:
+    """Return a pool in which B gets no permit, because it was cut off from A for LONG."""
+    pool = pool_with_leader()
     pool.cut(A, B)
     pool.stop(C)
     pool.wait(LONG)
     pool.running.discard(A)
-    assert not answered(pool, B, 2)[0]
+    assert not ask_for_permit(pool, B, 2)[0]
     return pool
 
 
-def test_who_led_last_says_that_nothing_is_missing() -> None:
-    """Seed 400009: the winner has all, and hears it when that one follows it already."""
+def test_the_last_leaders_confirmation_spares_the_consent() -> None:
     pool = parted_for_long()
     pool.connect(A, B)
-    assert answered(pool, B, 3) == (True, "")
+    assert ask_for_permit(pool, B, 3) == (True, "")
 
 
-def test_who_led_last_and_lost_its_disk_says_nothing_of_what_is_missing() -> None:
-    """What it has is the winner's own copy, also after another restart."""
+def test_a_last_leader_that_has_lost_its_disk_confirms_nothing() -> None:
+    """It has only the winner's own copy, also after another restart."""
     pool = parted_for_long()
     pool.stop(A)
     pool.disks[A] = Disk()
@@ -304,35 +312,33 @@ def test_who_led_last_and_lost_its_disk_says_nothing_of_what_is_missing() -> Non
         pool.start(A)
         pool.wait(10_000)
         assert pool.live(A) == [1]
-        assert not answered(pool, B, 3)[0]
+        assert not ask_for_permit(pool, B, 3)[0]
         pool.stop(A)
 
 
-def test_who_slept_through_it_knows_nothing_of_its_age() -> None:
-    """HAD's peers name a version that this daemon never heard of. Its note is lost."""
-    pool = leading()
+def test_a_member_without_its_note_that_lacks_a_version_needs_consent() -> None:
+    pool = pool_with_leader()
     for name in (B, C):
         pool.stop(name)
     pool.disks[B].note = Disk().note
-    crashed(pool)
+    crash_leader(pool)
     pool.start(B)
-    pool.tell(B, SECOND, started=False)
+    pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].feed(events.Prepare(1, SECOND, Version(FIRST, 99, "y")))
     pool.wait(6_000)
     answer = pool.answer(B, 1)
     assert answer
     assert not answer.ok
     pool.daemons[B].feed(events.Accept(5, "so be it", loss=True))
-    ok, because = answered(pool, B, 3)
+    ok, because = ask_for_permit(pool, B, 3)
     assert ok
     assert "an unknown length of time" in because
 
 
-def test_a_new_machine_does_not_start_on_nothing() -> None:
-    """It has no copy, and somebody had one."""
-    pool = leading()
+def test_a_member_without_a_copy_gets_no_permit_if_a_version_exists() -> None:
+    pool = pool_with_leader()
     pool.stop(B)
-    crashed(pool)
+    crash_leader(pool)
     pool.disks[C].held = None
     pool.disks[C].kept.clear()
     pool.disks[C].live = frozenset()
@@ -341,24 +347,22 @@ def test_a_new_machine_does_not_start_on_nothing() -> None:
     pool.start(C)
     pool.wait(6_000)
     assert not pool.daemons[C].replica.ready
-    ok, because = answered(pool, C, 3)
+    ok, because = ask_for_permit(pool, C, 3)
     assert not ok
     assert "this head node has no copy" in because
 
 
-def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
-    """Its disk is full: no version has what it wrote, but its files have it. Who leads next and has
-    nothing does not start on nothing, until an operator gives that up or the disk has room.
-    """
+def test_a_start_without_the_first_leaders_unversioned_writes_needs_consent() -> None:
+    """The first leader's disk is full, so only its live files have those writes."""
     for accepted in (True, False):
-        pool = Pool()
+        pool = PolicyPool()
         pool.start()
         pool.daemons[A].fails[Snapshot] = Failure.DISK
         pool.lead(A, FIRST)
         pool.write(A, 1)
         pool.running.discard(A)
-        pool.tell(None, FIRST)
-        ok, because = answered(pool, B, 1)
+        pool.tell_leader(None, FIRST)
+        ok, because = ask_for_permit(pool, B, 1)
         assert not ok
         assert (
             "cm1 has run a scheduler on the pool's state, and this head node has no copy" in because
@@ -369,17 +373,15 @@ def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
         else:
             pool.daemons[A].fails.clear()
             pool.wait(20_000)
-        ok, because = answered(pool, B, 1)
+        ok, because = ask_for_permit(pool, B, 1)
         assert ok
         assert ("an unknown length of time are lost" in because) is accepted
         assert pool.live(B) == ([] if accepted else [1])
 
 
-def test_who_has_no_copy_waits_for_whoever_may_have_one() -> None:
-    """Seed 448: it had no room for a copy and no room to note that there is one; the other member
-    was started a moment after the election.
-    """
-    pool = leading()
+def test_a_winner_without_a_copy_waits_for_members_that_may_have_one() -> None:
+    """Its disk may have had no room for a copy, and none for the note that a state exists."""
+    pool = pool_with_leader()
     for name in ALL:
         pool.stop(name)
     pool.running.discard(A)
@@ -399,9 +401,8 @@ def test_who_has_no_copy_waits_for_whoever_may_have_one() -> None:
 
 
 @pytest.mark.ci
-def test_consent_goes_when_nothing_is_missing_any_more() -> None:
-    """And not before: a start that another copy helped on is the one that was meant."""
-    pool = leading()
+def test_consent_to_a_loss_ends_only_when_nothing_is_missing_any_more() -> None:
+    pool = pool_with_leader()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
@@ -423,27 +424,26 @@ def test_consent_goes_when_nothing_is_missing_any_more() -> None:
     assert pool.daemons[B].state.consent.loss == ""
 
 
-def test_a_transfer_that_fails_is_not_a_loss_to_be_accepted_silently() -> None:
-    """The newest is within reach: what keeps it from us is named."""
-    pool = leading()
+def test_a_failed_fetch_from_a_reachable_member_refuses_the_first_request_and_says_why() -> None:
+    pool = pool_with_leader()
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
-    ok, because = answered(pool, B, 2)
+    crash_leader(pool)
+    ok, because = ask_for_permit(pool, B, 2)
     assert not ok
     assert because.startswith(f"version {FIRST}.3 could not be fetched from cm3: it is peer")
-    assert "the scheduler starts soon, even without this command" in because  # Not yet.
+    assert "the scheduler starts soon, even without this command" in because
 
 
-def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:
-    """The leader's disk fails, and it is drained: what others lack is as good as out of reach."""
-    pool = leading()
+def test_a_version_that_nobody_can_fetch_does_not_block_the_start_for_ever() -> None:
+    """For example, the old leader's disk has failed, but its daemon still answers."""
+    pool = pool_with_leader()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     pool.wait(4_000)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert (
         pool.daemons[B].replica.problem.text
@@ -451,27 +451,26 @@ def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:
     )
     pool.wait(6_000)
     assert pool.daemons[B].replica.problem.text == ""
-    assert not answered(pool, B, 3)[0]  # Another one may be able to lead on it.
-    ok, because = answered(pool, B, 3)
+    assert not ask_for_permit(pool, B, 3)[0]  # Another member may be able to fetch it.
+    ok, because = ask_for_permit(pool, B, 3)
     assert ok
     assert because.startswith(
         f"version {FIRST}.3 could not be fetched from cm1: it is peer: at most"
     )
-    pool.run_controllee(B, term(3, B))
+    pool.start_scheduler(B, term(3, B))
     pool.write(B, 7)
     assert pool.live(A) == [1, 7]
-    assert pool.disks[A].asides == [{1, 2}]
+    assert pool.disks[A].saved_copies == [{1, 2}]
 
 
-def test_a_transfer_that_brings_something_else_is_broken_off() -> None:
-    """The source died, or there is something newer by now."""
-    pool = leading()
+def test_a_winner_cancels_a_fetch_from_a_member_that_is_gone() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
     while pool.deliver():
         pass
     assert isinstance(pool.daemons[B].work[0], Fetch)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     assert pool.daemons[B].cancelled
@@ -482,7 +481,7 @@ def test_a_transfer_that_brings_something_else_is_broken_off() -> None:
 
 
 def test_a_transfer_that_brings_the_newest_goes_on() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
     while pool.deliver():
@@ -497,10 +496,9 @@ def test_a_transfer_that_brings_the_newest_goes_on() -> None:
     assert pool.answer(B, 1)
 
 
-def test_what_was_fetched_counts_though_its_sender_is_gone() -> None:
-    """The leader's machine is lost; the standby's daemon, too, just before the installation."""
-    pool = leading()
-    pool.wait(5_000)  # What is known of the age of the copy is on the disk.
+def test_a_fetched_version_is_installed_after_a_restart_although_its_sender_is_gone() -> None:
+    pool = pool_with_leader()
+    pool.wait(5_000)  # The note with the lag is on disk by now.
     pool.stop(C)
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
@@ -509,7 +507,7 @@ def test_what_was_fetched_counts_though_its_sender_is_gone() -> None:
     pool.daemons[B].do_work()
     assert isinstance(pool.daemons[B].work[0], Install)
     pool.stop(B)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B] = Daemon(pool, B, pool.disks[B])
     assert pool.prepare(B, SECOND) is None
     pool.wait(30_000)  # A may be about to come back.
@@ -517,50 +515,47 @@ def test_what_was_fetched_counts_though_its_sender_is_gone() -> None:
     assert pool.live(B) == [1, 2]
 
 
-def bereft() -> Pool:
-    """Only B is left, its live files are gone and cannot be brought back."""
-    pool = leading()
-    crashed(pool)
+def pool_with_lost_state() -> PolicyPool:
+    """Return a pool in which only B is left, whose files are deleted and cannot be rebuilt."""
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.stop(C)
     pool.daemons[B].fails[Install] = Failure.GONE
-    pool.daemons[B].lose_live()
+    pool.daemons[B].delete_files()
     pool.run()
     return pool
 
 
-def test_missing_state_comes_back() -> None:
-    """From what is held: nobody goes on without it, and no consent is needed."""
-    pool = leading()
-    crashed(pool)
+def test_a_missing_state_is_rebuilt_from_the_held_version_without_consent() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.daemons[B].fails[Install] = Failure.LOCKED
-    pool.daemons[B].lose_live()
+    pool.daemons[B].delete_files()
     pool.run()
     assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
     assert not pool.daemons[B].replica.ready
     pool.daemons[B].fails.clear()
-    pool.tell(B, SECOND, started=False)
-    ok, _ = answered(pool, B, 2)
+    pool.tell_leader(B, SECOND, started=False)
+    ok, _ = ask_for_permit(pool, B, 2)
     assert ok
     assert pool.live(B) == [1]
 
 
-def test_missing_state_that_is_not_whole_here_comes_from_another() -> None:
-    """At once: the winner need not ask a second time."""
-    pool = leading()
-    crashed(pool)
+def test_a_missing_state_that_cannot_be_rebuilt_is_fetched_within_one_request() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.disks[B].torn = True
-    pool.daemons[B].lose_live()
-    ok, _ = answered(pool, B, 2)
+    pool.daemons[B].delete_files()
+    ok, _ = ask_for_permit(pool, B, 2)
     assert ok
     assert pool.live(B) == [1]
 
 
-def test_a_leader_whose_state_is_gone_gets_it_from_another() -> None:
-    """What it holds cannot be put together here any more; its scheduler waits for it."""
-    pool = leading()
+def test_a_leader_whose_state_is_gone_fetches_it_from_a_standby() -> None:
+    pool = pool_with_leader()
     pool.running.discard(A)
     pool.disks[A].torn = True
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.daemons[A].feed(events.Prepare(7, FIRST))
     pool.wait(6_000)
     answer = pool.answer(A, 7)
@@ -569,30 +564,29 @@ def test_a_leader_whose_state_is_gone_gets_it_from_another() -> None:
     assert pool.live(A) == [1]
 
 
-def test_what_was_tried_before_a_consent_refuses_nothing() -> None:
-    """The repair that was under way when HAD asked fails, as the ones before."""
-    pool = bereft()
+def test_a_repair_that_fails_after_consent_to_an_empty_state_refuses_no_start() -> None:
+    pool = pool_with_lost_state()
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
     pool.wait(pool.daemons[B].state.job.again_at - pool.now, work=False)
     assert isinstance(pool.daemons[B].work[0], Install)
-    ok, _ = answered(pool, B, 2)
+    ok, _ = ask_for_permit(pool, B, 2)
     assert ok
 
 
 def test_missing_state_that_nobody_has_needs_consent() -> None:
-    pool = bereft()
-    ok, because = answered(pool, B, 2)
+    pool = pool_with_lost_state()
+    ok, because = ask_for_permit(pool, B, 2)
     assert not ok
     assert "--accept-empty-state" in because
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
-    ok, because = answered(pool, B, 2)
+    ok, because = ask_for_permit(pool, B, 2)
     assert ok
     assert because == "the scheduler starts with missing files (gone), accepted: begin anew (ann)"
-    assert because in warned(pool.daemons[B])
+    assert because in logged_warnings(pool.daemons[B])
     assert pool.daemons[B].waived
     pool.daemons[B].fails.clear()
     pool.running.add(B)
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.daemons[B].write(7)
     pool.run()
     pool.wait(1_000)
@@ -601,14 +595,13 @@ def test_missing_state_that_nobody_has_needs_consent() -> None:
 
 
 def test_a_consent_on_the_leader_is_for_one_start() -> None:
-    """Its scheduler starts again in the same leadership; the next loss asks again."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.running.discard(A)
     pool.daemons[A].feed(events.Prepare(6, FIRST))
     pool.daemons[A].feed(events.Accept(7, "begin anew (ann)", empty=True))
     pool.run()
     assert pool.daemons[A].done[-1].ok
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.daemons[A].feed(events.Prepare(8, FIRST))
     pool.wait(6_000)
     answer = pool.answer(A, 8)
@@ -616,9 +609,8 @@ def test_a_consent_on_the_leader_is_for_one_start() -> None:
     assert (answer.ok, answer.because, pool.live(A)) == (True, "", [1])
 
 
-def test_a_member_without_state_may_lead_once_it_may_start_on_nothing() -> None:
-    """Before, its problem keeps it from leading, and names the way out when all has been tried."""
-    pool = bereft()
+def test_consent_to_an_empty_state_ends_the_problem_of_a_missing_state() -> None:
+    pool = pool_with_lost_state()
     assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
     pool.wait(10_000)
     assert "gone; bring it back, or `hadelect state accept" in pool.daemons[B].replica.problem.text
@@ -626,23 +618,21 @@ def test_a_member_without_state_may_lead_once_it_may_start_on_nothing() -> None:
     assert (pool.daemons[B].replica.problem.text, pool.daemons[B].replica.ready) == ("", False)
 
 
-def test_consent_to_nothing_is_no_consent_to_leave_behind_what_others_have() -> None:
-    """Who has something newer that cannot be installed here is told; nothing starts on nothing."""
-    pool = leading()
+def test_consent_to_an_empty_state_permits_no_start_while_a_peer_has_a_newer_one() -> None:
+    pool = pool_with_leader()
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B].fails = {Install: Failure.DISK}
-    pool.daemons[B].lose_live()
+    pool.daemons[B].delete_files()
     pool.run()
     pool.daemons[B].feed(events.Accept(5, "begin anew", empty=True))
-    ok, because = answered(pool, B, 2)
+    ok, because = ask_for_permit(pool, B, 2)
     assert (ok, because[:10]) == (False, "it is disk")
 
 
-def test_what_a_controllee_left_is_a_version_before_anything_else() -> None:
-    """The daemon is new, and its HAD asks before it has looked."""
-    pool = leading()
+def test_a_new_daemon_makes_a_version_of_the_last_writes_in_their_own_term() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     pool.stop(A)
     pool.running.discard(A)
@@ -657,48 +647,45 @@ def test_what_a_controllee_left_is_a_version_before_anything_else() -> None:
 
 
 def test_files_that_cannot_be_read_start_nothing() -> None:
-    pool = leading()
-    crashed(pool)
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.daemons[B].fails[Scan] = Failure.DISK
     pool.daemons[B].feed(events.Changed(settled=True))
     pool.run()
-    ok, because = answered(pool, B, 2)
+    ok, because = ask_for_permit(pool, B, 2)
     assert (ok, because) == (False, "it is disk")
 
 
-def test_own_last_words_that_cannot_be_a_version_are_good_enough_to_start_on() -> None:
-    """The same member leads again: nobody went on from elsewhere."""
-    pool = leading()
+def test_the_last_leader_may_start_again_on_writes_that_no_version_has() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     pool.daemons[A].write(2)
     pool.running.discard(A)
-    pool.tell(None)
-    ok, _ = answered(pool, A, 7)
+    pool.tell_leader(None)
+    ok, _ = ask_for_permit(pool, A, 7)
     assert ok
     assert pool.live(A) == [1, 2]
     pool.daemons[A].fails.clear()
-    pool.run_controllee(A, term(7))
+    pool.start_scheduler(A, term(7))
     pool.wait(10_000)
     assert pool.live(B) == [1, 2]
 
 
 def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
-    """Perhaps of a leadership that this daemon never saw."""
-    pool = leading()
-    crashed(pool)
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.stop(B)
     pool.disks[B].live = frozenset({1, 8})
     pool.start(B)
     assert not pool.daemons[B].replica.ready
     pool.wait(2_000)  # C tells it that A's leadership has ended.
-    assert answered(pool, B, 2)[0]
-    assert (pool.live(B), pool.disks[B].asides) == ([1], [{1, 8}])
+    assert ask_for_permit(pool, B, 2)[0]
+    assert (pool.live(B), pool.disks[B].saved_copies) == ([1], [{1, 8}])
 
 
-def test_unwanted() -> None:
-    """HAD withdraws its question."""
-    pool = leading()
-    crashed(pool)
+def test_a_withdrawn_request_for_a_permit_is_not_answered() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.silenced.add(C)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.daemons[B].feed(events.Unwanted(2))
@@ -711,9 +698,8 @@ def test_unwanted() -> None:
 # --- the last copy ---
 
 
-def test_a_flush_waits_for_its_successor() -> None:
-    """Another one's copy does not do."""
-    pool = leading()
+def test_a_flush_waits_for_its_successor_although_a_third_member_has_the_version() -> None:
+    pool = pool_with_leader()
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.daemons[A].write(2, seen=False)
     assert pool.flush(A, FIRST, B) is None
@@ -724,26 +710,26 @@ def test_a_flush_waits_for_its_successor() -> None:
     assert answer.because == f"cm2 has not confirmed version {FIRST}.3 in time"
 
 
-def test_a_flush_to_anybody() -> None:
-    pool = leading()
+def test_a_flush_without_a_successor_succeeds_with_any_head_node() -> None:
+    pool = pool_with_leader()
     pool.stop(B)
     pool.daemons[A].write(2, seen=False)
     answer = pool.flush(A, FIRST, None)
     assert answer
     assert answer.ok
-    assert said(pool.daemons[A], Matter.FLUSHED) == [
+    assert logged(pool.daemons[A], Matter.FLUSHED) == [
         f"version {FIRST}.3 has reached another head node"
     ]
     assert pool.live(C) == [1, 2]
     pool.begun.clear()
     pool.wait(1_000)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
-    assert not [name for name, _ in pool.begun if name == A]  # It was all taken.
+    assert not [name for name, _ in pool.begun if name == A]  # No write was left.
 
 
-def test_a_flush_to_nobody_ends_soon() -> None:
-    pool = leading()
+def test_a_flush_fails_soon_if_no_daemon_is_reachable() -> None:
+    pool = pool_with_leader()
     pool.stop(B)
     pool.stop(C)
     assert pool.flush(A, FIRST, None) is None
@@ -753,9 +739,8 @@ def test_a_flush_to_nobody_ends_soon() -> None:
     assert answer.because == "the replication daemon of any other head node cannot be reached"
 
 
-def test_a_flush_of_nothing() -> None:
-    """The scheduler removed its files: nothing is taken, and the old version stays."""
-    pool = leading()
+def test_a_flush_of_deleted_files_fails_and_keeps_the_old_version() -> None:
+    pool = pool_with_leader()
     pool.disks[A].live = None
     answer = pool.flush(A, FIRST, B)
     assert answer
@@ -763,8 +748,8 @@ def test_a_flush_of_nothing() -> None:
     assert pool.live(B) == [1]
 
 
-def test_a_flush_that_cannot_be_taken() -> None:
-    pool = leading()
+def test_a_flush_whose_snapshots_fail_times_out_with_their_reason() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     assert pool.flush(A, FIRST, B) is None
     pool.wait(31_000)
@@ -773,8 +758,8 @@ def test_a_flush_that_cannot_be_taken() -> None:
     assert answer.because == "it is unstable"
 
 
-def test_a_flush_that_takes_too_long() -> None:
-    pool = leading()
+def test_a_slow_flush_times_out_and_a_flush_can_be_withdrawn() -> None:
+    pool = pool_with_leader()
     pool.running.discard(A)
     pool.daemons[A].feed(events.Flush(3, FIRST, B))
     pool.now = Millis(pool.now + 31_000)
@@ -791,7 +776,7 @@ def test_a_flush_that_takes_too_long() -> None:
 # --- operators ---
 
 
-def restored(pool: Pool, name: str, version: str) -> str:
+def restore_answer(pool: PolicyPool, name: str, version: str) -> str:
     who = next(one for one in ALL if one == name)
     kept = next(one for one in pool.disks[who].kept if str(one) == version)
     pool.daemons[who].feed(events.AskRestore(9, kept, "it was better (ann)"))
@@ -800,55 +785,56 @@ def restored(pool: Pool, name: str, version: str) -> str:
     return answer.text if answer.ok else f"no: {answer.text}"
 
 
-def test_restore_where_it_was_written() -> None:
-    """An old content as a new version; everybody gets it."""
-    pool = leading()
+def test_a_restore_is_refused_beside_a_scheduler_and_otherwise_reaches_every_member() -> None:
+    pool = pool_with_leader()
     pool.write(A, 2)
     old = f"{FIRST}.2"
-    assert restored(pool, A, old).startswith("no: the scheduler runs on these files: type")
-    pool.tell(B, SECOND)
+    assert restore_answer(pool, A, old).startswith("no: the scheduler runs on these files: type")
+    pool.tell_leader(B, SECOND)
     pool.running.discard(A)
     pool.run()
-    assert restored(pool, A, old).startswith("no: another member leads: type")
-    pool.tell(None)
+    assert restore_answer(pool, A, old).startswith("no: another member leads: type")
+    pool.tell_leader(None)
     pool.run()
-    text = restored(pool, B, old)
+    text = restore_answer(pool, B, old)
     assert text == (
         f"{old} is restored, as {SECOND}.2: it was better (ann); what it replaced is saved,"
         " and `hadelect state restore copy-1 --reason WHY` brings those files back"
     )
-    assert text in warned(pool.daemons[B])
+    assert text in logged_warnings(pool.daemons[B])
     assert [pool.live(name) for name in ALL] == [[1]] * 3
-    assert [pool.disks[name].asides for name in ALL] == [[{1, 2}]] * 3
-    assert restored(pool, B, f"{SECOND}.1").startswith(f"{SECOND}.1 is restored, as {SECOND}.3: ")
+    assert [pool.disks[name].saved_copies for name in ALL] == [[{1, 2}]] * 3
+    assert restore_answer(pool, B, f"{SECOND}.1").startswith(
+        f"{SECOND}.1 is restored, as {SECOND}.3: "
+    )
 
 
-def test_restore_before_a_start() -> None:
-    """The leader's scheduler waits: its next version is the old content."""
-    pool = leading()
+def test_a_restore_before_the_start_is_the_first_version_of_the_leaders_term() -> None:
+    pool = pool_with_leader()
     pool.write(A, 2)
-    crashed(pool)
-    pool.tell(B, SECOND, started=False)
-    assert restored(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {SECOND}.1")
+    crash_leader(pool)
+    pool.tell_leader(B, SECOND, started=False)
+    assert restore_answer(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {SECOND}.1")
 
 
-def test_restore_on_a_member_that_lacks_the_newest() -> None:
-    """Its version is the newest all the same, and who had more saves that."""
-    pool = leading()
+def test_a_restore_on_an_outdated_member_wins_and_the_newer_state_is_saved() -> None:
+    pool = pool_with_leader()
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    crashed(pool)
+    crash_leader(pool)
     pool.wait(5_000)
-    assert restored(pool, B, f"{FIRST}.2").startswith(f"{FIRST}.2 is restored, as {term(1, B)}.1")
+    assert restore_answer(pool, B, f"{FIRST}.2").startswith(
+        f"{FIRST}.2 is restored, as {term(1, B)}.1"
+    )
     pool.start(A)
     pool.wait(5_000)
-    assert (pool.live(A), pool.disks[A].asides) == ([1], [{1, 2}])
+    assert (pool.live(A), pool.disks[A].saved_copies) == ([1], [{1, 2}])
 
 
 @pytest.mark.parametrize("other_leads", [False, True])
 def test_a_new_daemon_adopts_when_it_has_heard_the_others(*, other_leads: bool) -> None:
-    pool = leading()
+    pool = pool_with_leader()
     if not other_leads:
         pool.end()
     pool.stop(B)
@@ -863,18 +849,18 @@ def test_a_new_daemon_adopts_when_it_has_heard_the_others(*, other_leads: bool) 
     assert pool.live(A) == ([1] if other_leads else [7])
 
 
-def test_restore_that_fails() -> None:
-    pool = leading()
-    crashed(pool)
-    pool.tell(B, SECOND, started=False)
+def test_a_failed_restore_answers_with_the_reason() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
+    pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].fails[Restore] = Failure.GONE
-    assert restored(pool, B, f"{FIRST}.2") == "no: it is gone"
+    assert restore_answer(pool, B, f"{FIRST}.2") == "no: it is gone"
 
 
-def test_restore_while_something_else_is_asked() -> None:
-    pool = leading()
-    crashed(pool)
-    pool.tell(B, SECOND, started=False)
+def test_a_second_restore_is_refused_while_the_first_one_waits() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
+    pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].feed(events.Changed(settled=True))
     kept = next(iter(pool.disks[B].kept))
     pool.daemons[B].feed(events.AskRestore(8, kept, "why"))
@@ -882,11 +868,11 @@ def test_restore_while_something_else_is_asked() -> None:
     assert "under way" in pool.daemons[B].answers[-1].text
 
 
-def test_restore_that_waited_when_a_controllee_started() -> None:
-    """It is given up: at the end of that leadership it would take back all that was written."""
-    pool = leading()
+def test_a_waiting_restore_is_dropped_when_a_scheduler_starts() -> None:
+    """Otherwise it would undo all writes at the end of that leadership."""
+    pool = pool_with_leader()
     pool.running.clear()
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     daemon = pool.daemons[A]
     daemon.feed(events.Changed(settled=True))
@@ -894,19 +880,18 @@ def test_restore_that_waited_when_a_controllee_started() -> None:
     old = next(iter(pool.disks[A].kept))
     daemon.feed(events.AskRestore(8, old, "why"))
     assert not daemon.answers
-    pool.run_controllee(A, SECOND)
+    pool.start_scheduler(A, SECOND)
     assert daemon.answers[-1].text.startswith("nothing was changed, because the pool has a leader")
     assert "`hadelect handover --to MEMBER`" in daemon.answers[-1].text
     pool.write(A, 7)
     pool.running.clear()
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     assert pool.live(A) == [1, 7]
 
 
-def test_reload() -> None:
-    """Case 54: a shorter REPLICATION_INTERVAL counts at once; leadership and transfers go on."""
-    pool = leading()
+def test_a_reload_applies_a_shorter_interval_at_once_and_disturbs_no_transfer() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
     while pool.deliver():
@@ -921,9 +906,8 @@ def test_reload() -> None:
     assert pool.daemons[A].state.writes
 
 
-def test_strangers_and_answers_of_nobody() -> None:
-    """Nothing follows from them."""
-    pool = leading()
+def test_events_about_unknown_peers_or_work_change_nothing() -> None:
+    pool = pool_with_leader()
     one = pool.daemons[B]
     before = one.state
     for event in (
@@ -937,21 +921,21 @@ def test_strangers_and_answers_of_nobody() -> None:
     assert one.state == before
 
 
-def test_a_peer_may_know_who_won_before_the_winners_own_daemon() -> None:
-    """The local word was slower: nobody led in between, and nothing is lost."""
-    pool = leading()
+def test_no_loss_is_reported_if_a_peer_learns_of_the_winner_before_its_own_daemon() -> None:
+    pool = pool_with_leader()
     pool.wait(10_250)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.run()
-    assert answered(pool, B, 2) == (True, "")
-    assert not warned(pool.daemons[B])
+    assert ask_for_permit(pool, B, 2) == (True, "")
+    assert not logged_warnings(pool.daemons[B])
 
 
 @pytest.mark.parametrize("failure", [None, events.Failure.PEER])
-def test_who_is_removed_is_no_peer_any_more(failure: events.Failure | None) -> None:
-    """What was being fetched from it comes or does not come; the next version comes from others."""
-    pool = leading()
+def test_a_peer_can_be_removed_during_a_fetch_from_it_and_added_again(
+    failure: events.Failure | None,
+) -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
     while pool.deliver():
@@ -973,11 +957,11 @@ def test_who_is_removed_is_no_peer_any_more(failure: events.Failure | None) -> N
 
 
 def test_a_prepare_outlasts_a_new_term_of_its_leadership() -> None:
-    """Seed 206157, mode none: the scheduler waits for its restart while a split heals."""
-    pool = leading()
+    """In mode none, a split may heal while the scheduler waits for its restart."""
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     pool.pause(A, FIRST)
     daemon.feed(events.Prepare(77, FIRST))
-    pool.tell(A, term(3), stopped=True)
+    pool.tell_leader(A, term(3), stopped=True)
     pool.wait(6_000)
     assert [done.ok for done in daemon.done if done.id == 77] == [True]

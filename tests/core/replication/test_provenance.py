@@ -1,4 +1,8 @@
-"""Only what our own scheduler wrote continues the state: each phase, and each way out of it."""
+"""Only the writes of our own scheduler continue the state.
+
+Any other change is a break, before which the members save the state. A crash image is what a power
+cut leaves of the live files.
+"""
 
 import pytest
 
@@ -18,53 +22,52 @@ from hadelect.core.replication.state import Activity
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import labels_of
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import EMPTY, A, B, C, Pool, said, term
-from tests.core.replication.test_policy import ALL, FIRST, SECOND, crashed, leading
+from tests.core.replication.policy_pool import EMPTY, A, B, C, PolicyPool, logged, term
+from tests.core.replication.test_policy import ALL, FIRST, SECOND, crash_leader, pool_with_leader
 
 ALARM, KEPT, LEFTOVER = Concern.ALARM, Concern.KEPT, Concern.LEFTOVER
 AGAIN = term(4, A)
 
 
-def stored(pool: Pool, name: Name = A) -> Provenance:
+def stored_provenance(pool: PolicyPool, name: Name = A) -> Provenance:
     record = pool.disks[name].provenance
     assert record is not None
     return record[0]
 
 
-def cause(pool: Pool, name: Name = A) -> BreakCause | None:
-    """Of the last break in the line that this member holds."""
+def last_break_cause(pool: PolicyPool, name: Name = A) -> BreakCause | None:
     held = pool.disks[name].held
     assert held is not None
     return held.last_break.cause if held.last_break else None
 
 
-def all_have(pool: Pool, *numbers: int) -> bool:
+def all_have(pool: PolicyPool, *numbers: int) -> bool:
     return all(pool.live(name) == list(numbers) for name in ALL)
 
 
-def nothing_is_saved(pool: Pool) -> bool:
+def nothing_is_saved(pool: PolicyPool) -> bool:
     return not any(pool.saved(name) for name in ALL)
 
 
-def stopped() -> Pool:
-    """A has led, everybody has its write, and nobody leads now."""
-    pool = leading()
+def stopped_pool() -> PolicyPool:
+    """Return a pool in which every member has A's write 1, and nobody leads any more."""
+    pool = pool_with_leader()
     pool.wait(6_000)
     pool.end()
     pool.wait(1_000)
     return pool
 
 
-def paused() -> Pool:
-    pool = leading()
+def paused_pool() -> PolicyPool:
+    pool = pool_with_leader()
     pool.wait(6_000)
     pool.pause(A, FIRST)
     pool.wait(1_000)
     return pool
 
 
-def restart(pool: Pool, name: Name = A) -> None:
-    """Only its daemon. HAD has not spoken to the new one yet."""
+def restart_daemon(pool: PolicyPool, name: Name = A) -> None:
+    """Restart the daemon. HAD has not told the new one yet who leads."""
     pool.stop(name)
     pool.start(name)
 
@@ -73,65 +76,71 @@ def restart(pool: Pool, name: Name = A) -> None:
 
 
 def test_the_record_follows_a_start_an_end_and_the_next_leader() -> None:
-    pool = leading()
-    assert (stored(pool), stored(pool, B)) == (Provenance(FIRST, Phase.RUNNING), Provenance())
+    pool = pool_with_leader()
+    assert (stored_provenance(pool), stored_provenance(pool, B)) == (
+        Provenance(FIRST, Phase.RUNNING),
+        Provenance(),
+    )
     pool.daemons[A].write(2, seen=False)
     pool.end()
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
     pool.lead(B, SECOND)
-    assert (stored(pool), stored(pool, B)) == (Provenance(), Provenance(SECOND, Phase.RUNNING))
+    assert (stored_provenance(pool), stored_provenance(pool, B)) == (
+        Provenance(),
+        Provenance(SECOND, Phase.RUNNING),
+    )
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
 
 
 def test_the_writes_of_a_dying_scheduler_are_its_own() -> None:
-    pool = leading()
-    pool.tell(None)
+    pool = pool_with_leader()
+    pool.tell_leader(None)
     pool.run()
     pool.write(A, 2)
-    assert stored(pool).phase is Phase.RUNNING
+    assert stored_provenance(pool).phase is Phase.RUNNING
     pool.running.clear()
     pool.wait(1_000)
-    assert stored(pool).phase is Phase.ENDED
+    assert stored_provenance(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
 
 
 def test_a_pause_takes_the_last_writes_and_saves_nothing() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     pool.pause(A, FIRST)
-    assert stored(pool).phase is Phase.ENDED
+    assert stored_provenance(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
     pool.wait(25_000)
     pool.resume(A, FIRST)
     pool.write(A, 3)
-    assert stored(pool).phase is Phase.RUNNING
+    assert stored_provenance(pool).phase is Phase.RUNNING
     assert all_have(pool, 1, 2, 3)
     assert nothing_is_saved(pool)
 
 
 @pytest.mark.parametrize("was_paused", [False, True])
-def test_a_write_that_overtakes_the_word_of_the_start_is_no_edit(*, was_paused: bool) -> None:
-    pool = paused() if was_paused else stopped()
+def test_a_write_that_is_seen_before_had_reports_the_start_is_no_edit(*, was_paused: bool) -> None:
+    pool = paused_pool() if was_paused else stopped_pool()
     pool.running.add(A)
     pool.write(A, 2)
-    pool.run_controllee(A, FIRST if was_paused else AGAIN)
+    pool.start_scheduler(A, FIRST if was_paused else AGAIN)
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
 
 
 def test_the_end_of_a_paused_leadership_needs_no_work() -> None:
-    pool = paused()
+    pool = paused_pool()
     pool.begun.clear()
     pool.end()
     assert not pool.begun
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
 
 
 def test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here() -> None:
-    """Its sender is gone, and a snapshot would need its place on the disk."""
-    pool = leading()
+    """The version's sender is gone, and a snapshot would overwrite the version on this disk."""
+    pool = pool_with_leader()
     pool.daemons[A].fails.update({Snapshot: Failure.DISK, Install: Failure.DISK})
     pool.write(A, 2)
     pool.end()
@@ -145,21 +154,21 @@ def test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here() -> N
 
 
 def test_a_flush_that_is_asked_twice_saves_nothing() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     for _ in range(2):
-        pool.tell(A, FIRST, stopped=True)
+        pool.tell_leader(A, FIRST, stopped=True)
         assert (answer := pool.flush(A, FIRST, B))
         assert answer.ok
-        pool.tell(A, FIRST)
-        assert stored(pool).phase is Phase.ENDED
+        pool.tell_leader(A, FIRST)
+        assert stored_provenance(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
 
 
 def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
     """HAD says that the scheduler has ended just before it asks for them."""
-    pool = leading()
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.write(2, seen=False)
     daemon.feed(LeaderUpdate(A, FIRST, leads=True, started=True, stopped=True, leaving=True))
@@ -170,9 +179,8 @@ def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
     assert all_have(pool, 1, 2)
 
 
-def test_a_change_noticed_during_the_first_look_leaves_an_untouched_standby_equal() -> None:
-    """With Slurm, such standbys were taken for different after a power cut."""
-    pool = stopped()
+def test_a_change_event_during_the_first_scan_leaves_an_untouched_standby_clean() -> None:
+    pool = stopped_pool()
     pool.reboot(B, off_ms=1_000)
     pool.start(B, work=False)
     daemon = pool.daemons[B]
@@ -188,40 +196,40 @@ def test_a_change_noticed_during_the_first_look_leaves_an_untouched_standby_equa
 
 
 def test_a_new_daemon_beside_a_running_scheduler_goes_on() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
-    restart(pool)
-    pool.tell(A, FIRST)
+    restart_daemon(pool)
+    pool.tell_leader(A, FIRST)
     pool.run()
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
 
 
 def test_a_new_daemon_in_a_pause_knows_that_the_scheduler_has_ended() -> None:
-    pool = paused()
-    restart(pool)
-    pool.tell(A, FIRST, stopped=True)
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    pool = paused_pool()
+    restart_daemon(pool)
+    pool.tell_leader(A, FIRST, stopped=True)
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
 
 
 def test_writes_before_an_end_that_no_daemon_saw_are_taken_and_the_version_is_kept() -> None:
-    pool = crashed(leading())
+    pool = crash_leader(pool_with_leader())
     pool.disks[A].put(frozenset({2}), pool.now)
     pool.start(A)
     assert all_have(pool, 2)
-    assert cause(pool) is BreakCause.UNWATCHED
+    assert last_break_cause(pool) is BreakCause.UNWATCHED
     assert [pool.saved(name) for name in ALL] == [[([1], KEPT)]] * 3
 
 
 def test_an_end_that_no_daemon_saw_saves_nothing_if_nothing_changed() -> None:
-    pool = crashed(leading())
+    pool = crash_leader(pool_with_leader())
     pool.start(A)
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
     assert nothing_is_saved(pool)
 
 
 def test_a_start_that_no_daemon_saw_keeps_the_version_before_it() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.stop(A)
     pool.running.add(A)
     pool.disks[A].put(frozenset({2}), pool.now)
@@ -231,20 +239,20 @@ def test_a_start_that_no_daemon_saw_keeps_the_version_before_it() -> None:
 
 
 def test_a_record_from_before_the_last_installation_proves_nothing() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     old = pool.disks[A].provenance
     pool.lead(B, SECOND)
     pool.stop(A)
     pool.disks[A].provenance = old
     pool.start(A)
-    assert stored(pool) == Provenance()
+    assert stored_provenance(pool) == Provenance()
 
 
 def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].fails[Snapshot] = Failure.DISK
     pool.end()
-    pool.daemons[A].put_live(2)
+    pool.daemons[A].replace_files(2)
     pool.daemons[A].fails.clear()
     pool.wait(1_000)
     assert all_have(pool, 2)
@@ -254,14 +262,14 @@ def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None
 @pytest.mark.parametrize("work", [Snapshot, Install])
 def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(work) -> None:
     """Somebody has copied a backup over the files, and the disk is full."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.write(A, 2)
     name = A if work is Snapshot else B
     standby = pool.daemons[name]
     standby.fails[work] = Failure.DISK
     if work is Snapshot:
         pool.end()
-    standby.put_live(1)
+    standby.replace_files(1)
     pool.run()
     assert labels_of(standby.replica.warnings) == ["copy_not_updated"]
     assert standby.replica.hindrance
@@ -272,7 +280,7 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
 
 def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
     """The catalog tells who took the held version. The leader's scheduler writes meanwhile."""
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     for name in (C, B, A):
         pool.stop(name)
@@ -280,16 +288,20 @@ def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
         note = disk.note
         disk.provenance, disk.note = None, Note(note.known, note.age_ms, note.highest_foreign)
         pool.start(name)
-        pool.tell(A, FIRST)
+        pool.tell_leader(A, FIRST)
         pool.wait(1_000)
-    assert [stored(pool, name).phase for name in ALL] == [Phase.RUNNING, Phase.COPY, Phase.COPY]
+    assert [stored_provenance(pool, name).phase for name in ALL] == [
+        Phase.RUNNING,
+        Phase.COPY,
+        Phase.COPY,
+    ]
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
     assert [pool.daemons[name].replica.lag_ms for name in ALL] == [0, 0, 0]
 
 
 def test_a_standby_without_a_record_makes_no_version_of_its_files() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.stop(B)
     pool.disks[B].provenance, pool.disks[B].live = None, frozenset({9})
     pool.start(B)
@@ -302,18 +314,18 @@ def test_a_standby_without_a_record_makes_no_version_of_its_files() -> None:
 
 @pytest.mark.parametrize("was_paused", [False, True])
 def test_changes_on_the_last_leader_are_taken_as_one_break(*, was_paused: bool) -> None:
-    pool = paused() if was_paused else stopped()
+    pool = paused_pool() if was_paused else stopped_pool()
     pool.given_up.add(8)  # The administrator replaces it himself.
     for number in (8, 9):
-        pool.daemons[A].put_live(number)
+        pool.daemons[A].replace_files(number)
         pool.wait(25_000)
         assert all_have(pool, number)
-    assert cause(pool) is BreakCause.EDITED
+    assert last_break_cause(pool) is BreakCause.EDITED
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
 def test_changes_in_a_pause_are_a_version_before_the_scheduler_starts_again() -> None:
-    pool = paused()
+    pool = paused_pool()
     pool.daemons[A].write(9, settled=False)
     pool.resume(A, FIRST)
     assert all_have(pool, 1, 9)
@@ -321,9 +333,9 @@ def test_changes_in_a_pause_are_a_version_before_the_scheduler_starts_again() ->
 
 
 def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
-    pool = paused()
+    pool = paused_pool()
     pool.daemons[A].fails[Scan] = Failure.DISK
-    pool.daemons[A].put_live(9)
+    pool.daemons[A].replace_files(9)
     pool.run()
     pool.daemons[A].fails.clear()
     assert (answer := pool.flush(A, FIRST, B))
@@ -332,8 +344,8 @@ def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
 
 
 def test_changes_on_a_standby_stay_until_somebody_leads_and_never_spread() -> None:
-    pool = stopped()
-    pool.daemons[B].put_live(9)
+    pool = stopped_pool()
+    pool.daemons[B].replace_files(9)
     pool.wait(25_000)
     assert (pool.live(A), pool.live(B)) == ([1], [9])
     pool.lead(B, SECOND)
@@ -342,7 +354,7 @@ def test_changes_on_a_standby_stay_until_somebody_leads_and_never_spread() -> No
 
 
 def test_changes_on_a_former_leader_are_not_taken_once_a_later_version_is_known() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.stop(A)
     pool.lead(B, SECOND)
     pool.end()
@@ -358,16 +370,14 @@ def test_changes_on_a_former_leader_are_not_taken_once_a_later_version_is_known(
 
 
 def test_files_that_replace_a_deleted_state_do_not_continue_it() -> None:
-    """Seed 93802: the last leader's files are deleted and cannot be rebuilt, and somebody writes
-    new ones. Its next run must not take them for the last writes of its scheduler.
-    """
-    pool = stopped()
+    """The next run of the daemon must not take the new files for its scheduler's last writes."""
+    pool = stopped_pool()
     for name in (B, C):
         pool.stop(name)
     pool.daemons[A].fails[Install] = Failure.GONE
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
-    assert stored(pool).phase is Phase.REPLACED
+    assert stored_provenance(pool).phase is Phase.REPLACED
     pool.stop(A)
     pool.disks[A].live = frozenset({9})
     pool.start(A, B)
@@ -377,13 +387,13 @@ def test_files_that_replace_a_deleted_state_do_not_continue_it() -> None:
 
 
 def test_what_a_scheduler_writes_after_its_files_vanished_is_a_break() -> None:
-    pool = leading()
-    pool.daemons[A].lose_live()
+    pool = pool_with_leader()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 2)
     pool.wait(1_000)
     assert all_have(pool, 2)
-    assert cause(pool) is BreakCause.VANISHED
+    assert last_break_cause(pool) is BreakCause.VANISHED
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
@@ -391,17 +401,17 @@ def test_what_a_scheduler_writes_after_its_files_vanished_is_a_break() -> None:
 @pytest.mark.parametrize("what", ["daemon", "HAD"])
 def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_first: bool) -> None:
     """The scheduler runs on, but the daemon sees the files missing while it does not know that."""
-    pool = leading()
-    pool.daemons[A].lose_live()
+    pool = pool_with_leader()
+    pool.daemons[A].delete_files()
     pool.run()
     if what == "daemon":
-        restart(pool)
+        restart_daemon(pool)
     else:
         pool.daemons[A].feed(events.HadGone())
     pool.wait(1_000)
     if writes_first:
         pool.write(A, 2)
-    pool.tell(A, FIRST)
+    pool.tell_leader(A, FIRST)
     pool.daemons[A].write(2)
     pool.wait(3_000)
     assert all_have(pool, 2)
@@ -410,27 +420,27 @@ def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_fir
 
 def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
     """HAD has decided by an earlier report."""
-    pool = stopped()
+    pool = stopped_pool()
     pool.daemons[A].fails[Install] = Failure.DISK
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 9)
-    pool.run_controllee(A, AGAIN)
+    pool.start_scheduler(A, AGAIN)
     pool.wait(3_000)
     assert (pool.live(B), pool.saved(B)) == ([9], [([1], ALARM)])
 
 
 def test_a_copy_that_is_found_missing_stays_a_copy() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[B].fails[Install] = Failure.EMPTY
     pool.write(A, 2)
     assert pool.daemons[B].state.live.missing
-    assert stored(pool, B) == Provenance()
+    assert stored_provenance(pool, B) == Provenance()
 
 
 def test_files_deleted_in_a_pause_come_back_before_the_start() -> None:
-    pool = paused()
-    pool.daemons[A].lose_live()
+    pool = paused_pool()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.resume(A, FIRST)
     pool.write(A, 2)
@@ -440,23 +450,23 @@ def test_files_deleted_in_a_pause_come_back_before_the_start() -> None:
 
 def test_a_start_ends_an_earlier_refusal() -> None:
     """The files came back, so HAD started without asking again."""
-    pool = paused()
+    pool = paused_pool()
     daemon = pool.daemons[A]
     daemon.fails[Install] = Failure.DISK
-    daemon.lose_live()
+    daemon.delete_files()
     assert (answer := pool.ask_again(A, FIRST))
     assert not answer.ok
-    daemon.put_live(1)
+    daemon.replace_files(1)
     pool.run()
     pool.resume(A, FIRST)
     assert daemon.state.activity is Activity.WRITING
 
 
-def test_a_start_on_nothing_stays_quiet_though_its_first_version_fails() -> None:
-    pool = stopped()
+def test_an_empty_start_raises_no_alarm_although_its_first_version_fails() -> None:
+    pool = stopped_pool()
     daemon = pool.daemons[A]
     daemon.fails.update({Install: Failure.DISK, Snapshot: Failure.EMPTY})
-    daemon.lose_live()
+    daemon.delete_files()
     daemon.feed(events.Accept(7, "we begin anew", empty=True))
     pool.lead(A, AGAIN)
     daemon.fails.clear()
@@ -467,9 +477,9 @@ def test_a_start_on_nothing_stays_quiet_though_its_first_version_fails() -> None
 # --- A power cut ---
 
 
-def cut_after(silent_ms: int, content: frozenset[int]) -> Pool:
-    """A could take no version for so long. Then its power was cut, which left these files."""
-    pool = leading()
+def power_cut_after(silent_ms: int, content: frozenset[int]) -> PolicyPool:
+    """Return a pool in which A made no version for so long, and a power cut left these files."""
+    pool = pool_with_leader()
     pool.wait(12_000)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     pool.write(A, 2)
@@ -480,17 +490,17 @@ def cut_after(silent_ms: int, content: frozenset[int]) -> Pool:
 
 
 def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None:
-    pool = cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(2_000, frozenset({2}))
     pool.start(A)
     pool.wait(6_000)
     assert all_have(pool, 1)
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
     assert [pool.saved(name) for name in ALL] == [[([2], LEFTOVER)], [], []]
 
 
 def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
     """A full disk takes no note, and the daemon is restarted before it has repaired the files."""
-    pool = cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(2_000, frozenset({2}))
     note = pool.disks[A].note
     pool.start(A, connect=False)
     pool.stop(A)
@@ -503,7 +513,7 @@ def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
 
 def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_one() -> None:
     """A full disk takes no note during the whole leadership between the two power cuts."""
-    pool = cut_after(100, frozenset({2}))
+    pool = power_cut_after(100, frozenset({2}))
     pool.start(A)
     pool.wait(500)
     note = pool.disks[A].note
@@ -523,11 +533,11 @@ def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_on
 
 
 def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() -> None:
-    pool = cut_after(20_000, frozenset({2}))
+    pool = power_cut_after(20_000, frozenset({2}))
     pool.start(A)
     assert all_have(pool, 2)
-    assert cause(pool) is BreakCause.POWER_CUT
-    assert stored(pool) == Provenance(FIRST, Phase.ENDED)
+    assert last_break_cause(pool) is BreakCause.POWER_CUT
+    assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
@@ -536,12 +546,12 @@ def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() ->
 def test_the_verdict_on_a_crash_image_outlasts_the_run(
     then: str, silent_ms: int, wins: int
 ) -> None:
-    pool = cut_after(silent_ms, frozenset({2}))
+    pool = power_cut_after(silent_ms, frozenset({2}))
     pool.start(A, connect=False)
     assert pool.live(A) == [2]
     if then == "reboot":
         pool.reboot(A, off_ms=1_000)
-    restart(pool)
+    restart_daemon(pool)
     pool.wait(6_000)
     assert all_have(pool, wins)
 
@@ -552,8 +562,8 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
 def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
     failure: Failure, starts: bool
 ) -> None:
-    """Seed 402029. The repair comes before the copy that may find no room."""
-    pool = cut_after(20_000, frozenset({2}))
+    """The repair comes before the saved copy, so a lack of room for that copy blocks nothing."""
+    pool = power_cut_after(20_000, frozenset({2}))
     pool.start(A, work=False)
     pool.daemons[A].fails[Snapshot] = failure
     pool.prepare(A, AGAIN)
@@ -562,28 +572,27 @@ def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
 
 
 def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
-    """Seed 200190: it could not be replaced for a minute."""
-    pool = cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(2_000, frozenset({2}))
     pool.start(A, work=False)
     pool.daemons[A].fails[Install] = Failure.DISK
     pool.wait(60_000)
-    pool.daemons[A].put_live(7)
+    pool.daemons[A].replace_files(7)
     pool.daemons[A].fails.clear()
     pool.wait(11_000)
     assert pool.saved(A) == [([7], ALARM)]
 
 
 def test_a_run_that_ends_before_its_first_look_does_not_hide_the_power_cut() -> None:
-    pool = cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(2_000, frozenset({2}))
     pool.start(A, work=False)
-    restart(pool)
+    restart_daemon(pool)
     pool.wait(6_000)
     assert all_have(pool, 1)
 
 
 @pytest.mark.parametrize("content", [frozenset({2}), EMPTY], ids=["torn", "emptied"])
 def test_after_a_power_cut_of_all_members_no_operator_is_needed(content: frozenset[int]) -> None:
-    pool = cut_after(2_000, content)
+    pool = power_cut_after(2_000, content)
     pool.reboot(B)
     pool.reboot(C)
     pool.now = Millis(pool.now + 3_600_000)
@@ -594,7 +603,7 @@ def test_after_a_power_cut_of_all_members_no_operator_is_needed(content: frozens
 
 
 def test_files_that_vanished_long_after_the_version_are_no_crash_image() -> None:
-    pool = cut_after(20_000, EMPTY)
+    pool = power_cut_after(20_000, EMPTY)
     pool.start(A)
     assert all_have(pool, 1)
     assert pool.daemons[A].replica.lag_ms >= 20_000
@@ -602,7 +611,7 @@ def test_files_that_vanished_long_after_the_version_are_no_crash_image() -> None
 
 def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
     """Nothing tells how long the scheduler has written after the version."""
-    pool = cut_after(2_000, EMPTY)
+    pool = power_cut_after(2_000, EMPTY)
     pool.disks[A].live = None
     pool.start(A)
     assert pool.daemons[A].replica.lag_ms >= 2_000
@@ -610,7 +619,7 @@ def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
 
 def test_a_power_cut_after_the_end_of_the_scheduler_leaves_a_crash_image() -> None:
     """The kernel had not written the files yet. Their times are from before the record."""
-    pool = stopped()
+    pool = stopped_pool()
     pool.disks[A].live = frozenset({2})
     pool.reboot(A, off_ms=1_000)
     pool.start(A)
@@ -619,31 +628,31 @@ def test_a_power_cut_after_the_end_of_the_scheduler_leaves_a_crash_image() -> No
 
 
 def test_changes_after_a_shutdown_are_an_administrators() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.reboot(A, off_ms=1_000)
     pool.disks[A].put(frozenset({9}), pool.now)
     pool.start(A)
     assert all_have(pool, 9)
-    assert cause(pool) is BreakCause.EDITED
+    assert last_break_cause(pool) is BreakCause.EDITED
 
 
 def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
-    pool = cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(2_000, frozenset({2}))
     pool.disks[A].torn = True
     pool.start(A, connect=False)
     pool.lead(A, AGAIN)
     pool.wait(1_000)
     assert pool.live(A) == [2]
-    assert cause(pool) is BreakCause.POWER_CUT
-    assert "is not available" in said(pool.daemons[A], Matter.LOSS)[0]
+    assert last_break_cause(pool) is BreakCause.POWER_CUT
+    assert "is not available" in logged(pool.daemons[A], Matter.LOSS)[0]
 
 
 def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.stop(A)
     pool.stop(C)
     pool.disks[B].torn = True
-    pool.daemons[B].put_live(9)
+    pool.daemons[B].replace_files(9)
     pool.prepare(B, SECOND)
     pool.wait(6_000)
     assert (answer := pool.answer(B))
@@ -651,7 +660,7 @@ def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> Non
     assert "`hadelect state adopt" in answer.because
     pool.daemons[B].feed(events.Accept(7, "nothing else is left", loss=True))
     pool.lead(B, SECOND)
-    assert cause(pool, B) is BreakCause.ADOPTED
+    assert last_break_cause(pool, B) is BreakCause.ADOPTED
 
 
 # --- Another directory ---
@@ -659,7 +668,7 @@ def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> Non
 
 @pytest.mark.parametrize("name", [A, B])
 def test_another_directory_is_not_the_state(name: Name) -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.mount(name, 9)
     pool.start(name)
     pool.lead(name, term(5, name))
@@ -669,7 +678,7 @@ def test_another_directory_is_not_the_state(name: Name) -> None:
 
 
 def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(250)
     pool.mount(A)
     pool.end()
@@ -680,32 +689,32 @@ def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
 
 @pytest.mark.parametrize("had_speaks_first", [False, True])
 def test_another_directory_under_a_running_scheduler_is_a_break(*, had_speaks_first: bool) -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.mount(A, 9)
     pool.start(A, work=not had_speaks_first)
-    pool.tell(A, FIRST)
+    pool.tell_leader(A, FIRST)
     pool.wait(3_000)
     assert all_have(pool, 9)
-    assert cause(pool) is BreakCause.OTHER_DIRECTORY
+    assert last_break_cause(pool) is BreakCause.OTHER_DIRECTORY
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
 def test_a_flush_takes_nothing_from_another_directory() -> None:
-    pool = paused()
+    pool = paused_pool()
     pool.mount(A, 9)
     pool.start(A, work=False)
-    pool.tell(A, FIRST, stopped=True)
+    pool.tell_leader(A, FIRST, stopped=True)
     assert (answer := pool.flush(A, FIRST, B))
     assert not answer.ok
     assert pool.live(B) == [1]
 
 
 def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.mount(A, 9)
     pool.running.clear()
     pool.start(A)
-    pool.tell(A, FIRST, stopped=True)
+    pool.tell_leader(A, FIRST, stopped=True)
     pool.daemons[A].fails[Scan] = Failure.DISK
     pool.write(A, 10)
     pool.flush(A, FIRST, B)
@@ -715,9 +724,9 @@ def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
     assert pool.live(B) == [1]
 
 
-def test_a_flush_waits_for_a_look_at_files_that_are_not_ours() -> None:
-    """A flush that comes to a new daemon before HAD has named the leader."""
-    pool = leading()
+def test_a_flush_makes_no_version_of_files_that_our_scheduler_has_not_written() -> None:
+    """The flush reaches a new daemon before HAD has named the leader."""
+    pool = pool_with_leader()
     pool.stop(A)
     pool.disks[A].provenance = (Provenance(), pool.now, 0)
     pool.start(A, work=False)
@@ -730,16 +739,16 @@ def test_a_flush_waits_for_a_look_at_files_that_are_not_ours() -> None:
 # --- Files that two members share ---
 
 
-def sharing() -> Pool:
-    """A leads, and B has the same files."""
-    pool = leading()
+def pool_with_shared_files() -> PolicyPool:
+    """Return a pool in which A leads, and B has mounted the same files."""
+    pool = pool_with_leader()
     pool.daemons[A].feed(events.SharesFiles((B,)))
     pool.daemons[B].feed(events.SharesFiles((A,)))
     return pool
 
 
 def test_a_standby_never_touches_files_that_it_shares() -> None:
-    pool = sharing()
+    pool = pool_with_shared_files()
     pool.begun.clear()
     pool.daemons[B].write(2)
     pool.write(A, 2)
@@ -749,18 +758,18 @@ def test_a_standby_never_touches_files_that_it_shares() -> None:
 
 
 def test_a_member_starts_on_the_files_that_it_shares_with_the_last_leader() -> None:
-    pool = sharing()
+    pool = pool_with_shared_files()
     pool.daemons[B].write(2)
     pool.end()
-    assert stored(pool) == Provenance()
+    assert stored_provenance(pool) == Provenance()
     pool.lead(B, SECOND)
     assert (pool.live(B), pool.live(C)) == ([1, 2], [1, 2])
     assert pool.saved(C) == [([1], KEPT)]
 
 
-def test_a_flush_needs_no_word_of_a_successor_that_shares_the_files() -> None:
-    """The third member still needs the last writes: it is told that it has them all."""
-    pool = sharing()
+def test_a_flush_needs_no_confirmation_of_a_successor_that_shares_the_files() -> None:
+    """The third member still needs the last writes."""
+    pool = pool_with_shared_files()
     pool.daemons[A].write(2, seen=False)
     assert (answer := pool.flush(A, FIRST, B))
     assert answer.ok
@@ -768,25 +777,27 @@ def test_a_flush_needs_no_word_of_a_successor_that_shares_the_files() -> None:
 
 
 def test_a_version_of_files_that_became_a_copy_meanwhile_proves_nothing() -> None:
-    pool = sharing()
+    pool = pool_with_shared_files()
     pool.daemons[A].write(2)
     pool.end()
-    assert stored(pool) == Provenance()
+    assert stored_provenance(pool) == Provenance()
 
 
-def test_a_break_that_is_found_during_a_snapshot_is_still_to_come() -> None:
-    pool = leading()
+def test_a_break_that_is_found_during_a_snapshot_stays_pending() -> None:
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.write(2)
     daemon.feed(events.SharesFiles((B,)))
-    pool.run_controllee(A, AGAIN)
-    assert stored(pool).gap is BreakCause.ADOPTED
+    pool.start_scheduler(A, AGAIN)
+    assert stored_provenance(pool).gap is BreakCause.ADOPTED
 
 
 @pytest.mark.parametrize("fails_on", [False, True])
-def test_failed_snapshots_do_not_make_a_later_edit_the_schedulers(*, fails_on: bool) -> None:
-    """Seed 201965: the scheduler wrote too fast for a snapshot, and ended within the backoff."""
-    pool = leading()
+def test_failed_snapshots_do_not_make_a_later_edit_pass_for_the_schedulers_writes(
+    *, fails_on: bool
+) -> None:
+    """The scheduler wrote too fast for a snapshot, and ended within the backoff."""
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.fails[Snapshot] = Failure.UNSTABLE
     pool.write(A, 2)
@@ -795,29 +806,29 @@ def test_failed_snapshots_do_not_make_a_later_edit_the_schedulers(*, fails_on: b
         daemon.fails.clear()
     pool.pause(A, FIRST)
     daemon.fails.clear()
-    daemon.put_live(7)
+    daemon.replace_files(7)
     pool.wait(11_000)
     assert [copy for copy, _ in pool.saved(B)] == [[1] if fails_on else [1, 2]]
 
 
 def test_an_edit_between_the_election_and_the_start_is_a_break() -> None:
-    """Seed 204967: HAD_PRE_START may take long."""
-    pool = stopped()
-    pool.tell(A, AGAIN, started=False)
-    pool.daemons[A].put_live(7)
+    """HAD_PRE_START may take long."""
+    pool = stopped_pool()
+    pool.tell_leader(A, AGAIN, started=False)
+    pool.daemons[A].replace_files(7)
     pool.run()
-    pool.run_controllee(A, AGAIN)
+    pool.start_scheduler(A, AGAIN)
     pool.wait(11_000)
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
 @pytest.mark.parametrize("undone", [False, True])
 def test_an_edit_on_the_next_leader_before_its_start_is_a_break(*, undone: bool) -> None:
-    pool = stopped()
-    pool.tell(B, term(3, B), started=False)
+    pool = stopped_pool()
+    pool.tell_leader(B, term(3, B), started=False)
     for content in (7, 1) if undone else (7,):
-        pool.daemons[B].put_live(content)
+        pool.daemons[B].replace_files(content)
         pool.run()
-    pool.run_controllee(B, term(3, B))
+    pool.start_scheduler(B, term(3, B))
     pool.wait(11_000)
     assert [pool.saved(name) for name in ALL] == [[] if undone else [([1], ALARM)]] * 3

@@ -1,4 +1,4 @@
-"""Whatever happens, in whatever order: nothing is lost, and once all is quiet all are the same."""
+"""No sequence of faults and commands loses a write, and all copies are equal after the repair."""
 
 import pytest
 from hypothesis import example, given, settings
@@ -9,7 +9,7 @@ from hadelect.core.replication.effects import Fetch, Install, OpenTerm, Restore,
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
-from tests.core.replication.policy_pool import EMPTY, A, B, C, Disk, Pool
+from tests.core.replication.policy_pool import EMPTY, A, B, C, Disk, PolicyPool
 
 WHO = st.sampled_from([A, B, C])
 MOVES = st.tuples(
@@ -27,10 +27,10 @@ KINDS = (Scan, OpenTerm, Snapshot, Fetch, Install, Restore)
 
 
 class Player:
-    """Plays moves. What it may not do in this situation it leaves out."""
+    """One method for each of MOVES. A move that is impossible at the moment does nothing."""
 
     def __init__(self) -> None:
-        self.pool = Pool()
+        self.pool = PolicyPool()
         self.pool.start()
         self.term = Term(0)
         self.writes = 0
@@ -42,11 +42,11 @@ class Player:
 
     def end_leadership(self) -> None:
         self.pool.running.clear()
-        self.pool.tell(None)
+        self.pool.tell_leader(None)
         self.leader, self.paused = None, False
 
     def elect(self, who: Name) -> None:
-        """HAD raises the term above the versions that a restore has made."""
+        """Choose a term above all versions, including those that a restore has made."""
         last = max([self.term, *(Term(term) for term, _ in self.pool.places)])
         self.term = next_term(last, self.pool.names.index(who))
 
@@ -59,18 +59,20 @@ class Player:
             self.pool.daemons[self.leader].write(self.writes, settled=self.writes % 3 != 0)
 
     def finish_installation(self, who: Name) -> None:
-        """Nothing notices a write in the moment of a switch."""
+        """Finish a pending installation, because nothing notices a write during the switch."""
         while self.up(who) and any(isinstance(it, Install) for it in self.pool.daemons[who].work):
             self.pool.daemons[who].do_work()
 
     def scribble(self, who: Name) -> None:
-        """Somebody writes to the files of a member, perhaps while nobody watches them. Where he has
-        emptied them before, what was there is given up: the last leader may go on from that.
+        """Write to a member's files as a foreign program would.
+
+        If the files were deleted before, their content may be lost: the last leader may continue
+        with the new files.
         """
         self.finish_installation(who)
         self.writes += 1
         if self.pool.disks[who].live is None:
-            self.pool.given_up.update(*self.pool.disks[who].asides[-1:])
+            self.pool.given_up.update(*self.pool.disks[who].saved_copies[-1:])
         if self.up(who):
             self.pool.daemons[who].write(self.writes)
         else:
@@ -88,16 +90,16 @@ class Player:
             self.pool.wait(6_000)
             answer = self.pool.answer(who)
         if answer is not None and answer.ok:
-            self.pool.run_controllee(who, self.term)
+            self.pool.start_scheduler(who, self.term)
 
     def storm(self, who: Name) -> None:
-        """It starts without asking."""
-        if self.up(who) and self.pool.current(who):
+        """Start the scheduler on a current copy, without a permit."""
+        if self.up(who) and self.pool.is_current(who):
             self.end_leadership()
             self.elect(who)
             self.leader = who
             self.pool.running.add(who)
-            self.pool.tell(who, self.term)
+            self.pool.tell_leader(who, self.term)
 
     def flush(self, who: Name) -> None:
         leader = self.leader
@@ -125,7 +127,7 @@ class Player:
             if answer is None or not answer.ok:
                 return
         self.paused = False
-        self.pool.run_controllee(leader, self.term)
+        self.pool.start_scheduler(leader, self.term)
 
     def reboot(self, who: Name) -> None:
         """The power cut leaves the files of a running scheduler without one of its writes."""
@@ -144,10 +146,10 @@ class Player:
         if phase in {None, Phase.RUNNING} or who in self.pool.running:
             return
         self.give_up_live(who)
-        if phase is Phase.EDITED and disk.held:  # His changes are one break.
+        if phase is Phase.EDITED and disk.held:  # All these changes are one break.
             self.pool.given_up.update(disk.kept[disk.held.version])
         self.writes += 1
-        self.pool.daemons[who].put_live(self.writes)
+        self.pool.daemons[who].replace_files(self.writes)
 
     def mount(self, who: Name) -> None:
         self.give_up_live(who)
@@ -156,7 +158,7 @@ class Player:
         self.restart(who)
 
     def give_up_live(self, who: Name) -> None:
-        """What no version has is gone by the administrator's own hand."""
+        """Tell the referee that the administrator destroys the writes that no version has."""
         disk = self.pool.disks[who]
         held = disk.kept[disk.held.version] if disk.held else EMPTY
         self.pool.given_up.update((disk.live or EMPTY) - held)
@@ -205,7 +207,7 @@ class Player:
         """An administrator empties the live files of a member where nothing runs."""
         if who not in self.pool.running:
             disk: Disk = self.pool.disks[who]
-            disk.asides.append(disk.live or EMPTY)  # Its own doing.
+            disk.saved_copies.append(disk.live or EMPTY)  # This loss is not hadelect's fault.
             disk.live = None
             if self.up(who):
                 self.pool.daemons[who].feed(events.Changed(settled=False))
@@ -253,7 +255,7 @@ class Player:
             self.pool.daemons[who].feed(events.Reloaded())
 
 
-def play(moves: list[tuple[str, Name]]) -> None:
+def play_and_assert_convergence(moves: list[tuple[str, Name]]) -> None:
     player = Player()
     for move, who in moves:
         player.play(move, who)
@@ -279,6 +281,6 @@ def play(moves: list[tuple[str, Name]]) -> None:
 @settings(max_examples=60, deadline=None)
 @given(st.lists(MOVES, max_size=40))
 @example([("scribble", A), ("lead", A), ("flush", B), ("wipe", A), ("scribble", A)])
-def test_nothing_is_lost_and_all_converge(moves: list[tuple[str, Name]]) -> None:
-    """The referees of the pool watch every move; then everything heals and somebody leads."""
-    play(moves)
+def test_nothing_is_lost_and_all_copies_converge(moves: list[tuple[str, Name]]) -> None:
+    """The pool's referees look for lost writes after each installation."""
+    play_and_assert_convergence(moves)

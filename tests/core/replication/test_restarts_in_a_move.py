@@ -6,12 +6,12 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import A, B, C, Pool, said
-from tests.core.replication.test_policy import FIRST, SECOND, leading
+from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged
+from tests.core.replication.test_policy import FIRST, SECOND, pool_with_leader
 
 
-def flushing(pool: Pool, successor: Name | None, patience_ms: int) -> None:
-    """A's scheduler writes once more and ends, and HAD asks for the last copy."""
+def begin_flush(pool: PolicyPool, successor: Name | None, patience_ms: int) -> None:
+    """Let A's scheduler write once more and end, and ask for the last copy."""
     pool.daemons[A].write(2, seen=False)
     pool.running.discard(A)
     pool.serial += 1
@@ -19,9 +19,9 @@ def flushing(pool: Pool, successor: Name | None, patience_ms: int) -> None:
     pool.run()
 
 
-def alone() -> Pool:
-    """A has led for a while, and the other daemons have just been stopped."""
-    pool = leading()
+def pool_with_lone_leader() -> PolicyPool:
+    """Return a pool in which A leads, and the other daemons have just been stopped."""
+    pool = pool_with_leader()
     pool.wait(6_000)
     pool.stop(B)
     pool.stop(C)
@@ -30,8 +30,8 @@ def alone() -> Pool:
 
 @pytest.mark.parametrize("successor", [B, None])
 def test_the_last_copy_waits_for_a_daemon_that_is_restarted(successor: Name | None) -> None:
-    pool = alone()
-    flushing(pool, successor, 10_000)
+    pool = pool_with_lone_leader()
+    begin_flush(pool, successor, 10_000)
     pool.wait(8_000)
     pool.start(B)
     pool.wait(1_000)
@@ -42,19 +42,19 @@ def test_the_last_copy_waits_for_a_daemon_that_is_restarted(successor: Name | No
 
 def test_the_last_copy_does_not_wait_for_members_that_are_gone() -> None:
     """The last writes become a version all the same."""
-    pool = alone()
+    pool = pool_with_lone_leader()
     before = pool.daemons[A].state.version
-    flushing(pool, None, 0)
+    begin_flush(pool, None, 0)
     assert (answer := pool.answer(A))
     assert not answer.ok
     assert pool.daemons[A].state.version != before
 
 
-def test_the_wait_counts_from_the_last_word_of_the_successors_daemon() -> None:
-    pool = leading()
+def test_the_wait_begins_at_the_last_message_of_the_successors_daemon() -> None:
+    pool = pool_with_leader()
     pool.stop(C)
     pool.daemons[B].fails[Fetch] = Failure.PEER
-    flushing(pool, B, 10_000)
+    begin_flush(pool, B, 10_000)
     pool.wait(12_000)
     pool.stop(B)
     pool.wait(8_000)
@@ -64,9 +64,9 @@ def test_the_wait_counts_from_the_last_word_of_the_successors_daemon() -> None:
 
 
 def test_the_wait_is_short_if_a_third_member_has_the_last_writes() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.stop(B)
-    flushing(pool, B, 10_000)
+    begin_flush(pool, B, 10_000)
     pool.wait(3_600)
     assert pool.answer(A)
     assert pool.live(C) == [1, 2]
@@ -74,15 +74,15 @@ def test_the_wait_is_short_if_a_third_member_has_the_last_writes() -> None:
 
 def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
     """A was stopped last, so only its own disk has the last writes. It is started last, too."""
-    pool = alone()
-    flushing(pool, None, 0)
+    pool = pool_with_lone_leader()
+    begin_flush(pool, None, 0)
     pool.end()
     pool.stop(A)
     pool.start(B, C)
     pool.wait(10_000)
     assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND) is None
-    assert "waits up to 20 s for cm1" in said(pool.daemons[B], Matter.OPERATOR)[0]
+    assert "waits up to 20 s for cm1" in logged(pool.daemons[B], Matter.OPERATOR)[0]
     pool.wait(10_000)
     assert pool.answer(B) is None
     pool.start(A)
@@ -92,9 +92,9 @@ def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
 
 
 def test_the_wait_for_the_last_leader_ends_before_a_start_would_need_consent() -> None:
-    pool = alone()
+    pool = pool_with_lone_leader()
     pool.wait(1_000)
-    flushing(pool, None, 0)
+    begin_flush(pool, None, 0)
     pool.end()
     pool.stop(A)
     pool.start(B, C)
@@ -108,7 +108,7 @@ def test_the_wait_for_the_last_leader_ends_before_a_start_would_need_consent() -
 
 def test_a_low_limit_of_the_lag_makes_the_notes_more_frequent() -> None:
     """A restarted daemon adds the age of its last note to its lag."""
-    pool = leading()
+    pool = pool_with_leader()
     daemon = pool.daemons[B]
     daemon.rules = replace(daemon.rules, max_lag_ms=Millis(8_000))
     for _ in range(12):
@@ -118,7 +118,7 @@ def test_a_low_limit_of_the_lag_makes_the_notes_more_frequent() -> None:
 
 def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_writes() -> None:
     """A's daemon was stopped before its scheduler. After the restart it needs long for them."""
-    pool = alone()
+    pool = pool_with_lone_leader()
     pool.daemons[A].write(2, seen=False)
     pool.stop(A)
     pool.end()

@@ -35,7 +35,7 @@ VAR = Disk(size=1920 * MIB, free=500 * MIB, largest_file=200 * MIB, inodes=3200,
         (Losses(3, shrunk=(Shrunk(0.3),)), None, True),
     ],
 )
-def test_what_alarms_and_what_is_only_saved(
+def test_the_kind_and_size_of_a_loss_decide_between_alarm_and_precaution(
     losses: Losses, cause: BreakCause | None, has_shrunk: bool
 ) -> None:
     assert (accidents.accident_in(losses), accidents.has_shrunk_much(losses)) == (cause, has_shrunk)

@@ -9,18 +9,18 @@ from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policy_pool import A, B, C, Pool, said, term, warned
-from tests.core.replication.test_policy import ALL, FIRST, SECOND, leading
+from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged, logged_warnings, term
+from tests.core.replication.test_policy import ALL, FIRST, SECOND, pool_with_leader
 from tests.core.replication.test_provenance import (
     AGAIN,
     ALARM,
     KEPT,
     LEFTOVER,
     all_have,
-    cause,
+    last_break_cause,
     nothing_is_saved,
-    paused,
-    stopped,
+    paused_pool,
+    stopped_pool,
 )
 
 
@@ -33,9 +33,9 @@ def test_only_a_break_that_nobody_ordered_alarms() -> None:
 # --- Failovers ---
 
 
-def failed_over(apart_ms: int, *, taken: bool) -> Pool:
-    """A wrote 2 so long after it was cut off. B has led since, and A is back."""
-    pool = leading()
+def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
+    """Return a pool in which A wrote 2 so long after it was cut off. B leads, and A is back."""
+    pool = pool_with_leader()
     pool.wait(40_000)
     for name in (B, C):
         pool.cut(A, name)
@@ -57,19 +57,19 @@ def failed_over(apart_ms: int, *, taken: bool) -> Pool:
 def test_the_last_seconds_before_a_failover_alarm_nobody(*, taken: bool) -> None:
     pool = failed_over(3_000, taken=taken)
     assert [pool.saved(name) for name in ALL] == [[([1, 2], LEFTOVER)], [], []]
-    assert not [words for words in warned(pool.daemons[A]) if "saved" in words]
+    assert not [words for words in logged_warnings(pool.daemons[A]) if "saved" in words]
 
 
 @pytest.mark.parametrize("taken", [True, False])
 def test_writes_of_long_after_the_last_copy_alarm(*, taken: bool) -> None:
     pool = failed_over(35_000, taken=taken)
     assert pool.saved(A) == [([1, 2], ALARM)]
-    assert "`hadelect status` says what to do" in said(pool.daemons[A], Matter.CONFLICT)[0]
+    assert "`hadelect status` says what to do" in logged(pool.daemons[A], Matter.CONFLICT)[0]
 
 
 @pytest.mark.parametrize("rebooted", [True, False])
 def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: bool) -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.wait(40_000)
     for name in (B, C):
         pool.cut(A, name)
@@ -81,20 +81,20 @@ def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: b
     pool.write(B, 4)
     pool.wait(40_000)
     pool.start(A)
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.run()
     assert all_have(pool, 1, 4)
     assert {concern for _, concern in pool.saved(A)} == {LEFTOVER}
 
 
 def test_a_member_that_was_away_during_a_break_saves_its_copy_too() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.stop(C)
-    pool.daemons[A].put_live(9)
+    pool.daemons[A].replace_files(9)
     pool.lead(A, AGAIN)
     pool.write(A, 10)
     pool.start(C)
-    pool.tell(A, AGAIN)
+    pool.tell_leader(A, AGAIN)
     pool.run()
     assert (pool.live(C), pool.saved(C)) == ([9, 10], [([1], ALARM)])
     pool.write(A, 11)
@@ -104,8 +104,8 @@ def test_a_member_that_was_away_during_a_break_saves_its_copy_too() -> None:
 # --- The first start ---
 
 
-def with_files_of_their_own() -> Pool:
-    pool = Pool()
+def with_files_of_their_own() -> PolicyPool:
+    pool = PolicyPool()
     for number, name in enumerate(ALL, 1):
         pool.disks[name].live = frozenset({number})
     pool.start()
@@ -132,12 +132,12 @@ def test_files_adopted_before_the_first_start_win_and_alarm_nobody() -> None:
 
 @pytest.mark.parametrize("name", [A, C])
 def test_adopted_files_are_the_state_and_the_answer_says_how_to_undo_it(name: Name) -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.mount(name, 9)
     pool.start(name)
     assert "`hadelect state restore copy-1 --reason WHY`" in pool.restore(name, None).text
     assert all_have(pool, 9)
-    assert cause(pool, B) is BreakCause.ADOPTED
+    assert last_break_cause(pool, B) is BreakCause.ADOPTED
     assert [pool.saved(one) for one in ALL] == [[([1], KEPT)]] * 3
     assert pool.restore(name, "copy-1").ok
     assert all_have(pool, 1)
@@ -145,14 +145,14 @@ def test_adopted_files_are_the_state_and_the_answer_says_how_to_undo_it(name: Na
 
 
 def test_a_restore_of_the_same_content_saves_nothing() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     assert "brings those files back" not in pool.restore(B, pool.daemons[B].state.version).text
     assert nothing_is_saved(pool)
 
 
 def test_a_leader_restores_in_a_pause_and_goes_on_from_there() -> None:
-    pool = paused()
-    pool.daemons[A].put_live(9)
+    pool = paused_pool()
+    pool.daemons[A].replace_files(9)
     pool.run()
     assert not pool.restore(B, "copy-1").ok
     assert pool.restore(A, "copy-1").ok
@@ -164,35 +164,35 @@ def test_a_leader_restores_in_a_pause_and_goes_on_from_there() -> None:
 
 def test_a_winner_with_a_lower_term_starts_on_what_was_adopted() -> None:
     """Its versions follow when HAD has raised the term."""
-    pool = stopped()
-    pool.daemons[C].put_live(9)
+    pool = stopped_pool()
+    pool.daemons[C].replace_files(9)
     assert pool.restore(C, None).ok
     assert pool.version(C) == f"{term(1, C)}.1"
     pool.lead(B, term(1, B))
     pool.write(B, 10)
     assert (pool.live(B), pool.live(A)) == ([9, 10], [9])
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     assert all_have(pool, 9, 10)
 
 
 def test_an_adoption_replaces_what_its_member_had_not_received_without_alarm() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     pool.wait(35_000)
     pool.write(A, 3)
     pool.end()
-    pool.daemons[C].put_live(9)
+    pool.daemons[C].replace_files(9)
     assert pool.restore(C, None).ok
     assert pool.saved(A) == [([1, 2, 3], KEPT)]
 
 
 def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
     """C adopts alone, and is switched off. B leads a lower term, and writes for long."""
-    pool = stopped()
+    pool = stopped_pool()
     for name in (A, B):
         pool.cut(C, name)
-    pool.daemons[C].put_live(9)
+    pool.daemons[C].replace_files(9)
     assert pool.restore(C, None).ok
     pool.stop(C)
     pool.lead(B, term(1, B))
@@ -207,75 +207,75 @@ def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
 # --- No room to save ---
 
 
-def waive(pool: Pool, name: Name) -> None:
+def accept_unsaved(pool: PolicyPool, name: Name) -> None:
     pool.daemons[name].feed(events.Accept(7, "the disk is full", unsaved=True))
     assert pool.daemons[name].answers[-1].ok
     pool.run()
 
 
 def test_without_room_to_save_a_copy_stays_until_an_operator_gives_it_up_once() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.disks[B].no_room_to_save = True
     for number in (8, 9):
-        pool.daemons[B].put_live(number)
+        pool.daemons[B].replace_files(number)
         pool.wait(5_000)
         assert pool.live(B) == [number]
         assert "--accept-unsaved" in pool.daemons[B].replica.problem.text
-        waive(pool, B)
+        accept_unsaved(pool, B)
         assert pool.live(B) == [1]
 
 
 def test_without_room_to_save_a_leader_takes_no_break() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.disks[A].no_room_to_save = True
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 2)
     pool.wait(5_000)
     assert pool.live(B) == [1]
     assert "--accept-unsaved" in pool.daemons[A].replica.problem.text
-    waive(pool, A)
+    accept_unsaved(pool, A)
     assert (pool.live(B), pool.saved(B)) == ([2], [([1], ALARM)])
 
 
 def test_a_restore_plans_to_save_the_live_files_only_if_they_get_no_version() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     leader = pool.daemons[A]
     leader.write(2)
     assert policy.outlook(leader.state) == Outlook(is_written=True, awaits_version=True)
     pool.run()
     assert policy.outlook(leader.state) == Outlook(is_written=True)
-    leader.lose_live()
+    leader.delete_files()
     pool.run()
     assert policy.outlook(leader.state) == Outlook(is_written=True, saves_files=True)
 
 
 def test_without_room_to_save_an_adoption_is_refused_with_the_remedy() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.disks[B].no_room_to_save = True
-    pool.daemons[B].put_live(9)
+    pool.daemons[B].replace_files(9)
     answer = pool.restore(B, None)
     assert not answer.ok
     assert "--accept-unsaved" in answer.text
-    waive(pool, B)
+    accept_unsaved(pool, B)
     assert pool.restore(B, None).ok
     assert all_have(pool, 9)
 
 
 def test_a_start_that_has_no_room_to_save_is_refused_with_the_remedy() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     pool.disks[B].no_room_to_save = True
-    pool.daemons[B].put_live(9)
+    pool.daemons[B].replace_files(9)
     assert (answer := pool.prepare(B, SECOND))
     assert not answer.ok
     assert "--accept-unsaved" in answer.because
-    waive(pool, B)
+    accept_unsaved(pool, B)
     pool.lead(B, SECOND)
     assert all_have(pool, 1)
 
 
 def test_a_warning_replaces_the_earlier_ones_of_its_topic_and_stops_no_start() -> None:
-    pool = stopped()
+    pool = stopped_pool()
     daemon = pool.daemons[B]
     for topic, texts in (("saved", ("one",)), ("set-up", ("two",)), ("saved", ("three",))):
         daemon.feed(events.Warned.about(topic, texts))
@@ -284,13 +284,13 @@ def test_a_warning_replaces_the_earlier_ones_of_its_topic_and_stops_no_start() -
 
 
 def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() -> None:
-    """Seed 300146: they were damaged under the scheduler while the disk was full."""
-    pool = leading()
+    """The files were damaged under the scheduler while the disk was full."""
+    pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
     pool.daemons[A].fails[Snapshot] = Failure.DISK
-    pool.daemons[A].put_live(7)
+    pool.daemons[A].replace_files(7)
     pool.end()
     pool.lead(B, SECOND)
     pool.connect(A, B)
@@ -299,8 +299,7 @@ def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() 
 
 
 def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
-    """Seed 301744."""
-    pool = leading()
+    pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
     pool.wait(60_000)
@@ -315,8 +314,8 @@ def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
 
 
 def test_a_crash_image_that_a_restore_replaces_is_no_leftover() -> None:
-    """Seed 2000464. A leftover would be deleted early, although it has the most of that state."""
-    pool = leading()
+    """A leftover would be deleted early, although it has the most of that state."""
+    pool = pool_with_leader()
     old = pool.disks[A].held.version
     pool.write(A, 2)
     pool.wait(11_000)
@@ -330,11 +329,11 @@ def test_a_crash_image_that_a_restore_replaces_is_no_leftover() -> None:
 
 
 def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
-    """The held one was taken while `rm -rf` ran."""
-    pool = leading()
+    """The held version was made while `rm -rf` ran."""
+    pool = pool_with_leader()
     leader, whole = pool.daemons[A], pool.disks[A].held.version
     pool.write(A, 2)
-    leader.lose_live()
+    leader.delete_files()
     leader.feed(events.Failed(leader.work.pop().id, events.Failure.EMPTY, "gone", whole))
     pool.wait(5_000)
     assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem.text

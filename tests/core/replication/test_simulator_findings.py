@@ -1,4 +1,4 @@
-"""What the simulator found, each as a story: `python -m tests.simulator --replicates --seed N`."""
+"""Rare orders of events in which the simulator has found bugs of the replication."""
 
 import pytest
 
@@ -10,37 +10,45 @@ from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.scheduler.start_gate import leader_update
-from tests.core.replication.policy_pool import A, B, C, Content, Disk, Pool, said, term, warned
-from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crashed, leading
-from tests.core.replication.test_prepare_flush_restore import answered, bereft
-from tests.core.test_start_gate import RULES, running
+from tests.core.replication.policy_pool import (
+    A,
+    B,
+    C,
+    Content,
+    Disk,
+    PolicyPool,
+    logged,
+    logged_warnings,
+    term,
+)
+from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crash_leader, pool_with_leader
+from tests.core.replication.test_prepare_flush_restore import ask_for_permit, pool_with_lost_state
+from tests.core.test_start_gate import RULES, running_leader
 
 
-def started_on_nothing() -> Pool:
-    """B leads with an operator's consent; what it writes (nothing) cannot be made a version."""
-    pool = bereft()
+def started_with_empty_state() -> PolicyPool:
+    """Return a pool in which B has started on an empty state, and cannot make a version."""
+    pool = pool_with_lost_state()
     daemon = pool.daemons[B]
     daemon.fails |= {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     daemon.feed(events.Accept(5, "begin anew (ann)", empty=True))
-    assert answered(pool, B, 2)[0]
-    pool.run_controllee(B, SECOND)
+    assert ask_for_permit(pool, B, 2)[0]
+    pool.start_scheduler(B, SECOND)
     return pool
 
 
-def test_consent_to_start_on_nothing_is_used_up_by_one_leadership() -> None:
-    """Seed 123: no version of nothing was ever taken; the next start needs consent of its own."""
-    pool = started_on_nothing()
+def test_consent_to_an_empty_state_is_valid_for_one_leadership() -> None:
+    pool = started_with_empty_state()
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
-    ok, because = answered(pool, B, 3)
+    ok, because = ask_for_permit(pool, B, 3)
     assert not ok
     assert "--accept-empty-state" in because
 
 
-def test_a_restart_of_what_began_on_nothing_needs_no_consent_of_its_own() -> None:
-    """And nothing old comes back under it, though there would be room for it by now."""
-    pool = started_on_nothing()
+def test_a_restart_after_an_empty_start_needs_no_consent_and_restores_no_old_files() -> None:
+    pool = started_with_empty_state()
     pool.running.discard(B)
     pool.daemons[B].fails.clear()
     pool.daemons[B].feed(events.Prepare(77, SECOND))
@@ -53,26 +61,24 @@ def test_a_restart_of_what_began_on_nothing_needs_no_consent_of_its_own() -> Non
 
 
 @pytest.mark.parametrize("what", ["loss", "empty"])
-def test_consent_is_for_the_next_start_not_for_what_runs(what: str) -> None:
-    """Refused while a scheduler runs here. Given before, its versions leave it alone."""
-    pool = leading()
+def test_consent_is_refused_while_the_scheduler_runs_and_kept_for_the_next_start(what: str) -> None:
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     accept = events.Accept(5, "whatever comes", loss=what == "loss", empty=what == "empty")
     daemon.feed(accept)
     assert daemon.state.consent == Consent()
     daemon.write(2)
-    pool.tell(None)
+    pool.tell_leader(None)
     daemon.feed(accept)
     pool.run()
     assert [answer.ok for answer in daemon.answers] == [False, True]
     assert getattr(daemon.state.consent, what) == "whatever comes"
 
 
-def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
-    """The way out that is named loses nothing: nobody is told to accept that nothing is there."""
-    pool = leading()
+def test_files_deleted_under_a_scheduler_come_back_without_consent_to_an_empty_state() -> None:
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
-    daemon.lose_live()
+    daemon.delete_files()
     pool.wait(10_000)
     way = "`hadelect state restore 64.2 --reason WHY` brings it back"
     assert daemon.replica.problem.text == f"the state is missing: gone; {way}"
@@ -86,60 +92,58 @@ def test_files_deleted_under_a_controllee_come_back_from_the_others() -> None:
     assert pool.live(A) == pool.live(B) == [1]
 
 
-def test_a_controllee_that_writes_on_after_its_files_were_deleted() -> None:
-    """Seed 100801: nobody can tell whether that was meant, so every member saves the state."""
-    pool = leading()
-    pool.daemons[A].lose_live()
+def test_every_member_saves_the_state_if_the_scheduler_writes_on_after_a_deletion() -> None:
+    """Nobody can tell whether the deletion was intended."""
+    pool = pool_with_leader()
+    pool.daemons[A].delete_files()
     pool.wait(1_000)
     pool.write(A, 5)
     pool.wait(10_000)
     assert pool.live(B) == [5]
     for disk in pool.disks.values():
-        assert disk.asides == [{1}]
+        assert disk.saved_copies == [{1}]
         assert disk.saves == [before_break(BreakCause.VANISHED)]
 
 
-def test_who_waited_for_a_consent_has_the_new_state_at_once() -> None:
-    """However long it rests after it tried in vain to bring back what is gone."""
-    pool = crashed(leading())
+def test_a_standby_in_its_backoff_fetches_the_state_of_an_empty_start_at_once() -> None:
+    pool = crash_leader(pool_with_leader())
     for name in (B, C):
         pool.disks[name].torn = True
         pool.daemons[name].fails[Fetch] = Failure.GONE
-        pool.daemons[name].lose_live()
+        pool.daemons[name].delete_files()
     pool.wait(60_000)
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
-    assert answered(pool, B, 2)[0]
-    pool.run_controllee(B, SECOND)
+    assert ask_for_permit(pool, B, 2)[0]
+    pool.start_scheduler(B, SECOND)
     pool.daemons[C].fails.clear()
     assert pool.daemons[C].state.job.again_at > pool.now
     pool.write(B, 7)
     assert pool.live(C) == [7]
 
 
-def test_what_was_before_a_start_on_nothing_is_kept_aside() -> None:
-    """By everybody who has it, until an operator forgets it: not for REPLICATION_KEEP versions."""
-    pool = bereft()
+def test_a_standby_saves_the_state_from_before_an_empty_start() -> None:
+    pool = pool_with_lost_state()
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
-    assert answered(pool, B, 2)[0]
-    pool.run_controllee(B, SECOND)
+    assert ask_for_permit(pool, B, 2)[0]
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.start(C)
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [7]
-    assert pool.disks[C].asides == [frozenset({1})]
+    assert pool.disks[C].saved_copies == [frozenset({1})]
 
 
 @pytest.mark.parametrize("then", ["restart", "end", "next leadership"])
-def test_a_start_on_nothing_is_remembered_until_it_has_a_version(then: str) -> None:
-    """Seed 28898: the disk is full at first. The late version must not claim the earlier state."""
-    pool = started_on_nothing()
+def test_an_empty_start_is_remembered_until_it_has_a_version(then: str) -> None:
+    """The disk is full at first. The late version must not claim to continue the earlier state."""
+    pool = started_with_empty_state()
     pool.write(B, 7)
     pool.running.discard(B)
     if then == "restart":
         pool.daemons[B].feed(events.Prepare(77, SECOND))
     else:
-        pool.tell(None)
+        pool.tell_leader(None)
     pool.run()
     if then == "next leadership":
         pool.lead(B, term(3, B))
@@ -148,14 +152,14 @@ def test_a_start_on_nothing_is_remembered_until_it_has_a_version(then: str) -> N
     pool.start(C)
     pool.wait(6_000)
     assert pool.live(C) == [7]
-    assert pool.disks[C].asides == [frozenset({1})]
+    assert pool.disks[C].saved_copies == [frozenset({1})]
 
 
-def test_a_start_on_nothing_is_forgotten_when_the_files_come_back() -> None:
+def test_an_empty_start_is_forgotten_when_the_files_come_back() -> None:
     """They equal the held version again, so the next version continues it."""
-    pool = started_on_nothing()
+    pool = started_with_empty_state()
     pool.running.discard(B)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.write(B, 1)
     pool.wait(11_000)
     pool.daemons[B].fails.clear()
@@ -163,19 +167,16 @@ def test_a_start_on_nothing_is_forgotten_when_the_files_come_back() -> None:
     pool.write(B, 7)
     pool.start(C)
     pool.wait(6_000)
-    assert (pool.live(C), pool.disks[C].asides) == ([1, 7], [])
+    assert (pool.live(C), pool.disks[C].saved_copies) == ([1, 7], [])
 
 
-def test_a_restart_in_the_same_leadership_waits_for_nobody() -> None:
-    """Seed 144: the leader before has come back, with more of its own line: it lost already.
-
-    What ran here wrote the live files, though no version of this term could be taken yet.
-    """
-    pool = leading()
+def test_a_restart_ignores_newer_versions_of_the_previous_leader() -> None:
+    """The live files have this leader's writes, although its term has no version yet."""
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.UNSTABLE}
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.start(A)
     pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
@@ -188,13 +189,13 @@ def test_a_restart_in_the_same_leadership_waits_for_nobody() -> None:
     assert answer
     assert (answer.ok, answer.because) == (True, "")
     assert pool.live(B) == [1, 7]
-    assert not [words for words in warned(pool.daemons[B]) if "lost" in words]
+    assert not [words for words in logged_warnings(pool.daemons[B]) if "lost" in words]
 
 
 def test_what_was_deleted_under_a_leader_comes_back_at_its_restart() -> None:
-    pool = leading()
+    pool = pool_with_leader()
     pool.running.discard(A)
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.daemons[A].feed(events.Prepare(77, FIRST))
     pool.run()
@@ -204,9 +205,8 @@ def test_what_was_deleted_under_a_leader_comes_back_at_its_restart() -> None:
     assert pool.live(A) == [1]
 
 
-def test_what_is_read_at_the_end_of_a_leadership_is_not_all_of_it() -> None:
-    """Seed 10: a snapshot was under way; the last write came after it was read."""
-    pool = leading()
+def test_a_write_after_the_snapshot_at_the_end_of_a_leadership_is_still_copied() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2)
     pool.disks[A].live = frozenset({1, 2, 3})  # Nobody has noticed this one yet.
     pool.running.discard(A)
@@ -221,20 +221,19 @@ def test_what_is_read_at_the_end_of_a_leadership_is_not_all_of_it() -> None:
     assert pool.live(B) == [1, 2, 3]
 
 
-def test_a_copy_that_was_just_deleted_is_looked_at_before_the_start() -> None:
-    """Seed 99: inotify has told it, and waits for quiet; nothing starts on nothing."""
-    pool = leading()
+def test_a_copy_that_was_just_deleted_is_repaired_before_the_start() -> None:
+    """The daemon has seen the deletion, but still waits for the writes to pause."""
+    pool = pool_with_leader()
     pool.wait(6_000)
-    crashed(pool)
+    crash_leader(pool)
     pool.disks[B].live = None
     pool.daemons[B].feed(events.Changed(settled=False))
-    assert answered(pool, B, 2)[0]
+    assert ask_for_permit(pool, B, 2)[0]
     assert pool.live(B) == [1]
 
 
-def test_what_was_just_written_is_a_version_before_a_restart() -> None:
-    """Seed 99, of its own scheduler: nothing waits for quiet once that is dead."""
-    pool = leading()
+def test_the_last_writes_become_a_version_before_a_restart() -> None:
+    pool = pool_with_leader()
     pool.daemons[A].write(2, settled=False)
     pool.running.discard(A)
     pool.daemons[A].feed(events.Prepare(77, FIRST))
@@ -243,33 +242,31 @@ def test_what_was_just_written_is_a_version_before_a_restart() -> None:
     assert pool.live(B) == [1, 2]
 
 
-def test_a_version_that_is_heard_of_too_late() -> None:
-    """Seed 235: HAD has started on what it knew; its daemon says what that lacks."""
-    pool = leading()
-    crashed(pool)
+def test_a_start_without_a_known_newer_version_is_logged_as_a_loss() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     late = Version(FIRST, 3, "1,2")
     pool.daemons[B].feed(events.Heard(C, Advert(lineage=pool.disks[C].held, known=late)))
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     words = (
         f"the scheduler was started on version {FIRST}.2 before the newer version {FIRST}.3 was"
         " known here, so the state lacks the changes of that version"
     )
-    assert said(pool.daemons[B], Matter.LOSS) == [words]
+    assert logged(pool.daemons[B], Matter.LOSS) == [words]
 
 
-def test_a_restore_that_ends_after_the_start() -> None:
-    """Seed 247: what runs on it by now makes it its own."""
-    pool = leading()
+def test_a_scheduler_continues_a_restore_whose_result_arrives_after_its_start() -> None:
+    pool = pool_with_leader()
     pool.write(A, 2)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.run()
     daemon = pool.daemons[A]
     daemon.feed(events.AskRestore(5, Version(FIRST, 2, "1"), "an operator asks"))
     (restore,) = daemon.work
     daemon.work.clear()
     outcome = daemon.outcome(restore)
-    pool.run_controllee(A, term(2))
+    pool.start_scheduler(A, term(2))
     daemon.feed(outcome)
     pool.run()
     pool.write(A, 7)
@@ -277,8 +274,8 @@ def test_a_restore_that_ends_after_the_start() -> None:
     assert pool.version(B) == f"{term(2)}.2"
 
 
-def leads_again(pool: Pool, writes: int) -> Content | None:
-    """Mode none: alone and without memory A takes the numbers of its first life again."""
+def lead_first_term_again(pool: PolicyPool, writes: int) -> Content | None:
+    """Let A lose its disk and lead FIRST again alone, as in mode none. Return its files."""
     for name in (B, C):
         pool.stop(name)
     pool.running.clear()
@@ -293,40 +290,38 @@ def leads_again(pool: Pool, writes: int) -> Content | None:
 
 
 @pytest.mark.parametrize("writes", [1, 2, 3])
-def test_a_term_that_led_twice(writes: int) -> None:
-    """Seeds 436, 5341: its last place is below, at or above the last of its first life."""
-    pool = leading()
+def test_the_writes_of_a_reused_term_are_saved_when_a_later_term_replaces_them(writes: int) -> None:
+    """The second use of the term has fewer versions than the first, as many, or more."""
+    pool = pool_with_leader()
     pool.write(A, 2)
-    crashed(pool)
+    crash_leader(pool)
     pool.lead(B, SECOND)
     pool.wait(1_000)
-    second = leads_again(pool, writes)
+    second = lead_first_term_again(pool, writes)
     pool.running.discard(A)
-    pool.tell(None)
+    pool.tell_leader(None)
     pool.start(B)
     pool.wait(1_000)
     assert pool.live(A) == [1, 2]
-    assert second in pool.disks[A].asides
+    assert second in pool.disks[A].saved_copies
 
 
 @pytest.mark.parametrize("writes", [0, 1, 2, 3])
-def test_a_copy_of_the_first_life_of_a_term(writes: int) -> None:
-    """It goes aside before the leader's comes, wherever that has got to; nobody need write."""
-    pool = leading()
+def test_a_copy_from_the_first_use_of_a_reused_term_is_saved_and_replaced(writes: int) -> None:
+    pool = pool_with_leader()
     pool.write(A, 2)
     pool.stop(A)
-    second = leads_again(pool, writes)
+    second = lead_first_term_again(pool, writes)
     pool.places.clear()
     pool.start(B)
-    pool.tell(A, FIRST)
+    pool.tell_leader(A, FIRST)
     pool.wait(1_000)
     assert pool.disks[B].live == second
-    assert frozenset({1, 2}) in pool.disks[B].asides
+    assert frozenset({1, 2}) in pool.disks[B].saved_copies
 
 
-def test_the_survivor_of_a_split_brain_that_leaves_at_once() -> None:
-    """Seed 5340: its scheduler is dead when it gets its new term; its line wins all the same."""
-    pool = leading()
+def test_the_winner_of_a_split_brain_keeps_its_state_although_its_scheduler_has_ended() -> None:
+    pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
     pool.wait(4_000)
@@ -338,19 +333,18 @@ def test_the_survivor_of_a_split_brain_that_leaves_at_once() -> None:
     pool.run()
     for name in (B, C):
         pool.connect(A, name)
-    pool.tell(A, term(3))
+    pool.tell_leader(A, term(3))
     pool.run()
     answer = pool.answer(A, 88)
     assert answer
     assert answer.ok
     assert pool.live(B) == pool.live(C) == [1, 2]
-    assert frozenset({1, 3}) in pool.disks[B].asides
+    assert frozenset({1, 3}) in pool.disks[B].saved_copies
 
 
-def test_a_flush_that_is_asked_for_again_after_a_new_term() -> None:
-    """Seed 21045: by the name that the leadership had when it was asked for first."""
-    pool = leading()
-    pool.tell(A, term(3))
+def test_a_flush_may_name_the_earlier_term_of_the_same_leadership() -> None:
+    pool = pool_with_leader()
+    pool.tell_leader(A, term(3))
     pool.run()
     pool.daemons[A].write(2, seen=False)
     answer = pool.flush(A, FIRST, B)
@@ -359,11 +353,10 @@ def test_a_flush_that_is_asked_for_again_after_a_new_term() -> None:
     assert pool.live(B) == [1, 2]
 
 
-def test_files_that_were_deleted_while_nobody_watched() -> None:
-    """What was written after the last version is lost: the next life knows that, too."""
-    pool = leading()
+def test_the_lag_of_files_deleted_while_the_daemon_was_down_outlasts_a_restart() -> None:
+    pool = pool_with_leader()
     pool.wait(11_250)  # A write may have come after the last check.
-    crashed(pool)
+    crash_leader(pool)
     pool.disks[A].live = None
     for _ in range(2):
         pool.start(A, connect=False)
@@ -373,9 +366,9 @@ def test_files_that_were_deleted_while_nobody_watched() -> None:
         pool.stop(A)
 
 
-def test_a_leadership_that_was_heard_of_when_it_was_over() -> None:
-    """Seed 22482: it went on after the last end that was seen, nobody knows for how long."""
-    pool = leading()
+def test_a_missed_leadership_adds_the_whole_time_since_the_last_contact_to_the_lag() -> None:
+    """Nobody knows for how long that leader has written."""
+    pool = pool_with_leader()
     for name in (A, C):
         pool.cut(B, name)
     daemon = pool.daemons[B]
@@ -386,9 +379,9 @@ def test_a_leadership_that_was_heard_of_when_it_was_over() -> None:
     assert daemon.replica.lag_ms >= 8_000
 
 
-def test_a_leader_behind_a_broken_link_may_lead_on() -> None:
-    """Its HAD was just restarted and had not heard of it yet: nobody here knows of an end."""
-    pool = leading()
+def test_the_lag_grows_if_a_restarted_had_names_no_leader_and_the_links_are_cut() -> None:
+    """The leader may still write behind the broken link."""
+    pool = pool_with_leader()
     daemon = pool.daemons[B]
     daemon.feed(events.HadGone())
     daemon.feed(events.LeaderUpdate(None, FIRST))
@@ -398,9 +391,9 @@ def test_a_leader_behind_a_broken_link_may_lead_on() -> None:
     assert daemon.replica.lag_ms > 6_000
 
 
-def test_members_without_memory_lead_a_lower_term_again() -> None:
-    """Seed 22809: what they write is newer all the same; what C brings back is kept aside."""
-    pool = Pool()
+def test_a_new_pool_with_a_lower_term_wins_over_an_old_member_that_returns() -> None:
+    """A and B have empty disks. Their writes are the later ones, and the copy of C is saved."""
+    pool = PolicyPool()
     pool.start(C)
     pool.lead(C, THIRD)
     pool.write(C, 1)
@@ -410,23 +403,22 @@ def test_members_without_memory_lead_a_lower_term_again() -> None:
     pool.lead(A, FIRST)
     pool.write(A, 2)
     pool.start(C)
-    had = running(Replica(ready=True))
+    had = running_leader(Replica(ready=True))
     had.feed(ReplicaChanged(pool.daemons[A].replica))
-    pool.tell(A, leader_update(RULES, had.state).term)
+    pool.tell_leader(A, leader_update(RULES, had.state).term)
     pool.write(A, 3)
     pool.wait(1_000)
     assert pool.live(B) == pool.live(C) == [2, 3]
-    assert frozenset({1}) in pool.disks[C].asides
+    assert frozenset({1}) in pool.disks[C].saved_copies
     words = (
         "the scheduler was started on version 64.2 before the newer version 194.2 was known here,"
         " so the state lacks the changes of that version"
     )
-    assert said(pool.daemons[A], Matter.LOSS) == [words]
+    assert logged(pool.daemons[A], Matter.LOSS) == [words]
 
 
-def test_a_snapshot_that_was_begun_before_the_end_is_not_the_last() -> None:
-    """Seed 40048: a handover while one was being taken; what was written meanwhile goes along."""
-    pool = leading()
+def test_a_flush_includes_the_writes_during_a_running_snapshot() -> None:
+    pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.write(2)
     taken = daemon.outcome(daemon.work.pop())
@@ -441,9 +433,9 @@ def test_a_snapshot_that_was_begun_before_the_end_is_not_the_last() -> None:
     assert pool.live(B) == [1, 2, 3]
 
 
-def orphan() -> Pool:
-    """A and B led a part of the pool each. A's HAD is not heard, and its scheduler is dead."""
-    pool = leading()
+def split_with_lost_had() -> PolicyPool:
+    """Return a healed split in which A and B have led. A's HAD and scheduler are gone."""
+    pool = pool_with_leader()
     pool.cut(A, B)
     pool.cut(A, C)
     pool.write(A, 2)
@@ -457,9 +449,8 @@ def orphan() -> Pool:
     return pool
 
 
-def test_a_leader_whose_had_comes_again_goes_on_with_its_own_state() -> None:
-    """Seed 600088: its replication daemon was frozen, and took the other one's state meanwhile."""
-    pool = orphan()
+def test_a_leader_whose_had_returns_soon_keeps_its_own_state() -> None:
+    pool = split_with_lost_had()
     pool.daemons[A].feed(events.LeaderUpdate(A, term(4), leads=True, started=True))
     pool.daemons[A].feed(events.Prepare(1, term(4)))
     pool.wait(1_000)
@@ -467,22 +458,20 @@ def test_a_leader_whose_had_comes_again_goes_on_with_its_own_state() -> None:
     assert pool.live(A) == [1, 2]
 
 
-def test_a_leader_whose_had_does_not_come_again_follows() -> None:
-    """Its own line is kept aside."""
-    pool = orphan()
+def test_a_leader_whose_had_stays_away_saves_its_state_and_follows() -> None:
+    pool = split_with_lost_had()
     pool.wait(5_000)
     assert pool.live(A) == [1, 3]
-    assert frozenset({1, 2}) in pool.disks[A].asides
+    assert frozenset({1, 2}) in pool.disks[A].saved_copies
 
 
-def test_what_is_written_where_all_was_gone_is_nobodys_last_state() -> None:
-    """Seed 700112: an old leader took a stranger's file for its own last version."""
-    pool = leading()
-    crashed(pool)
+def test_foreign_files_in_place_of_a_deleted_state_are_not_taken_for_the_last_writes() -> None:
+    pool = pool_with_leader()
+    crash_leader(pool)
     pool.disks[A].live = None
     pool.start(A, connect=False)
     pool.daemons[A].fails = dict.fromkeys((Install, Snapshot), Failure.DISK)
-    pool.daemons[A].lose_live()
+    pool.daemons[A].delete_files()
     pool.run()
     pool.daemons[A].write(9)
     pool.wait(1_000)
@@ -491,18 +480,16 @@ def test_what_is_written_where_all_was_gone_is_nobodys_last_state() -> None:
     pool.wait(11_000)
     pool.lead(A, term(2))
     assert pool.live(A) == pool.live(B) == [1]
-    assert frozenset({9}) in pool.disks[A].asides
+    assert frozenset({9}) in pool.disks[A].saved_copies
 
 
-def test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state() -> None:
-    """Seed 9045259: its scheduler is dead for a moment, and the leader before comes back with a
-    last version that nobody had; its HAD speaks a moment later.
-    """
-    pool = leading()
+def test_a_leader_whose_daemon_is_restarted_keeps_its_own_state() -> None:
+    """The previous leader offers a newer version before HAD has told the daemon that it leads."""
+    pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
-    crashed(pool)
+    crash_leader(pool)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
-    pool.run_controllee(B, SECOND)
+    pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.running.discard(B)
     pool.stop(B)
@@ -520,9 +507,9 @@ def test_a_leader_whose_daemon_is_new_goes_on_with_its_own_state() -> None:
     assert pool.live(B) == [1, 7]
 
 
-def test_a_member_that_lost_often_follows_all_the_same() -> None:
-    """Seed 14000405: four split brains in five minutes; only strangers' writes are limited."""
-    pool = leading()
+def test_a_member_that_loses_many_split_brains_still_follows() -> None:
+    """Only the number of saved copies for foreign writes is limited."""
+    pool = pool_with_leader()
     for number in range(2, 6):
         for name in (A, B):
             pool.cut(name, C)
@@ -532,10 +519,10 @@ def test_a_member_that_lost_often_follows_all_the_same() -> None:
         pool.running = {A}
         pool.daemons[C].feed(events.LeaderUpdate(None))
         pool.run()
-        pool.tell(A, term(2 * number + 1))
+        pool.tell_leader(A, term(2 * number + 1))
         pool.write(A, number)
         for name in (A, B):
             pool.connect(name, C)
         pool.wait(1_000)
         assert pool.live(C) == pool.live(A)
-    assert len(pool.disks[C].asides) == 4
+    assert len(pool.disks[C].saved_copies) == 4

@@ -18,7 +18,7 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.core.replication.work import after_planned_end
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policy_pool import A, B, C, Disk, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool, term
 from tests.core.replication.test_lag import lag
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
@@ -27,8 +27,8 @@ MARKED = StateMark(FIRST, 0, ID)
 HOUR_MS = 3_600_000
 
 
-def tell(pool, leader, number, mark, **changes) -> None:
-    """All HADs run this release, and know that leader and that mark."""
+def tell_mark(pool, leader, number, mark, **changes) -> None:
+    """Let every HAD tell its daemon that leader and that mark."""
     for name, daemon in pool.daemons.items():
         leads = name == leader
         update = events.LeaderUpdate(leader, number, leads, leads, mark=mark, is_certain=True)
@@ -36,36 +36,36 @@ def tell(pool, leader, number, mark, **changes) -> None:
     pool.run()
 
 
-def asks(pool, name, number, mark, *, certain=True):
-    """The answer that a winner gets."""
-    tell(pool, name, number, mark, started=False, is_certain=certain)
+def ask_with_mark(pool, name, number, mark, *, certain=True):
+    """Let a winner ask for a permit, and return the answer after 6 s."""
+    tell_mark(pool, name, number, mark, started=False, is_certain=certain)
     pool.serial += 1
     pool.daemons[name].feed(events.Prepare(pool.serial, number, None, mark.term))
     pool.wait(6_000)
     return pool.answer(name)
 
 
-def running(*names) -> Pool:
-    """cm1 leads and has written job 1; these daemons run."""
-    pool = Pool()
+def marked_pool(*names) -> PolicyPool:
+    """Return a pool of these daemons, in which A leads with the mark MARKED and has written 1."""
+    pool = PolicyPool()
     pool.start(*(names or pool.names))
-    assert asks(pool, A, FIRST, NO_MARK).ok
+    assert ask_with_mark(pool, A, FIRST, NO_MARK).ok
     pool.running.add(A)
-    tell(pool, A, FIRST, MARKED)
+    tell_mark(pool, A, FIRST, MARKED)
     pool.write(A, 1)
     pool.wait(2_000)
     return pool
 
 
 def test_every_copy_has_the_id_of_the_mark() -> None:
-    pool = running()
+    pool = marked_pool()
     assert {daemon.replica.state_id for daemon in pool.daemons.values()} == {ID}
 
 
 def test_a_ready_copy_gets_its_permit_in_the_same_step_and_after_the_report() -> None:
-    pool = running()
+    pool = marked_pool()
     pool.reboot(A)
-    tell(pool, B, SECOND, MARKED, started=False)
+    tell_mark(pool, B, SECOND, MARKED, started=False)
     pool.daemons[B].feed(events.Prepare(7, SECOND, None, FIRST))
     assert pool.answer(B, 7).ok
 
@@ -73,10 +73,10 @@ def test_a_ready_copy_gets_its_permit_in_the_same_step_and_after_the_report() ->
 @pytest.mark.parametrize("certain", [True, False])
 @pytest.mark.parametrize("mark", [MARKED, StateMark(FIRST)])
 def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) -> None:
-    pool = running(A)
+    pool = marked_pool(A)
     pool.reboot(A)
     pool.start(B)
-    refusal = asks(pool, B, SECOND, mark, certain=certain)
+    refusal = ask_with_mark(pool, B, SECOND, mark, certain=certain)
     assert not refusal.ok
     assert (
         "cm1 has run a scheduler on the pool's state, and this head node has no copy"
@@ -84,93 +84,95 @@ def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) 
     )
     assert "bring cm1 back" in refusal.because
     pool.daemons[B].feed(events.Accept(5, "cm1 has burnt (ann)", loss=True))
-    assert asks(pool, B, SECOND, mark, certain=certain).ok
+    assert ask_with_mark(pool, B, SECOND, mark, certain=certain).ok
 
 
 @pytest.mark.parametrize(("state_id", "starts"), [(UNREPLICATED, True), (ID, False), ("", False)])
 def test_the_last_leader_may_start_on_files_that_were_never_replicated(state_id, starts) -> None:
     """Replication was switched on just now. With another mark, these may be stray files."""
-    pool = Pool()
+    pool = PolicyPool()
     pool.disks[A].put(frozenset({1}), pool.now)
     pool.start()
-    assert not asks(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
-    assert asks(pool, A, term(3, A), StateMark(FIRST, 0, state_id)).ok is starts
+    assert not ask_with_mark(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
+    assert ask_with_mark(pool, A, term(3, A), StateMark(FIRST, 0, state_id)).ok is starts
 
 
 def test_a_copy_of_another_state_needs_consent_however_young_it_is() -> None:
-    pool = running()
+    pool = marked_pool()
     pool.reboot(A)
-    refusal = asks(pool, B, SECOND, StateMark(FIRST, 1, OTHER_ID))
+    refusal = ask_with_mark(pool, B, SECOND, StateMark(FIRST, 1, OTHER_ID))
     assert not refusal.ok
     assert "on a state that is unrelated to" in refusal.because
     assert lag(pool, C) == UNKNOWN_MS
     assert "is unrelated to the state" in pool.daemons[C].replica.problem.text
 
 
-def stopped() -> Pool:
-    """cm1 has handed its last writes over, and nobody leads."""
-    pool = running()
+def flushed_pool() -> PolicyPool:
+    """Return a pool in which A has handed its last writes over, and nobody leads."""
+    pool = marked_pool()
     assert pool.flush(A, FIRST, B).ok
-    tell(pool, None, FIRST, MARKED)
+    tell_mark(pool, None, FIRST, MARKED)
     return pool
 
 
 def test_a_restored_state_has_a_new_id_and_replaces_the_marked_one() -> None:
-    pool = stopped()
+    pool = flushed_pool()
     assert pool.restore(B, pool.disks[B].held.version).ok
     pool.wait(1_000)
     (state_id,) = {daemon.replica.state_id for daemon in pool.daemons.values()}
     assert is_state_id(state_id)
     assert state_id not in {"", ID}
-    assert asks(pool, C, THIRD, MARKED).ok
+    assert ask_with_mark(pool, C, THIRD, MARKED).ok
 
 
 def test_a_copy_of_the_first_of_two_restores_is_another_state() -> None:
-    pool = running()
+    pool = marked_pool()
     pool.running.clear()
-    tell(pool, A, FIRST, MARKED, stopped=True)
+    tell_mark(pool, A, FIRST, MARKED, stopped=True)
     assert pool.restore(A, pool.disks[A].held.version).ok
-    tell(pool, A, FIRST, StateMark(FIRST, 1, pool.daemons[A].replica.state_id), stopped=True)
+    tell_mark(pool, A, FIRST, StateMark(FIRST, 1, pool.daemons[A].replica.state_id), stopped=True)
     pool.wait(1_000)
     assert lag(pool, B) < UNKNOWN_MS
     pool.reboot(A)
-    assert not asks(pool, B, SECOND, StateMark(FIRST, 2, OTHER_ID)).ok
+    assert not ask_with_mark(pool, B, SECOND, StateMark(FIRST, 2, OTHER_ID)).ok
 
 
 def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consent() -> None:
-    """Its term is the higher one all the same."""
-    pool = Pool()
+    """The adopted version has the higher term all the same."""
+    pool = PolicyPool()
     pool.disks[C].put(frozenset({9}), pool.now)
     pool.start(C)
     pool.wait(6_000)
     assert pool.restore(C, None).ok
-    assert not asks(pool, C, THIRD, StateMark(term(0, B), 0, ID)).ok
+    assert not ask_with_mark(pool, C, THIRD, StateMark(term(0, B), 0, ID)).ok
 
 
 @pytest.mark.parametrize(("certain", "starts"), [(True, True), (False, False)])
 def test_the_last_version_of_a_planned_stop_stays_current_across_reboots(certain, starts) -> None:
-    """But only the voters can say that nobody has started meanwhile."""
-    pool = stopped()
+    """This needs a certain mark, because only the voters know that nobody has started meanwhile."""
+    pool = flushed_pool()
     for name in (A, C):
         pool.reboot(name)
     pool.reboot(B, off_ms=HOUR_MS)
     pool.start(B)
-    assert asks(pool, B, SECOND, MARKED, certain=certain).ok is starts
+    assert ask_with_mark(pool, B, SECOND, MARKED, certain=certain).ok is starts
 
 
-def test_a_later_start_ends_that() -> None:
-    pool = stopped()
+def test_the_last_version_of_a_planned_stop_is_outdated_by_a_later_start() -> None:
+    pool = flushed_pool()
     for name in (A, C):
         pool.reboot(name)
     pool.reboot(B, off_ms=HOUR_MS)
     pool.start(B)
-    assert not asks(pool, B, term(4, B), StateMark(THIRD, 0, ID)).ok
+    assert not ask_with_mark(pool, B, term(4, B), StateMark(THIRD, 0, ID)).ok
 
 
 @pytest.mark.parametrize("certain", [True, False])
-def test_what_another_standby_passes_on_counts_only_without_a_certain_mark(certain) -> None:
-    pool = running()
-    tell(pool, A, FIRST, MARKED, is_certain=certain)
+def test_a_version_from_another_standby_shortens_the_lag_only_without_a_certain_mark(
+    certain,
+) -> None:
+    pool = marked_pool()
+    tell_mark(pool, A, FIRST, MARKED, is_certain=certain)
     pool.cut(A, C)
     pool.write(A, 2)
     pool.wait(20_000)
@@ -178,13 +180,13 @@ def test_what_another_standby_passes_on_counts_only_without_a_certain_mark(certa
     assert (lag(pool, C) >= 20_000) is certain
 
 
-def test_our_own_mark_does_not_count_while_we_know_that_nothing_was_started() -> None:
-    pool = running()
+def test_our_own_mark_adds_no_lag_while_we_know_that_nothing_was_started() -> None:
+    pool = marked_pool()
     pool.reboot(A)
-    assert asks(pool, B, SECOND, MARKED).ok
+    assert ask_with_mark(pool, B, SECOND, MARKED).ok
     before = lag(pool, B)
-    tell(pool, B, SECOND, StateMark(SECOND, 0, ID), started=False)
-    tell(pool, None, SECOND, StateMark(SECOND, 0, ID))
+    tell_mark(pool, B, SECOND, StateMark(SECOND, 0, ID), started=False)
+    tell_mark(pool, None, SECOND, StateMark(SECOND, 0, ID))
     pool.wait(10_000)
     assert lag(pool, B) == before
 
@@ -192,8 +194,7 @@ def test_our_own_mark_does_not_count_while_we_know_that_nothing_was_started() ->
 @pytest.mark.parametrize("is_taken", [True, False])
 @pytest.mark.parametrize(("end", "concern"), [(FIRST, Concern.ALARM), (NO_TERM, Concern.LEFTOVER)])
 def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_taken) -> None:
-    """However few they are, and although the old leader's daemon is restarted before it knows."""
-    pool = running()
+    pool = marked_pool()
     pool.wait(12_000)  # Its note says by now how much the others have.
     for name in (B, C):
         pool.cut(A, name)
@@ -202,17 +203,19 @@ def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_
     pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, mark=MARKED, planned_end=end))
     pool.run(work=is_taken)
     pool.reboot(A)
-    assert asks(pool, B, SECOND, MARKED).ok
+    assert ask_with_mark(pool, B, SECOND, MARKED).ok
     pool.running.add(B)
-    tell(pool, B, SECOND, StateMark(SECOND, 0, ID))
+    tell_mark(pool, B, SECOND, StateMark(SECOND, 0, ID))
     pool.start(A)
     pool.wait(7_000)
     assert pool.saved(A) == [([1, 2], concern)]
 
 
 @pytest.mark.parametrize("is_taken", [True, False])
-def test_those_writes_raise_the_alarm_also_if_the_successor_has_written_unwatched(is_taken) -> None:
-    pool = running()
+def test_unflushed_writes_raise_an_alarm_also_if_the_successor_has_written_unwatched(
+    is_taken,
+) -> None:
+    pool = marked_pool()
     pool.wait(12_000)
     for name in (B, C):
         pool.cut(A, name)
@@ -221,14 +224,14 @@ def test_those_writes_raise_the_alarm_also_if_the_successor_has_written_unwatche
     pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, mark=MARKED, planned_end=FIRST))
     pool.run(work=is_taken)
     pool.reboot(A)
-    assert asks(pool, B, SECOND, MARKED).ok
+    assert ask_with_mark(pool, B, SECOND, MARKED).ok
     pool.running.add(B)
-    tell(pool, B, SECOND, StateMark(SECOND, 0, ID))
+    tell_mark(pool, B, SECOND, StateMark(SECOND, 0, ID))
     pool.daemons[B].write(3, seen=False)
     pool.stop(B)
     pool.running.discard(B)
     pool.start(B)
-    tell(pool, None, SECOND, StateMark(SECOND, 0, ID))
+    tell_mark(pool, None, SECOND, StateMark(SECOND, 0, ID))
     pool.wait(7_000)
     assert pool.disks[B].held.last_break.cause is BreakCause.UNWATCHED
     pool.start(A)
@@ -236,9 +239,9 @@ def test_those_writes_raise_the_alarm_also_if_the_successor_has_written_unwatche
     assert ([1, 2], Concern.ALARM) in pool.saved(A)
 
 
-def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_member() -> None:
+def test_unflushed_writes_raise_an_alarm_also_after_the_same_member_has_led_again() -> None:
     """In mode none cm1 comes back and leads again, and then gives way to cm2 behind a split."""
-    pool = running()
+    pool = marked_pool()
     pool.wait(12_000)
     for name in (B, C):
         pool.cut(A, name)
@@ -250,9 +253,9 @@ def test_those_writes_raise_the_alarm_also_after_a_later_leadership_of_the_same_
     pool.run()
     assert pool.disks[A].held.version.term == again
     pool.running.discard(A)
-    assert asks(pool, B, last, MARKED).ok
+    assert ask_with_mark(pool, B, last, MARKED).ok
     pool.running.add(B)
-    tell(pool, B, last, StateMark(last, 0, ID))
+    tell_mark(pool, B, last, StateMark(last, 0, ID))
     pool.connect(A, B)
     pool.wait(7_000)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
@@ -270,7 +273,7 @@ def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() ->
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
     """cm2 starts on older files behind a split. Its new copy says nothing about those."""
-    pool = running()
+    pool = marked_pool()
     for name in (A, C):
         pool.cut(B, name)
     pool.wait(40_000)
@@ -292,16 +295,16 @@ def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others(
 @pytest.mark.parametrize("state_id", ["", UNREPLICATED])
 def test_a_mark_without_an_id_matches_every_copy(state_id) -> None:
     """A leader of an earlier release names no state, and a failover needs no consent for that."""
-    pool = running()
+    pool = marked_pool()
     pool.reboot(A)
-    assert asks(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
+    assert ask_with_mark(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
 
 
 def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
     """The member may still be elected in that term, and then its scheduler writes on."""
-    pool = running()
+    pool = marked_pool()
     pool.running.discard(A)
-    tell(pool, None, FIRST, MARKED)
+    tell_mark(pool, None, FIRST, MARKED)
     pool.wait(6_000)
     assert pool.daemons[A].announced[-1].advert.is_final
     assert pool.restore(B, pool.disks[B].held.version).ok
@@ -313,24 +316,24 @@ def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
 
 def test_an_adoption_between_the_election_and_the_start_is_not_final() -> None:
     """The voters have stored the mark already, but the scheduler of this term has yet to write."""
-    pool = running()
+    pool = marked_pool()
     pool.running.discard(A)
-    tell(pool, B, SECOND, MARKED, started=False)
+    tell_mark(pool, B, SECOND, MARKED, started=False)
     assert pool.restore(B, None).ok
     assert pool.disks[B].held.version.term == SECOND
     mark = StateMark(SECOND, 0, pool.disks[B].held.origin.state_id)
-    tell(pool, B, SECOND, mark, started=False)
+    tell_mark(pool, B, SECOND, mark, started=False)
     pool.wait(6_000)
     pool.running.add(B)
-    tell(pool, B, SECOND, mark)
+    tell_mark(pool, B, SECOND, mark)
     pool.cut(B, C)
     pool.write(B, 2)
     pool.wait(10_000)
     assert lag(pool, C) >= 10_000
 
 
-def test_a_line_that_an_earlier_release_passed_on_is_still_ours() -> None:
-    pool = running()
+def test_a_lineage_that_an_earlier_release_passes_on_without_its_origin_is_recognised() -> None:
+    pool = marked_pool()
     held = pool.disks[B].held
     assert held.origin == Origin(ID)
     bare = Lineage(Version(*held.version.place, held.version.digest), held.ends, held.store)

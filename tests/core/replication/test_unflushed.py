@@ -3,14 +3,14 @@
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policy_pool import A, B, C, Disk, Pool, term
+from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool, term
 
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 WARNING = "cm1 could not hand over its last writes at a planned stop"
 
 
-def stopped_as_planned(*, is_cut_off: bool) -> Pool:
-    pool = Pool()
+def stopped_as_planned(*, is_cut_off: bool) -> PolicyPool:
+    pool = PolicyPool()
     pool.start()
     pool.lead(A, FIRST)
     pool.write(A, 1)
@@ -30,7 +30,7 @@ def take_over(pool, name=B, number=SECOND, unflushed=FIRST) -> None:
         pool.wait(6_000)
     pool.running.add(name)
     pool.daemons[name].feed(events.LeaderUpdate(name, number, True, True, unflushed=unflushed))
-    pool.run_controllee(name, number)
+    pool.start_scheduler(name, number)
 
 
 def warns(pool, name=B) -> bool:
@@ -43,11 +43,11 @@ def test_the_warning_outlives_the_daemon_and_ends_when_the_old_leader_has_an_ala
     assert (pool.live(B), warns(pool)) == ([1], True)
     pool.stop(B)
     pool.start(B)
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.wait(7_000)
     assert warns(pool)
     pool.start(A)
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.wait(7_000)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
     assert warns(pool), "nobody sees that alarm before the old leader's HAD runs"
@@ -61,7 +61,7 @@ def test_the_warning_stays_if_the_old_leader_returns_with_an_empty_disk() -> Non
     take_over(pool)
     pool.disks[A] = Disk()
     pool.start(A)
-    pool.tell(B, SECOND)
+    pool.tell_leader(B, SECOND)
     pool.wait(7_000)
     assert (pool.live(A), pool.saved(A), warns(pool)) == ([1], [], True)
 
@@ -76,7 +76,7 @@ def test_an_operator_may_give_the_writes_up_and_has_not_consented_to_another_los
     assert not daemon.state.consent.loss
 
 
-def test_without_a_leader_the_same_command_also_permits_the_next_start() -> None:
+def test_without_a_leader_accepting_the_loss_also_permits_the_next_start() -> None:
     pool = stopped_as_planned(is_cut_off=True)
     take_over(pool)
     pool.end()

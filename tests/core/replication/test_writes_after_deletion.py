@@ -4,16 +4,16 @@ from hadelect.core.events import Restart
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.scheduler.start_gate import leader_update
-from tests.core.replication.policy_pool import A, B, Pool
-from tests.core.replication.test_policy import FIRST, SECOND, leading
-from tests.core.test_start_gate import RULES, copy_of, running
+from tests.core.replication.policy_pool import A, B, PolicyPool
+from tests.core.replication.test_policy import FIRST, SECOND, pool_with_leader
+from tests.core.test_start_gate import RULES, copy_of, running_leader
 
 
-def stopped_after(*, deletion: bool) -> Pool:
-    """HAD stops the scheduler of A, which takes a while and writes once more."""
-    pool = leading()
+def stopped_after(*, deletion: bool) -> PolicyPool:
+    """Return a pool in which HAD is stopping A's scheduler, which has written once more."""
+    pool = pool_with_leader()
     if deletion:
-        pool.daemons[A].lose_live()
+        pool.daemons[A].delete_files()
     pool.wait(1_000)
     since = pool.elected[FIRST]
     pool.daemons[A].feed(LeaderUpdate(A, FIRST, True, True, False, since, leaving=True))
@@ -23,12 +23,12 @@ def stopped_after(*, deletion: bool) -> Pool:
 
 
 def test_the_daemon_hears_of_the_stop_before_a_restart() -> None:
-    member = running(copy_of(5))
+    member = running_leader(copy_of(5))
     member.feed(Restart(3, "an upgrade"))
     assert leader_update(RULES, member.state).leaving
 
 
-def test_a_restart_is_on_the_last_version() -> None:
+def test_a_restart_uses_the_version_from_before_the_deletion() -> None:
     pool = stopped_after(deletion=True)
     pool.pause(A, FIRST)
     pool.resume(A, FIRST)
