@@ -10,7 +10,14 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from hadelect.core.effects import Effect, Emit, Persist, Record, Send
-from hadelect.core.events import Event, Persisted, Received, SupervisorReady, Tick
+from hadelect.core.events import (
+    ControlleeChanged,
+    Event,
+    Persisted,
+    Received,
+    SupervisorReady,
+    Tick,
+)
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot, step, wake_at
 from hadelect.core.messages import (
@@ -20,18 +27,31 @@ from hadelect.core.messages import (
     Message,
     PeerState,
     PreVoteReply,
+    Refused,
     Report,
     Vote,
+    VoteRequest,
 )
 from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.state import Draft, PeerView, State
-from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
+from hadelect.core.vocabulary import (
+    Arbitration,
+    ControlleeState,
+    Identity,
+    Millis,
+    Name,
+    Role,
+    Rules,
+    Term,
+    VoteDenial,
+)
 from tests.core.invariants import broken
 
 WITHOUT_LOCK = (Arbitration.NONE, Arbitration.MAJORITY)
 A, B, C, D = (Name(f"cm{i}:51450") for i in (1, 2, 3, 4))
 SECRETS = {name: hashlib.sha256(name.encode()).hexdigest() for name in (A, B, C, D)}
 CLEAN = Record(clean=True)
+LEASE = Millis(3000)
 LISTEN_MS = 3180  # How long a member that starts listens: a promise and a stagger.
 
 
@@ -191,3 +211,50 @@ def ack(member: Member, peer: Name, **changes: object) -> tuple[Effect, ...]:
     follows: dict[str, Any] = {"term": state.term, "leader": member.rules.me, **changes}
     said = peer_state(follows.pop("role", Role.PASSIVE), **follows)
     return member.hear(peer, AliveAck(state.term, member.now, member.rules.lease_ms, said))
+
+
+def stop_event(term: int, **changes: object) -> ControlleeChanged:
+    """Return the supervisor's report that A's scheduler is dead and its leadership is over."""
+    values = {
+        "asked": True,
+        "secret": SECRETS[A],
+        "next_secret_hash": hash_of("next"),
+        **changes,
+    }
+    return ControlleeChanged(Term(term), ControlleeState.STOPPED, **values)  # type: ignore[arg-type]
+
+
+def exit_event(term: int, **changes: object) -> ControlleeChanged:
+    """Return the supervisor's report that the scheduler has exited by itself."""
+    return ControlleeChanged(
+        Term(term),
+        ControlleeState.STOPPED,
+        because="exit status 1",
+        **changes,  # type: ignore[arg-type]
+    )
+
+
+def keep_leading(member: Member, length_ms: int, *peers: Name) -> tuple[object, ...]:
+    """Advance the time by whole heartbeats, which these peers acknowledge."""
+    effects: tuple[object, ...] = ()
+    for _ in range(length_ms // 500):
+        for effect in (seen := member.wait(500)):
+            if isinstance(effect, Send) and isinstance(effect.message, Alive):
+                alive = effect.message
+                if effect.to in peers:
+                    follows = peer_state(term=alive.term, leader=member.rules.me)
+                    effects += member.hear(
+                        effect.to, AliveAck(alive.term, alive.sent_at, alive.lease_ms, follows)
+                    )
+        effects += seen
+    return effects
+
+
+def vote_request(
+    name: Name, term: int, sent_at: int = 7, proof: DeathProof | None = None
+) -> VoteRequest:
+    return VoteRequest(Term(term), Millis(sent_at), LEASE, hash_of(SECRETS[name]), proof)
+
+
+def refusals(effects: tuple[object, ...]) -> list[VoteDenial]:
+    return [refused.refusal for refused in sent(effects, Refused)]  # type: ignore[arg-type]

@@ -5,8 +5,18 @@ from hadelect.core.messages import Report
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
-from tests.core.member import A, B, C, Member, leader_of, log_text, peer_state, rules_of
-from tests.core.test_voter import refusals, vote_request
+from tests.core.member import (
+    A,
+    B,
+    C,
+    Member,
+    leader_of,
+    log_text,
+    peer_state,
+    refusals,
+    rules_of,
+    vote_request,
+)
 
 WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off", True)
 

@@ -7,7 +7,7 @@ from hadelect.core.messages import AskState, Report, StateReply
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Hold, Millis, Role, Term
 from tests.core.member import A, B, C, Member, leader_of, of_type, peer_state, rules_of, sent
-from tests.core.test_pool_config import config_of
+from tests.core.pool_changes import config_of
 
 DRAIN = Drain(1, drained=True, because="kernel")
 LEADS = {"role": Role.LEADER, "term": Term(64), "leader": A}

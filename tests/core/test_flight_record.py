@@ -33,7 +33,7 @@ from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import Millis, Rules
 from tests.core.member import A, B, C, Member, hash_of, leader_of, rules_of, say_alive
-from tests.core.test_random_events import FOUND, RULES, STEPS, made_possible
+from tests.core.strategies import FOUND, RULES, STEPS, made_possible
 
 
 class Tape:

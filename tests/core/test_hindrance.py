@@ -12,8 +12,8 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import B, C, Member, peer_state, sent
-from tests.core.replication.test_saving import stopped_pool
-from tests.core.test_start_gate import RULES, copy_of, refusal, running_leader, standby
+from tests.core.replicating_member import RULES, copy_of, refusal, running_leader, standby
+from tests.core.replication.scenarios import stopped_pool
 from tests.unnamed_faults import unnamed
 
 WHY = "/jail is a bind mount"

@@ -27,7 +27,6 @@ from hadelect.core.vocabulary import (
     ActionKind,
     Arbitration,
     ControlleeState,
-    Hold,
     Outcome,
     Role,
     Term,
@@ -45,32 +44,18 @@ from tests.core.member import (
     say_alive,
     with_peer,
 )
-from tests.core.test_pool_config import accept_offers, config_of, leader_with_config
-
-PAUSE = Hold(A, is_pause=True, because="a new slurm.conf", since=1)
-TIMED_PAUSE = replace(PAUSE, until=61)
-DISABLE = Hold(A, is_pause=False, because="a quiet weekend", since=1)
-
-
-def config_with_hold(hold, *members, term=64, number=3):
-    config = config_of(*members, term=term, number=number)
-    return replace(config, now=replace(config.now, hold=hold))
-
-
-def leader_with_hold(hold, **options):
-    """Return a leader whose scheduler runs, and whose pool has agreed on this hold."""
-    leader = leader_with_config(replace(rules_of(), **options), B, C)
-    leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
-    leader.feed(HoldPool(1, hold, "an operator asks"))
-    effects = accept_offers(leader, B, C)
-    assert [(answer.id, answer.ok) for answer in of_type(effects, Answer)] == [(1, True)]
-    return leader
-
-
-def resume(leader):
-    leader.hear(B, Report(peer_state()))
-    leader.feed(HoldPool(2, None, "done"))
-    return accept_offers(leader, B, C)
+from tests.core.pool_changes import (
+    DISABLE,
+    PAUSE,
+    TIMED_PAUSE,
+    accept_offers,
+    assert_refused,
+    config_of,
+    config_with_hold,
+    leader_with_config,
+    leader_with_hold,
+    resume,
+)
 
 
 @pytest.mark.parametrize("hold", [PAUSE, DISABLE])
@@ -215,13 +200,6 @@ def test_the_holder_cannot_give_its_place_away(order):
     answer = of_type(leader.feed(order), Answer)[0]
     assert not answer.ok
     assert answer.text == f"paused: {A} keeps the scheduler; first run `hadelect resume`"
-
-
-def assert_refused(member, asked):
-    """Assert that the member refuses this command, and return its reason."""
-    answer = of_type(member.feed(asked), Answer)[0]
-    assert not answer.ok
-    return answer.text
 
 
 def test_a_refused_pause_or_resume_says_why():

@@ -37,15 +37,17 @@ from tests.core.member import (
     rules_of,
     with_peer,
 )
-from tests.core.test_hold import (
+from tests.core.pool_changes import (
     DISABLE,
     PAUSE,
     TIMED_PAUSE,
+    accept_offers,
     assert_refused,
+    config_of,
     config_with_hold,
+    leader_with_config,
     leader_with_hold,
 )
-from tests.core.test_pool_config import accept_offers, config_of, leader_with_config
 
 
 def leader_without_c(rules=None):

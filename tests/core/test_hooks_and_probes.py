@@ -39,9 +39,21 @@ from hadelect.core.vocabulary import (
     Millis,
     Outcome,
     Role,
-    Rules,
     Term,
     VoteDenial,
+)
+from tests.core.leader_with_hooks import (
+    DONE,
+    FAILED,
+    UNKNOWN,
+    finish_hook,
+    finish_next_probe,
+    leader_with,
+    probed_leader,
+    report_scheduler,
+    rules_with,
+    running_with,
+    started_actions,
 )
 from tests.core.member import (
     SECRETS,
@@ -62,27 +74,6 @@ from tests.core.member import (
 )
 
 ALL = tuple(ActionKind)
-DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
-
-
-def rules_with(*actions: ActionKind, **changes: Any) -> Rules:
-    return replace(rules_of(), actions=actions, **changes)
-
-
-def leader_with(*actions: ActionKind, **changes: Any) -> Member:
-    """Return a leader with these hooks that has just been elected."""
-    member = leader_of(rules_with(*actions, **changes), B)
-    if ActionKind.POST_STOP in actions:  # This hook also runs when HAD starts.
-        finish_hook(member, DONE)
-    return member
-
-
-def finish_hook(
-    member: Member, outcome: Outcome, because: str = "exit code 1"
-) -> tuple[Effect, ...]:
-    running = member.state.hooks.running
-    assert running is not None
-    return member.feed(ActionFinished(running.id, outcome, because))
 
 
 def running_hook(member: Member) -> ActionKind | None:
@@ -90,30 +81,10 @@ def running_hook(member: Member) -> ActionKind | None:
     return running.action if running else None
 
 
-def started_actions(effects: tuple[Effect, ...]) -> list[ActionKind]:
-    return [run.action for run in of_type(effects, Run)]
-
-
-def report_scheduler(member: Member, state: ControlleeState, **facts: Any) -> tuple[Effect, ...]:
-    """Let the supervisor report this state of the scheduler."""
-    return member.feed(ControlleeChanged(member.state.term, state, **facts))
-
-
 def confirm_stop(member: Member) -> tuple[Effect, ...]:
     """Let the supervisor report that the scheduler is dead and the leadership is over."""
     facts = {"asked": True, "secret": SECRETS[A], "next_secret_hash": hash_of(SECRETS[C])}
     return report_scheduler(member, ControlleeState.STOPPED, **facts)
-
-
-def running_with(*actions: ActionKind, **changes: Any) -> Member:
-    """Return a leader whose scheduler runs, and whose start hooks have finished."""
-    member = leader_with(*actions, **changes)
-    if ActionKind.PRE_START in actions:
-        finish_hook(member, DONE)
-    report_scheduler(member, ControlleeState.RUNNING, pid=7)
-    if ActionKind.POST_START in actions:
-        finish_hook(member, DONE)
-    return member
 
 
 # --- hooks ---
@@ -327,25 +298,6 @@ def test_only_the_last_change_of_leader_waits_behind_a_running_hook() -> None:
 
 
 # --- the probe ---
-
-
-def finish_next_probe(
-    member: Member, outcome: Outcome, because: str = "exit code 1"
-) -> tuple[Effect, ...]:
-    """Advance the time until the next probe runs, and end it with this outcome."""
-    for peer in (B, C):
-        ack(member, peer)
-    effects: tuple[Effect, ...] = ()
-    while not member.state.check.id:
-        assert member.now < 600_000, "no probe comes"
-        effects += member.wait(100)
-        ack(member, B)
-    return effects + member.feed(ActionFinished(member.state.check.id, outcome, because))
-
-
-def probed_leader(**changes: Any) -> Member:
-    fast: dict[str, Any] = {"check_interval_ms": Millis(1000), "start_grace_ms": Millis(0)}
-    return running_with(ActionKind.CHECK, **{**fast, **changes})
 
 
 def test_a_probe_that_outlives_the_scheduler_is_cancelled_after_the_resignation() -> None:

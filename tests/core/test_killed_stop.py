@@ -11,6 +11,7 @@ from hadelect.core.texts.explain import explain
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import explained, happening
 from hadelect.core.vocabulary import MAX_TERM, ControlleeState, Term
+from tests.core.leader_with_hooks import report_scheduler, running_with
 from tests.core.member import (
     SECRETS,
     A,
@@ -23,7 +24,6 @@ from tests.core.member import (
     rules_of,
     sent,
 )
-from tests.core.test_hooks_and_probes import report_scheduler, running_with
 
 STOP = KilledStop(B, Term(65), "T1", "SIGKILL", resigns=True)
 

@@ -58,7 +58,6 @@ from hadelect.core.vocabulary import (
 )
 from tests.core.member import (
     LISTEN_MS,
-    SECRETS,
     WITHOUT_LOCK,
     A,
     B,
@@ -66,7 +65,9 @@ from tests.core.member import (
     D,
     Member,
     ack,
+    exit_event,
     hash_of,
+    keep_leading,
     leader_of,
     log_text,
     of_type,
@@ -75,48 +76,12 @@ from tests.core.member import (
     rules_of,
     say_alive,
     sent,
+    stop_event,
 )
 from tests.unnamed_faults import unnamed
 
 NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))
-
-
-def stop_event(term: int, **changes: object) -> ControlleeChanged:
-    """Return the supervisor's report that A's scheduler is dead and its leadership is over."""
-    values = {
-        "asked": True,
-        "secret": SECRETS[A],
-        "next_secret_hash": hash_of("next"),
-        **changes,
-    }
-    return ControlleeChanged(Term(term), ControlleeState.STOPPED, **values)  # type: ignore[arg-type]
-
-
-def exit_event(term: int, **changes: object) -> ControlleeChanged:
-    """Return the supervisor's report that the scheduler has exited by itself."""
-    return ControlleeChanged(
-        Term(term),
-        ControlleeState.STOPPED,
-        because="exit status 1",
-        **changes,  # type: ignore[arg-type]
-    )
-
-
-def keep_leading(member: Member, length_ms: int, *peers: Name) -> tuple[object, ...]:
-    """Advance the time by whole heartbeats, which these peers acknowledge."""
-    effects: tuple[object, ...] = ()
-    for _ in range(length_ms // 500):
-        for effect in (seen := member.wait(500)):
-            if isinstance(effect, Send) and isinstance(effect.message, Alive):
-                alive = effect.message
-                if effect.to in peers:
-                    follows = peer_state(term=alive.term, leader=member.rules.me)
-                    effects += member.hear(
-                        effect.to, AliveAck(alive.term, alive.sent_at, alive.lease_ms, follows)
-                    )
-        effects += seen
-    return effects
 
 
 def drop(effects: tuple[object, ...], kind: type) -> list[object]:

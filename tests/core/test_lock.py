@@ -1,23 +1,9 @@
 """Mode lock: how the lock answers as a voter, and what a member does with its answers."""
 
-from collections.abc import Callable
-from typing import Any
-
 import pytest
 
 from hadelect.core.effects import Answer, Record
-from hadelect.core.election.lock import (
-    MARKS,
-    FindClaim,
-    Lock,
-    LockState,
-    Read,
-    Remember,
-    Rename,
-    Touch,
-    Write,
-    queued,
-)
+from hadelect.core.election.lock import MARKS, FindClaim, Lock, LockState, Remember, Touch, queued
 from hadelect.core.events import ForcePool, PeerRefused, Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.member import wake_at
@@ -26,7 +12,6 @@ from hadelect.core.messages import (
     AliveAck,
     Goodbye,
     HoldsConfig,
-    Message,
     OffersConfig,
     PreVote,
     PreVoteReply,
@@ -34,7 +19,6 @@ from hadelect.core.messages import (
     Report,
     Resign,
     Vote,
-    VoteRequest,
     Withdraw,
 )
 from hadelect.core.queries.fitness import lock_trouble
@@ -55,6 +39,7 @@ from hadelect.core.vocabulary import (
     Term,
     VoteDenial,
 )
+from tests.core.lock_files import LEASE, NEW_LOCK, RUN_MARK, LockFiles, lock_request
 from tests.core.member import (
     CLEAN,
     A,
@@ -69,53 +54,12 @@ from tests.core.member import (
     rules_of,
 )
 
-NEW_LOCK = LockState(1)
-RUN_MARK = {A: 11, B: 22}
-LEASE = Millis(3000)
 LISTS = PoolSettings((A, B), (), (0, 1), LEASE)
-
-
-class LockFiles:
-    """A file system with one lock, in memory. `twist` may falsify the answer to a request."""
-
-    def __init__(self) -> None:
-        self.claim, self.now = NEW_LOCK, 0
-        self.asked: list[Any] = []
-        self.configs: dict[tuple[Term, int], PoolConfig] = {}
-        self.twist: Callable[[Any], Any] = lambda answer: answer
-
-    def ask(self, lock: Lock, message: Message) -> tuple[Message, ...]:
-        answers = lock.answer(message)
-        try:
-            request = next(answers)
-            while True:
-                request = answers.send((self.twist(self.carry_out(request)), Millis(self.now)))
-        except StopIteration as end:
-            return end.value
-
-    def carry_out(self, request: Any) -> Any:
-        self.asked.append(request)
-        match request:
-            case FindClaim():
-                return self.claim
-            case Rename(old, new):
-                done = old == self.claim
-                self.claim = new if done else self.claim
-                return done
-            case Read(id):
-                return self.configs[id]
-            case Write(config):
-                self.configs[config.id] = config
-        return None
 
 
 def granted(term: int, sent_at: int = 0) -> Vote:
     """Without replication, taking the lock counts as a start."""
     return Vote(Term(term), Millis(sent_at), mark=StateMark(Term(term)))
-
-
-def lock_request(term: int, sent_at: int = 0, **more: Any) -> VoteRequest:
-    return VoteRequest(Term(term), Millis(sent_at), LEASE, "", more.pop("proof", None), **more)
 
 
 def alive(name: Name, term: int, sent_at: int, lease_ms: int = LEASE) -> Alive:

@@ -12,6 +12,7 @@ from hadelect.core.scheduler import marks
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.texts.explain import explain
 from hadelect.core.vocabulary import Arbitration, Millis, PoolConfig, PoolSettings, Role, Term
+from tests.core.lock_files import RUN_MARK, LockFiles, lock_request
 from tests.core.member import (
     CLEAN,
     A,
@@ -26,8 +27,7 @@ from tests.core.member import (
     say_alive,
     sent,
 )
-from tests.core.test_lock import RUN_MARK, LockFiles, lock_request
-from tests.core.test_start_gate import (
+from tests.core.replicating_member import (
     DONE,
     PREPARE,
     RULES,

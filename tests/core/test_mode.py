@@ -19,7 +19,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import A, B, C, Member, of_type, peer_state, rules_of, sent
-from tests.core.test_pool_config import config_of
+from tests.core.pool_changes import config_of
 
 NONE, MAJORITY, LOCK = Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK
 CONFIG = config_of(A, B, C)

@@ -20,7 +20,6 @@ from hadelect.core.queries.fitness import declines
 from hadelect.core.queries.ranking import best_successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
-from tests.core import test_start_gate as gate
 from tests.core.member import (
     A,
     B,
@@ -28,15 +27,24 @@ from tests.core.member import (
     D,
     Member,
     ack,
+    exit_event,
+    keep_leading,
     leader_of,
     log_text,
     of_type,
     peer_state,
     rules_of,
     sent,
+    stop_event,
 )
-from tests.core.test_leader import exit_event, keep_leading, stop_event
-from tests.core.test_pool_config import change_command, leader_with_config
+from tests.core.pool_changes import change_command, leader_with_config
+from tests.core.replicating_member import (
+    answer_request,
+    copy_of,
+    leader_in_handover,
+    standby,
+    stop_of,
+)
 from tests.unnamed_faults import unnamed
 
 NO_DEVICE = "it has no device for the address"
@@ -151,31 +159,31 @@ def test_of_two_drains_that_of_the_leader_goes_on():
 
 
 def flushing():
-    leader = gate.leader_in_handover()
-    assert of_type(leader.feed(gate.stop_of(leader)), Run)[0].action is ActionKind.FLUSH_STATE
+    leader = leader_in_handover()
+    assert of_type(leader.feed(stop_of(leader)), Run)[0].action is ActionKind.FLUSH_STATE
     return leader
 
 
 def test_the_wait_for_the_last_copy_ends_at_once_if_nobody_can_take_it():
     leader = flushing()
     ack(leader, C, fit=False)
-    ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
+    ack(leader, B, **UNABLE, replica=copy_of(5, problem=unnamed("no room")))
     assert leader.role() is Role.ELECTION
 
 
 def test_a_member_without_the_address_still_gets_the_last_copy():
     leader = flushing()
     ack(leader, C, fit=False)
-    effects = ack(leader, B, **UNABLE, replica=gate.copy_of(5))
+    effects = ack(leader, B, **UNABLE, replica=copy_of(5))
     assert [run.action for run in of_type(effects, Run)] == [ActionKind.FLUSH_STATE]
-    gate.answer_request(leader, Outcome.DONE)
+    answer_request(leader, Outcome.DONE)
     assert leader.role() is Role.ELECTION
 
 
 def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
     leader = flushing()
-    ack(leader, C, replica=gate.copy_of(5, unreachable=((A, "no route"),)))
-    effects = ack(leader, B, **UNABLE, replica=gate.copy_of(5, problem=unnamed("no room")))
+    ack(leader, C, replica=copy_of(5, unreachable=((A, "no route"),)))
+    effects = ack(leader, B, **UNABLE, replica=copy_of(5, problem=unnamed("no room")))
     assert [word.successor for word in sent(effects, Resign, C)] == [A]
 
 
@@ -202,9 +210,9 @@ def test_a_primary_that_declines_stops_the_scheduler_only_once():
 
 
 def test_a_member_declines_for_a_full_disk_but_not_for_a_daemon_that_restarts():
-    member = gate.standby(gate.copy_of(5, problem=unnamed("no room")))
+    member = standby(copy_of(5, problem=unnamed("no room")))
     assert declines(member.rules, member.state)
-    member.feed(ReplicaChanged(gate.copy_of(5, problem=unnamed("it does not answer")), silent=True))
+    member.feed(ReplicaChanged(copy_of(5, problem=unnamed("it does not answer")), silent=True))
     assert not declines(member.rules, member.state)
     member.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
     assert declines(member.rules, member.state)

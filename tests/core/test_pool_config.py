@@ -5,7 +5,6 @@ import pytest
 from hadelect.core.effects import Answer, Persist, Record, Send
 from hadelect.core.election.lease import majority_until
 from hadelect.core.events import (
-    ChangePool,
     ForcePool,
     PeerRefused,
     Persisted,
@@ -35,8 +34,6 @@ from hadelect.core.vocabulary import (
     Arbitration,
     Millis,
     Name,
-    PoolConfig,
-    PoolSettings,
     Role,
     Term,
     VoteDenial,
@@ -58,37 +55,7 @@ from tests.core.member import (
     say_alive,
     sent,
 )
-
-EVERYBODY = (A, B, C, D)
-
-
-def accept_offers(member, *peers):
-    """Let these peers accept each offer of the leader, until the change is done."""
-    effects = ()
-    while (leading := member.state.leading) and leading.offer:
-        for peer in peers:
-            effects += member.hear(peer, HoldsConfig(leading.offer.config.id))
-            effects += ack(member, peer)
-        effects += member.feed(Persisted(member.state.record.serial))
-    return effects
-
-
-def leader_with_config(rules, *voters):
-    """Return a leader whose pool has agreed on the members in its file."""
-    member = leader_of(rules, *voters)
-    accept_offers(member, *voters)
-    return member
-
-
-def config_of(*members, term=64, number=1, before=None):
-    settings = PoolSettings(members, (), tuple(map(EVERYBODY.index, members)), Millis(3000))
-    return PoolConfig(Term(term), number, settings, before)
-
-
-def change_command(member, *members, number=1, **options):
-    """Return an operator's command to make these the members."""
-    seen = member.state.record.config.id
-    return ChangePool(number, members, (), "an operator asks", seen, **options)
+from tests.core.pool_changes import accept_offers, change_command, config_of, leader_with_config
 
 
 def let_change_fail(leader):

@@ -60,7 +60,7 @@ from tests.core.member import (
     say_alive,
     sent,
 )
-from tests.core.test_pool_config import config_of
+from tests.core.pool_changes import config_of
 
 NONE = Arbitration.NONE
 MODES = WITHOUT_LOCK

@@ -17,7 +17,7 @@ from hadelect.core.self_report import PROOF_MS, peer_state_of
 from hadelect.core.state import Fitness
 from hadelect.core.vocabulary import Arbitration, ControlleeState, Millis, Rules, VoteDenial
 from tests.core.member import A, B, C, Member, peer_state, rules_of
-from tests.core.test_start_gate import (
+from tests.core.replicating_member import (
     FAILED,
     RULES,
     answer_request,

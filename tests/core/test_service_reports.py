@@ -18,8 +18,8 @@ from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
-from tests.core import test_start_gate as gate
 from tests.core.member import B, C, Member, leader_of, log_text, of_type, peer_state, rules_of, sent
+from tests.core.replicating_member import copy_of, running_leader
 from tests.unnamed_faults import unnamed
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
@@ -72,8 +72,8 @@ def test_a_stuck_scheduler_is_not_restarted_during_a_planned_stop():
 
 @pytest.mark.parametrize("cannot_save", [False, True])
 def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
-    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(5))
-    leader.feed(ReplicaChanged(gate.copy_of(5, problem=unnamed("No space left on device"))))
+    leader = running_leader(copy_of(5), said=copy_of(5))
+    leader.feed(ReplicaChanged(copy_of(5, problem=unnamed("No space left on device"))))
     refusals = of_type(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
 
@@ -86,7 +86,7 @@ def test_hadelect_moves_by_itself_only_to_a_copy_as_recent_as_after_a_crash(
     lag_ms, unsaved_ms, moves
 ):
     """An operator may still order the move."""
-    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(4, lag_ms=lag_ms))
+    leader = running_leader(copy_of(5), said=copy_of(4, lag_ms=lag_ms))
     assert of_type(leader.feed(Handover(1, B, "x", dry_run=True)), Answer)[0].ok
     refusals = of_type(leader.feed(MakeWay(2, B, "the disk is full", True, unsaved_ms)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (moves, moves)
@@ -96,10 +96,10 @@ def test_hadelect_moves_by_itself_only_to_a_copy_as_recent_as_after_a_crash(
 def test_an_automatic_move_does_not_turn_to_an_old_copy_if_the_successor_drops_out(
     lag_ms, successor
 ):
-    leader = gate.running_leader(gate.copy_of(5), said=gate.copy_of(5))
+    leader = running_leader(copy_of(5), said=copy_of(5))
     leader.feed(MakeWay(1, B, "munge fails"))
-    leader.hear(C, Report(peer_state(replica=gate.copy_of(4, lag_ms=lag_ms))))
-    leader.hear(B, Report(peer_state(replica=gate.copy_of(5), drained=True)))
+    leader.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=lag_ms))))
+    leader.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     assert leader.state.leaving.successor == successor
 
 

@@ -1,7 +1,5 @@
 """When a scheduler with a replicated state may start and move. See also tests/traces/state_*."""
 
-from typing import Any
-
 import pytest
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndLeadership, Run, Start
@@ -48,7 +46,6 @@ from hadelect.core.scheduler.start_gate import (
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import (
     MAX_TERM,
-    NO_TERM,
     ActionKind,
     Arbitration,
     ControlleeState,
@@ -62,14 +59,13 @@ from hadelect.core.vocabulary import (
 )
 from tests.core.member import (
     LISTEN_MS,
-    SECRETS,
     A,
     B,
     C,
     D,
     Member,
     ack,
-    hash_of,
+    keep_leading,
     leader_of,
     log_text,
     of_type,
@@ -78,34 +74,29 @@ from tests.core.member import (
     say_alive,
     sent,
 )
-from tests.core.test_hold import PAUSE, leader_with_hold, resume
-from tests.core.test_leader import keep_leading
-from tests.core.test_pool_config import accept_offers, config_of
+from tests.core.pool_changes import PAUSE, accept_offers, config_of, leader_with_hold, resume
+from tests.core.replicating_member import (
+    DONE,
+    FAILED,
+    FLUSH,
+    PREPARE,
+    RULES,
+    UNKNOWN,
+    answer_request,
+    copy_of,
+    elected,
+    exit_of,
+    leader_in_handover,
+    only_run,
+    permit_start,
+    refusal,
+    running_leader,
+    standby,
+    stop_of,
+    store_record,
+    version,
+)
 from tests.unnamed_faults import unnamed
-
-PREPARE, FLUSH = ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE
-DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
-RULES = replace(rules_of(), replicates=True)
-
-
-def version(term: int, sequence: int, digest: str = "abc") -> Version:
-    return Version(Term(term), sequence, digest)
-
-
-def copy_of(sequence: int, **changes: Any) -> Replica:
-    """Return the report of a ready copy with the version 64.`sequence`."""
-    own = version(64, sequence)
-    return replace(Replica(own, own, ready=True), **changes)
-
-
-def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
-    """Return a member that follows B. `replica` is the first report of its replication daemon."""
-    member = Member(rules)
-    member.hear(C, Report(peer_state()))
-    member.follow(B, 65)
-    if replica is not None:
-        member.feed(ReplicaChanged(replica))
-    return member
 
 
 @pytest.mark.parametrize(("first", "usual", "jump"), [(2000, 2100, 3100), (0, 1000, 2000)])
@@ -133,46 +124,6 @@ def test_the_replication_daemon_gets_the_latest_plausible_term_that_a_peer_knows
     assert leader_update(RULES, member.state).term == 130
     member.hear(C, Report(peer_state(led=Term(2**40))))
     assert leader_update(RULES, member.state).term == 65
-
-
-def elected(
-    own: Replica,
-    said: Replica | None = None,
-    voted: Replica | None = None,
-    rules: Rules = RULES,
-    led: Term = NO_TERM,
-) -> tuple[Member, tuple[Effect, ...]]:
-    """Return a leader that B has elected, and the effects of its victory.
-
-    `own` is the leader's copy. B's copy is `said` in its reports, and `voted` in its vote. B
-    reports `led` as the last term that had a leader.
-    """
-    member = Member(rules)
-    member.feed(ReplicaChanged(own))
-    member.hear(B, Report(peer_state(replica=said, led=led)))
-    member.wait(LISTEN_MS - 1)
-    member.hear(B, Report(peer_state(replica=said, led=led)))
-    member.wait(500)
-    assert member.state.candidacy is not None
-    member.hear(
-        B, PreVoteReply(member.state.candidacy.since, None, peer_state(replica=said, led=led))
-    )
-    candidacy = member.state.candidacy
-    member.hear(B, Vote(candidacy.term, candidacy.since, voted))
-    effects = member.feed(Persisted(member.state.record.serial))
-    assert member.state.role is Role.LEADER
-    return member, effects
-
-
-def running_leader(own: Replica, **kinds: Any) -> Member:
-    """Return a leader whose scheduler runs on the copy `own`.
-
-    The options are those of `elected`.
-    """
-    member, _ = elected(own, **kinds)
-    permit_start(member)
-    member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
-    return member
 
 
 def test_a_leader_makes_its_versions_in_a_term_above_all_known_versions() -> None:
@@ -252,42 +203,6 @@ def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
     assert age_of(C) == 70
     member.hear(C, Report(peer_state()))
     assert copy_of_peer(member.state, member.state.peer(C), member.now) is None
-
-
-def only_run(effects: tuple[Effect, ...]) -> Run:
-    """Return the one Run among these effects."""
-    (run,) = of_type(effects, Run)
-    return run
-
-
-def answer_request(
-    member: Member, outcome: Outcome, because: str = "out of reach"
-) -> tuple[Effect, ...]:
-    """Let the replication daemon answer the pending request to prepare or to flush."""
-    run = member.state.gate.run
-    assert run is not None
-    return member.feed(ActionFinished(run.id, outcome, because))
-
-
-def store_record(member: Member) -> tuple[Effect, ...]:
-    """Complete the write of the member's record, which has its mark."""
-    return member.feed(Persisted(member.state.record.serial))
-
-
-def permit_start(member: Member) -> tuple[Effect, ...]:
-    """Permit the start, and store the mark. A voter that reports no mark is not waited for."""
-    return answer_request(member, DONE, "") + store_record(member)
-
-
-def exit_of(member: Member) -> ControlleeChanged:
-    """Return the supervisor's report that the scheduler has exited by itself."""
-    return ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
-
-
-def stop_of(member: Member) -> ControlleeChanged:
-    """Return the supervisor's report that the scheduler is dead and the leadership is over."""
-    values = {"asked": True, "secret": SECRETS[A], "next_secret_hash": hash_of("next")}
-    return ControlleeChanged(member.state.term, ControlleeState.STOPPED, **values)  # type: ignore[arg-type]
 
 
 # --- a start ---
@@ -697,15 +612,6 @@ def test_a_daemon_that_falls_silent_after_a_refusal_permits_no_start() -> None:
 # --- the end ---
 
 
-def leader_in_handover(*hooks: ActionKind) -> Member:
-    """Return a leader that is stopping its scheduler for a handover to B."""
-    own = copy_of(5)
-    member = running_leader(own, said=own, rules=replace(RULES, actions=hooks))
-    for run in of_type(member.feed(Handover(1, B, "an upgrade")), Run):
-        member.feed(ActionFinished(run.id, DONE))
-    return member
-
-
 def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:
     """In mode none, the other side of a split may have changed the list."""
     member = running_leader(copy_of(5), said=copy_of(5))
@@ -832,12 +738,6 @@ def test_a_handover_after_a_refused_permit_has_nothing_to_cancel() -> None:
 
 
 # --- the choice of the successor ---
-
-
-def refusal(member: Member, event: Handover | Drain) -> str:
-    """Give the command, and return the reason of its refusal, or "" if it succeeds."""
-    (answer,) = of_type(member.feed(event), Answer)
-    return "" if answer.ok else answer.text
 
 
 def test_a_move_to_a_copy_that_is_too_old_needs_force() -> None:

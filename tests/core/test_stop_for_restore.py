@@ -7,16 +7,16 @@ from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, ControlleeState
-from tests.core.member import B, Member, leader_of, of_type, rules_of
-from tests.core.test_hold import PAUSE, leader_with_hold, resume
-from tests.core.test_hooks_and_probes import (
+from tests.core.leader_with_hooks import (
     DONE,
     finish_hook,
     report_scheduler,
     running_with,
     started_actions,
 )
-from tests.core.test_start_gate import PREPARE, RULES, copy_of, elected, only_run, running_leader
+from tests.core.member import B, Member, leader_of, of_type, rules_of
+from tests.core.pool_changes import PAUSE, leader_with_hold, resume
+from tests.core.replicating_member import PREPARE, RULES, copy_of, elected, only_run, running_leader
 
 
 def stop(member: Member) -> tuple[Effect, ...]:

@@ -12,7 +12,7 @@ from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
 from tests.core.member import A, B, C, Member, ack, log_text, peer_state, rules_of
-from tests.core.test_pool_config import accept_offers, config_of, leader_with_config
+from tests.core.pool_changes import accept_offers, config_of, leader_with_config
 
 RULES = replace(rules_of(), machine="a")
 TWO = "two HADs run under one name"

@@ -8,7 +8,7 @@ from hadelect.core.messages import Report
 from hadelect.core.queries.misfits import unverified_peer
 from hadelect.core.vocabulary import Arbitration, Role
 from tests.core.member import A, B, C, D, Member, log_text, peer_state, rules_of
-from tests.core.test_pool_config import config_of
+from tests.core.pool_changes import config_of
 
 FAILED = HandshakeFailed(B, "a hadelect of another authority answers")
 NONE = rules_of(arbitration=Arbitration.NONE)

@@ -17,7 +17,6 @@ from hadelect.core.messages import (
     Report,
     Resign,
     Vote,
-    VoteRequest,
     Withdraw,
 )
 from hadelect.core.queries.blockers import blocker
@@ -28,13 +27,13 @@ from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,
     Millis,
-    Name,
     Role,
     Term,
     VoteDenial,
     promise_length,
 )
 from tests.core.member import (
+    LEASE,
     LISTEN_MS,
     SECRETS,
     WITHOUT_LOCK,
@@ -47,27 +46,18 @@ from tests.core.member import (
     of_type,
     peer_state,
     proof_of,
+    refusals,
     rules_of,
     say_alive,
     sent,
+    vote_request,
 )
 
-LEASE = Millis(3000)
 LONGEST_SILENCE = promise_length(LONGEST_LEASE_MS)
-
-
-def vote_request(
-    name: Name, term: int, sent_at: int = 7, proof: DeathProof | None = None
-) -> VoteRequest:
-    return VoteRequest(Term(term), Millis(sent_at), LEASE, hash_of(SECRETS[name]), proof)
 
 
 def hello(life: str) -> Hello:
     return Hello(rules_of(A).identity, "1", life, Role.PASSIVE)
-
-
-def refusals(effects: tuple[object, ...]) -> list[VoteDenial]:
-    return [refused.refusal for refused in sent(effects, Refused)]  # type: ignore[arg-type]
 
 
 def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:

@@ -22,8 +22,8 @@ from hadelect.status.explanation import explain_reply
 from hadelect.status.pages import line_of, page
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
+from tests.core.leader_with_hooks import DONE, FAILED, finish_next_probe, probed_leader
 from tests.core.member import with_peer
-from tests.core.test_hooks_and_probes import DONE, FAILED, finish_next_probe, probed_leader
 from tests.faults import pools
 from tests.status.standby_state import (
     FACTS,

@@ -8,20 +8,20 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Note, OpenTerm, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
-from hadelect.core.replication.lag import FRESH_MS, PROOFS_KEPT, age_ms, lag_ms
+from hadelect.core.replication.lag import FRESH_MS, PROOFS_KEPT, age_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
 from hadelect.core.replication.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, PolicyPool, term
-from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crash_leader, pool_with_leader
-
-
-def lag(pool: PolicyPool, name: Name) -> int:
-    """Return the member's lag at this instant."""
-    one = pool.daemons[name]
-    one.feed(events.Tick())
-    return lag_ms(one.rules, one.state)
+from tests.core.replication.scenarios import (
+    FIRST,
+    SECOND,
+    THIRD,
+    crash_leader,
+    lag,
+    pool_with_leader,
+)
 
 
 def age(pool: PolicyPool, name: Name) -> int:

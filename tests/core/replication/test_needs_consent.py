@@ -13,7 +13,7 @@ from hadelect.core.replication.versions import StateMark
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Millis
 from tests.core.replication.policy_pool import A, B, C, PolicyPool, term
-from tests.core.replication.test_policy import FIRST, SECOND, crash_leader, pool_with_leader
+from tests.core.replication.scenarios import FIRST, SECOND, crash_leader, pool_with_leader
 
 
 def is_refused(pool: PolicyPool) -> bool:

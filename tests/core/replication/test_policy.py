@@ -26,18 +26,14 @@ from tests.core.replication.policy_pool import (
     logged_warnings,
     term,
 )
-
-FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
-ALL = (A, B, C)
-
-
-def pool_with_leader() -> PolicyPool:
-    """Return a pool in which A leads, and every member has the write 1."""
-    pool = PolicyPool()
-    pool.start()
-    pool.lead(A, FIRST)
-    pool.write(A, 1)
-    return pool
+from tests.core.replication.scenarios import (
+    ALL,
+    FIRST,
+    SECOND,
+    THIRD,
+    crash_leader,
+    pool_with_leader,
+)
 
 
 def fetching_pool() -> PolicyPool:
@@ -47,14 +43,6 @@ def fetching_pool() -> PolicyPool:
     pool.daemons[A].do_work()
     while pool.deliver():
         pass
-    return pool
-
-
-def crash_leader(pool: PolicyPool) -> PolicyPool:
-    """Stop A with its scheduler, and tell the others that nobody leads."""
-    pool.stop(A)
-    pool.running.discard(A)
-    pool.tell_leader(None)
     return pool
 
 

@@ -19,26 +19,18 @@ from tests.core.replication.policy_pool import (
     logged_warnings,
     term,
 )
-from tests.core.replication.test_policy import (
+from tests.core.replication.scenarios import (
     ALL,
     FIRST,
     SECOND,
     THIRD,
+    ask_for_permit,
     crash_leader,
     pool_with_leader,
+    pool_with_lost_state,
 )
 
 LONG = Millis(400_000)  # More than REPLICATION_MAX_LAG.
-
-
-def ask_for_permit(pool: PolicyPool, name: str, number: int) -> tuple[bool, str]:
-    """Let the member win its `number`-th term, and return the daemon's answer after 6 s."""
-    who = next(one for one in ALL if one == name)
-    pool.prepare(who, term(number, who))
-    pool.wait(6_000)
-    answer = pool.answer(who)
-    assert answer
-    return answer.ok, answer.because
 
 
 def test_the_files_of_the_first_leader_become_the_state() -> None:
@@ -513,17 +505,6 @@ def test_a_fetched_version_is_installed_after_a_restart_although_its_sender_is_g
     pool.wait(30_000)  # A may be about to come back.
     assert pool.answer(B)
     assert pool.live(B) == [1, 2]
-
-
-def pool_with_lost_state() -> PolicyPool:
-    """Return a pool in which only B is left, whose files are deleted and cannot be rebuilt."""
-    pool = pool_with_leader()
-    crash_leader(pool)
-    pool.stop(C)
-    pool.daemons[B].fails[Install] = Failure.GONE
-    pool.daemons[B].delete_files()
-    pool.run()
-    return pool
 
 
 def test_a_missing_state_is_rebuilt_from_the_held_version_without_consent() -> None:

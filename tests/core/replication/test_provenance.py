@@ -7,15 +7,7 @@ cut leaves of the live files.
 import pytest
 
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import (
-    Concern,
-    Install,
-    Matter,
-    Note,
-    OpenTerm,
-    Scan,
-    Snapshot,
-)
+from hadelect.core.replication.effects import Install, Matter, Note, OpenTerm, Scan, Snapshot
 from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Activity
@@ -23,47 +15,28 @@ from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import labels_of
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policy_pool import EMPTY, A, B, C, PolicyPool, logged, term
-from tests.core.replication.test_policy import ALL, FIRST, SECOND, crash_leader, pool_with_leader
-
-ALARM, KEPT, LEFTOVER = Concern.ALARM, Concern.KEPT, Concern.LEFTOVER
-AGAIN = term(4, A)
+from tests.core.replication.scenarios import (
+    AGAIN,
+    ALARM,
+    ALL,
+    FIRST,
+    KEPT,
+    LEFTOVER,
+    SECOND,
+    all_have,
+    crash_leader,
+    last_break_cause,
+    nothing_is_saved,
+    paused_pool,
+    pool_with_leader,
+    stopped_pool,
+)
 
 
 def stored_provenance(pool: PolicyPool, name: Name = A) -> Provenance:
     record = pool.disks[name].provenance
     assert record is not None
     return record[0]
-
-
-def last_break_cause(pool: PolicyPool, name: Name = A) -> BreakCause | None:
-    held = pool.disks[name].held
-    assert held is not None
-    return held.last_break.cause if held.last_break else None
-
-
-def all_have(pool: PolicyPool, *numbers: int) -> bool:
-    return all(pool.live(name) == list(numbers) for name in ALL)
-
-
-def nothing_is_saved(pool: PolicyPool) -> bool:
-    return not any(pool.saved(name) for name in ALL)
-
-
-def stopped_pool() -> PolicyPool:
-    """Return a pool in which every member has A's write 1, and nobody leads any more."""
-    pool = pool_with_leader()
-    pool.wait(6_000)
-    pool.end()
-    pool.wait(1_000)
-    return pool
-
-
-def paused_pool() -> PolicyPool:
-    pool = pool_with_leader()
-    pool.wait(6_000)
-    pool.pause(A, FIRST)
-    pool.wait(1_000)
-    return pool
 
 
 def restart_daemon(pool: PolicyPool, name: Name = A) -> None:

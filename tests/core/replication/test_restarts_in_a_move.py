@@ -7,7 +7,7 @@ from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged
-from tests.core.replication.test_policy import FIRST, SECOND, pool_with_leader
+from tests.core.replication.scenarios import FIRST, SECOND, pool_with_leader
 
 
 def begin_flush(pool: PolicyPool, successor: Name | None, patience_ms: int) -> None:

@@ -10,16 +10,19 @@ from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.vocabulary import Name
 from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged, logged_warnings, term
-from tests.core.replication.test_policy import ALL, FIRST, SECOND, pool_with_leader
-from tests.core.replication.test_provenance import (
+from tests.core.replication.scenarios import (
     AGAIN,
     ALARM,
+    ALL,
+    FIRST,
     KEPT,
     LEFTOVER,
+    SECOND,
     all_have,
     last_break_cause,
     nothing_is_saved,
     paused_pool,
+    pool_with_leader,
     stopped_pool,
 )
 

@@ -10,6 +10,7 @@ from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import Consent
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.scheduler.start_gate import leader_update
+from tests.core.replicating_member import RULES, running_leader
 from tests.core.replication.policy_pool import (
     A,
     B,
@@ -21,9 +22,15 @@ from tests.core.replication.policy_pool import (
     logged_warnings,
     term,
 )
-from tests.core.replication.test_policy import FIRST, SECOND, THIRD, crash_leader, pool_with_leader
-from tests.core.replication.test_prepare_flush_restore import ask_for_permit, pool_with_lost_state
-from tests.core.test_start_gate import RULES, running_leader
+from tests.core.replication.scenarios import (
+    FIRST,
+    SECOND,
+    THIRD,
+    ask_for_permit,
+    crash_leader,
+    pool_with_leader,
+    pool_with_lost_state,
+)
 
 
 def started_with_empty_state() -> PolicyPool:

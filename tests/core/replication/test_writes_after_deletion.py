@@ -4,9 +4,9 @@ from hadelect.core.events import Restart
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.scheduler.start_gate import leader_update
+from tests.core.replicating_member import RULES, copy_of, running_leader
 from tests.core.replication.policy_pool import A, B, PolicyPool
-from tests.core.replication.test_policy import FIRST, SECOND, pool_with_leader
-from tests.core.test_start_gate import RULES, copy_of, running_leader
+from tests.core.replication.scenarios import FIRST, SECOND, pool_with_leader
 
 
 def stopped_after(*, deletion: bool) -> PolicyPool:
