@@ -11,25 +11,25 @@ def broken(rules: Rules, state: State) -> tuple[str, ...]:
     stands = state.role is Role.ELECTION
     record = state.record
     checks = (
-        ("LEADER has what a leader has", leads == (state.leading is not None)),
+        ("exactly a leader has a LeaderState", leads == (state.leading is not None)),
         ("only a candidate has a candidacy", stands == (state.candidacy is not None)),
         ("only a leader leaves", leads or state.leaving is None),
         ("a leader follows itself", not leads or state.leader == rules.me),
         ("a leader's term is its own", not leads or own_term(rules, state)),
-        ("who is no member never stands", not (rules.never_leads and (leads or stands))),
+        ("a witness or non-member is no candidate", not (rules.never_leads and (leads or stands))),
         ("only a leader waits to restart", leads or state.restart_at is None),
         ("only a leader asks for its state", leads or state.gate.run is None),
         (
-            "no candidate beside a tree of its own",
+            "a candidate runs no scheduler",
             not stands or state.controllee.state is ControlleeState.STOPPED,
         ),
-        ("the record holds the term it leads", not leads or record.term >= state.term),
+        ("a leader's term is in its record", not leads or record.term >= state.term),
         ("a vote of ours is in the record", record.vote is not None or record.term == 0),
-        ("nothing durable that was never written", state.durable <= record.serial),
+        ("only a written record is durable", state.durable <= record.serial),
     )
     return tuple(words for words, holds in checks if not holds)
 
 
 def own_term(rules: Rules, state: State) -> bool:
-    """Whether only this member may lead the present term."""
+    """Return whether only this member may lead the present term."""
     return state.term % TERM_STRIDE == rules_in_force(rules, state).term_offset(rules.me)

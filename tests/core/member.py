@@ -52,7 +52,7 @@ A, B, C, D = (Name(f"cm{i}:51450") for i in (1, 2, 3, 4))
 SECRETS = {name: hashlib.sha256(name.encode()).hexdigest() for name in (A, B, C, D)}
 CLEAN = Record(clean=True)
 LEASE = Millis(3000)
-LISTEN_MS = 3180  # How long a member that starts listens: a promise and a stagger.
+LISTEN_MS = 3180  # How long a member waits for a leader after its start.
 
 
 def hash_of(secret: str) -> str:
@@ -100,10 +100,10 @@ class Member:
     """The real core of one member. The invariants are asserted after each event."""
 
     rules: Rules
-    found: Record | None = field(default_factory=lambda: CLEAN)
+    found: Record | None = field(default_factory=lambda: CLEAN)  # The record on its disk.
     now: Millis = Millis(0)
-    ready: bool = True
-    current: bool = True  # Nothing newer than `found` was written, and all that in this boot.
+    ready: bool = True  # Its supervisor has reported that it is ready.
+    current: bool = True  # `found` is the newest record, and was written in this boot.
     state: State = field(init=False)
     boot_effects: tuple[Effect, ...] = field(init=False)
 
@@ -168,7 +168,7 @@ def sent(effects: tuple[Effect, ...], kind: type[T], to: Name | None = None) -> 
 
 def log_text(effects: tuple[Effect, ...]) -> str:
     """Return the sentences that these effects write to the log."""
-    return "; ".join(told.because for told in of_type(effects, Emit))
+    return "; ".join(emit.because for emit in of_type(effects, Emit))
 
 
 def say_alive(name: Name, term: int, sent_at: int = 7, **changes: object) -> Alive:

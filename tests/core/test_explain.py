@@ -64,11 +64,11 @@ def reasons(member: Member) -> tuple[Reason, ...]:
 
 def lines(member: Member) -> list[str]:
     """Return the explanation. A line that names an obstacle begins with `!`."""
-    return [f"{'! ' if told.holds_back else ''}{explained(told)}" for told in reasons(member)]
+    return [f"{'! ' if reason.holds_back else ''}{explained(reason)}" for reason in reasons(member)]
 
 
 def topics(member: Member) -> set[Topic]:
-    return {told.topic for told in reasons(member)}
+    return {reason.topic for reason in reasons(member)}
 
 
 def lines_about_peer(member: Member, name: Name) -> list[str]:

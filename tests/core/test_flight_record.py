@@ -262,5 +262,5 @@ def test_the_state_of_each_role_survives_encoding_and_decoding() -> None:
 
 def test_a_line_is_json_with_the_names_of_the_fields() -> None:
     event = Received(A, say_alive(A, 64))
-    told: Any = encode_line(stepped(Millis(5), event, ()))
-    assert told.startswith('{"is":"Step","now":5,"event":{"is":"Received","sender":"cm1:51450"')
+    line: Any = encode_line(stepped(Millis(5), event, ()))
+    assert line.startswith('{"is":"Step","now":5,"event":{"is":"Received","sender":"cm1:51450"')

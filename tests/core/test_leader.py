@@ -84,10 +84,6 @@ NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))
 
 
-def drop(effects: tuple[object, ...], kind: type) -> list[object]:
-    return [effect for effect in effects if isinstance(effect, kind)]
-
-
 @pytest.mark.parametrize(
     "members, acked, ends",
     [
@@ -145,7 +141,7 @@ def test_mode_majority_an_isolated_leader_kills_its_scheduler_and_steps_down() -
     until = member.state.leading.authority_until if member.state.leading else 0
     effects = member.wait(until - member.now)
     assert member.role() is Role.PASSIVE
-    assert drop(effects, EndLeadership) == [
+    assert of_type(effects, EndLeadership) == [
         EndLeadership(Term(64), kill=True, because=log_text(effects).split("; ")[-1])
     ]
     proof = member.feed(stop_event(64))
@@ -186,13 +182,13 @@ def test_an_isolated_leader_in_mode_none_goes_on() -> None:
     member = leader_of(rules_of(arbitration=NONE), B, C)
     effects = member.wait(60_000)
     assert member.role() is Role.LEADER
-    assert len(drop(effects, Extend)) >= 100
+    assert len(of_type(effects, Extend)) >= 100
 
 
 def test_a_frozen_leader_in_mode_none_loses_its_lease_too() -> None:
     member = leader_of(rules_of(arbitration=NONE), B, C)
     effects = member.stall(3100)
-    assert drop(effects, EndLeadership)
+    assert of_type(effects, EndLeadership)
     assert member.role() is Role.PASSIVE
 
 
@@ -319,11 +315,11 @@ def test_a_scheduler_is_restarted_with_backoff_and_its_third_exit_moves_it() -> 
     member = leader_of(rules_of(), B, C)
     member.feed(exit_event(64))
     first = member.wait(1)
-    assert len(drop(first, Start)) == 1
+    assert len(of_type(first, Start)) == 1
     keep_leading(member, 500, B, C)
     member.feed(exit_event(64))
-    assert not drop(member.wait(249), Start)
-    assert len(drop(member.wait(1), Start)) == 1
+    assert not of_type(member.wait(249), Start)
+    assert len(of_type(member.wait(1), Start)) == 1
     effects = member.feed(exit_event(64))
     assert of_type(effects, EndLeadership) == [
         EndLeadership(Term(64), kill=False, because=of_type(effects, EndLeadership)[0].because)
@@ -415,9 +411,9 @@ def test_a_kill_at_the_deadline_is_not_the_schedulers_fault() -> None:
     member.feed(exit_event(64))
     assert member.state.exits == ()
     effects = member.wait(450)
-    assert not drop(effects, Start)
+    assert not of_type(effects, Start)
     ack(member, B)
-    assert drop(keep_leading(member, 1000, B), Start)
+    assert of_type(keep_leading(member, 1000, B), Start)
 
 
 def test_a_leader_whose_scheduler_cannot_be_killed_stays_until_it_is_dead() -> None:
@@ -477,9 +473,9 @@ def test_a_kill_by_the_daemon_is_a_lost_lease_from_the_deadline_on_and_unfitness
     """A cut-off leader is not unfit, even if its KILL is slow and the daemon has to repeat it."""
     member = leader_of(rules_of(), B, C)
     member.wait(member.state.leading.deadline - member.now - early_ms)
-    told = of_type(member.feed(stop_event(64, because="killed")), Emit)
-    assert "NEGOTIATOR ended: killed" in [str(line.event) for line in told]
-    assert [line.cause for line in told if line.role is Role.PASSIVE] == [cause]
+    emits = of_type(member.feed(stop_event(64, because="killed")), Emit)
+    assert "NEGOTIATOR ended: killed" in [str(line.event) for line in emits]
+    assert [line.cause for line in emits if line.role is Role.PASSIVE] == [cause]
 
 
 # --- leaving on purpose ---
@@ -492,7 +488,7 @@ def test_a_handover_resigns_and_answers_only_when_the_scheduler_is_dead() -> Non
         EndLeadership(Term(64), kill=False, because="maintenance")
     ]
     assert member.role() is Role.LEADER
-    assert drop(keep_leading(member, 1000, B), Send)
+    assert of_type(keep_leading(member, 1000, B), Send)
     again = of_type(member.feed(Handover(6, None, "me too")), Answer)[0]
     assert "already handing over" in again.text
     effects = member.feed(stop_event(64))
@@ -569,7 +565,7 @@ def test_a_handover_fails_if_the_lease_ends_meanwhile() -> None:
     member = leader_of(rules_of(), B, C)
     member.feed(Handover(5, C, "maintenance"))
     effects = member.wait(3000)
-    (answer,) = drop(effects, Answer)
+    (answer,) = of_type(effects, Answer)
     assert isinstance(answer, Answer)
     assert not answer.ok
 
@@ -802,12 +798,12 @@ def test_mode_none_a_follower_tells_its_leader_of_a_rival_with_a_higher_priority
 def test_two_daemons_under_one_name_are_logged_only_once_in_ten_seconds() -> None:
     member = Member(rules_of(A))
     hello = Hello(member.rules.identity, "0.1.0", "life")
-    told = []
+    emits = []
     for round_ in range(900):
-        told += of_type(member.feed(PeerRefused(B, f"two HADs, one at 10.0.0.{round_ % 2}")), Emit)
+        emits += of_type(member.feed(PeerRefused(B, f"two HADs, one at 10.0.0.{round_ % 2}")), Emit)
         member.hear(B, hello)
         member.now = Millis(member.now + 40)
-    assert len(told) == 4
+    assert len(emits) == 4
     member.feed(PeerRefused(B, "HAD_LIST differs"))
     member.now = Millis(member.now + 10_000)
     (late,) = of_type(member.feed(PeerRefused(B, "HAD_LIST differs")), Emit)

@@ -31,20 +31,19 @@ def play_and_assert_invariants(
             if due > until:
                 break
             now = Millis(due)
-            told: list[Any] = [Tick(now)]
-            decision = step(rules, state, told[0], now)
+            decision = step(rules, state, Tick(now), now)
             state = assert_valid_step(rules, state, decision.state, decision.effects)
         else:
-            raise AssertionError("woken a thousand times in a second or two")
+            raise AssertionError("busy loop: the member asked for 1000 ticks in a row")
         now = until
-        told = (
-            [Reloaded(replace(rules, **event), "")]
+        next_event = (
+            Reloaded(replace(rules, **event), "")
             if isinstance(event, dict)
-            else [made_possible(event, state)]
+            else made_possible(event, state)
         )
-        decision = step(rules, state, told[0], now)
+        decision = step(rules, state, next_event, now)
         state = assert_valid_step(rules, state, decision.state, decision.effects)
-        rules = told[0].rules if isinstance(event, dict) else rules
+        rules = next_event.rules if isinstance(event, dict) else rules
 
 
 def assert_valid_step(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]) -> Any:

@@ -51,8 +51,8 @@ def test_a_member_that_is_not_ready_does_not_object_to_a_ready_lower_priority():
     member.hear(B, Report(peer_state()))
     member.wait(4000)
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
-    told = sent(member.hear(B, asked), PreVoteReply, B)
-    assert [reply.refusal for reply in told] == [None]
+    replies = sent(member.hear(B, asked), PreVoteReply, B)
+    assert [reply.refusal for reply in replies] == [None]
 
 
 @pytest.mark.parametrize(("because", "stands"), [("", False), (EMPTY, True)])

@@ -41,6 +41,7 @@ from hadelect.core.vocabulary import (
     Term,
     promise_length,
 )
+from tests.core.leader_with_hooks import started_actions
 from tests.core.member import (
     CLEAN,
     LISTEN_MS,
@@ -117,15 +118,15 @@ def test_a_reload_keeps_leader_and_scheduler_and_announces_the_lease_at_once(
 
 def test_a_reload_without_a_change_is_only_logged() -> None:
     member = leader_of(rules_of(), B, C)
-    (told,) = reload(member)
-    assert isinstance(told, Emit)
+    (emit,) = reload(member)
+    assert isinstance(emit, Emit)
 
 
 def test_a_refused_reload_is_a_warning() -> None:
     member = Member(rules_of())
-    (told,) = member.feed(Reloaded(member.rules, "reload refused: line 7", warning=True))
-    assert isinstance(told, Emit)
-    assert told.warning
+    (emit,) = member.feed(Reloaded(member.rules, "reload refused: line 7", warning=True))
+    assert isinstance(emit, Emit)
+    assert emit.warning
 
 
 def test_an_ack_of_a_heartbeat_from_before_the_reload_gives_the_old_lease() -> None:
@@ -387,10 +388,6 @@ def finish_probe(member: Member, outcome: Outcome, seconds: float = 12) -> tuple
     return effects + member.feed(ActionFinished(member.state.check.id, outcome, "exit code 1"))
 
 
-def started_actions(effects: tuple[Effect, ...]) -> list[ActionKind]:
-    return [run.action for run in of_type(effects, Run)]
-
-
 def test_a_probe_that_comes_with_a_reload_is_run_at_once() -> None:
     member = running_leader()
     reload(member, **PROBED)
@@ -540,14 +537,14 @@ def test_a_leader_reports_a_longer_lease_only_while_it_may_rely_on_it() -> None:
     record = replace(member.state.record, longest_lease_ms=Millis(30_000))
     member.state = replace(member.state, record=record)
 
-    def told() -> int:
+    def reported_lease() -> int:
         member.feed(Persisted(member.state.record.serial))
         return sent(member.wait(4000), Alive, B)[-1].peer_state.longest_lease_ms
 
-    assert told() == 3000
+    assert reported_lease() == 3000
     reload(member, **LONG)
-    assert told() == 12_000
+    assert reported_lease() == 12_000
     reload(member, heartbeat_ms=500, lease_ms=3000, margin_ms=500)
-    later = [told() for _ in range(6)]
+    later = [reported_lease() for _ in range(6)]
     assert later == sorted(later, reverse=True)
     assert (later[0], later[-1]) == (12_000, 3000)

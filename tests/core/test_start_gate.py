@@ -131,8 +131,8 @@ def test_a_leader_makes_its_versions_in_a_term_above_all_known_versions() -> Non
     member = running_leader(Replica(ready=True))
     for known, under in ((64, 64), (65, 128), (128, 128), (129, 192)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
-        told = leader_update(RULES, member.state)
-        assert (told.term, told.mark.term) == (under, under)
+        reported = leader_update(RULES, member.state)
+        assert (reported.term, reported.mark.term) == (under, under)
         assert member.state.term == 64
 
 
@@ -178,8 +178,8 @@ def test_the_lag_grows_between_two_reports_only_while_another_member_leads() -> 
 def test_a_member_reports_its_present_lag_to_its_peers() -> None:
     member = standby(copy_of(5, lag_ms=Millis(200)))
     member.wait(300)
-    told = peer_state_of(RULES, member.state, member.now).replica
-    assert told == copy_of(5, lag_ms=Millis(500))
+    reported = peer_state_of(RULES, member.state, member.now).replica
+    assert reported == copy_of(5, lag_ms=Millis(500))
 
 
 def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
@@ -965,8 +965,8 @@ def test_the_daemon_hears_that_no_scheduler_runs_while_the_last_copy_is_made() -
     assert not leader_update(RULES, member.state).stopped
     effects = member.feed(stop_of(member))
     assert only_run(effects).action is FLUSH
-    told = leader_update(RULES, member.state)
-    assert (told.leads, told.started, told.stopped) == (True, True, True)
+    reported = leader_update(RULES, member.state)
+    assert (reported.leads, reported.started, reported.stopped) == (True, True, True)
 
 
 def test_without_replication_no_copy_holds_up_a_move() -> None:

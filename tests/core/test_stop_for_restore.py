@@ -96,5 +96,5 @@ def test_a_leader_tells_its_peers_why_it_is_not_ready_only_while_it_runs_nothing
     assert not peer_state_of(RULES, member.state, member.state.now).unready.text
     stop(member)
     report_scheduler(member, ControlleeState.STOPPED)
-    told = peer_state_of(RULES, member.state, member.state.now)
-    assert told.unready.text == "a restore is not finished"
+    reported = peer_state_of(RULES, member.state, member.state.now)
+    assert reported.unready.text == "a restore is not finished"

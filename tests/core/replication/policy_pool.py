@@ -136,7 +136,7 @@ class Daemon:
     # --- the effect handler ---
 
     def begin(self, effect: effects.Work) -> None:
-        assert not self.work, "one piece at a time"
+        assert not self.work, "the policy began work while other work was pending"
         self.pool.begun.append((self.name, effect))
         self.work.append(effect)
 
@@ -371,7 +371,7 @@ class PolicyPool:
     def assert_nothing_lost(self, disk: Disk, new: Content) -> None:
         for old in (disk.live or EMPTY, disk.kept[disk.held.version] if disk.held else EMPTY):
             lost = old - new - self.given_up
-            assert not lost or any(lost <= aside for aside in disk.saved_copies), f"{lost} lost"
+            assert not lost or any(lost <= aside for aside in disk.saved_copies), f"lost {lost}"
 
     # --- machines, network and time ---
 
@@ -439,7 +439,7 @@ class PolicyPool:
                     busy = True
             if not busy:
                 return
-        raise AssertionError("it never rests")
+        raise AssertionError("the daemons never become idle")
 
     def wait(self, milliseconds: int, *, settled: bool = True, work: bool = True) -> None:
         """Advance the simulated time, with a Tick whenever a daemon asks for one."""
@@ -475,10 +475,10 @@ class PolicyPool:
         """Let every HAD tell its daemon who leads."""
         since = self.elected.setdefault(number, self.now)
         for name, one in self.daemons.items():
-            told = events.LeaderUpdate(leader, number)
+            update = events.LeaderUpdate(leader, number)
             if name == leader:
-                told = events.LeaderUpdate(leader, number, True, started, stopped, since)
-            one.feed(told)
+                update = events.LeaderUpdate(leader, number, True, started, stopped, since)
+            one.feed(update)
 
     def prepare(
         self, name: Name, number: Term, known: Version | None = None

@@ -11,7 +11,7 @@ from tests.core.replication.policy_pool import A, B, C, PolicyPool, term
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 ALL = (A, B, C)
 ALARM, KEPT, LEFTOVER = Concern.ALARM, Concern.KEPT, Concern.LEFTOVER
-AGAIN = term(4, A)
+AGAIN = term(4, A)  # A later term of the first leader.
 
 
 def pool_with_leader() -> PolicyPool:

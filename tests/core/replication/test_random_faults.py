@@ -15,10 +15,11 @@ WHO = st.sampled_from([A, B, C])
 MOVES = st.tuples(
     st.sampled_from(
         [
-            *("write", "lead", "storm", "flush", "end", "pause", "resume", "unwanted", "reload"),
+            *("write", "lead", "lead_without_permit", "flush", "end"),
+            *("pause", "resume", "unwanted", "reload"),
             *("restart", "crash", "reboot", "cut", "heal", "fail", "mend", "fill"),
             *("scribble", "wipe", "swap", "mount", "accept", "restore", "bring_back", "adopt"),
-            *("work", "hear", "wait", "long"),
+            *("work", "hear", "wait", "wait_long"),
         ]
     ),
     WHO,
@@ -92,8 +93,7 @@ class Player:
         if answer is not None and answer.ok:
             self.pool.start_scheduler(who, self.term)
 
-    def storm(self, who: Name) -> None:
-        """Start the scheduler on a current copy, without a permit."""
+    def lead_without_permit(self, who: Name) -> None:
         if self.up(who) and self.pool.is_current(who):
             self.end_leadership()
             self.elect(who)
@@ -181,8 +181,8 @@ class Player:
             leads = self.leader == who
             stopped = leads and self.paused
             started = stopped or (leads and who in self.pool.running)
-            told = events.LeaderUpdate(self.leader, self.term, leads, started, stopped)
-            self.pool.daemons[who].feed(told)
+            update = events.LeaderUpdate(self.leader, self.term, leads, started, stopped)
+            self.pool.daemons[who].feed(update)
 
     def crash(self, who: Name) -> None:
         self.pool.stop(who)
@@ -234,7 +234,7 @@ class Player:
     def wait(self, _who: Name) -> None:
         self.pool.wait(700)
 
-    def long(self, _who: Name) -> None:
+    def wait_long(self, _who: Name) -> None:
         self.pool.wait(11_000)
 
     def accept(self, who: Name) -> None:

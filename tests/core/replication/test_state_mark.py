@@ -19,10 +19,9 @@ from hadelect.core.replication.versions import (
 from hadelect.core.replication.work import after_planned_end
 from hadelect.core.vocabulary import NO_TERM
 from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool, term
-from tests.core.replication.scenarios import lag
+from tests.core.replication.scenarios import FIRST, SECOND, THIRD, lag
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
-FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 MARKED = StateMark(FIRST, 0, ID)
 HOUR_MS = 3_600_000
 

@@ -3,9 +3,9 @@
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool, term
+from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool
+from tests.core.replication.scenarios import FIRST, SECOND, THIRD
 
-FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 WARNING = "cm1 could not hand over its last writes at a planned stop"
 
 
