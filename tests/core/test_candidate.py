@@ -104,7 +104,7 @@ def request_votes(member: Member) -> VoteRequest:
 def test_a_member_waits_for_a_lease_after_its_start_before_it_is_a_candidate() -> None:
     """Another member may lead already."""
     member = Member(rules_of(A))
-    assert member.wait(LISTEN_MS - 1) is not None
+    assert not sent(member.wait(LISTEN_MS - 1), PreVote)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION

@@ -376,10 +376,11 @@ def test_failed_probes_in_the_start_grace_are_ignored_until_one_succeeds() -> No
 
 def test_a_scheduler_that_never_passes_its_probe_is_stopped_after_the_start_grace() -> None:
     member = probed_leader(start_grace_ms=Millis(3000), check_failures=1)
+    started_at = member.now
     effects: tuple[Effect, ...] = ()
     while not of_type(effects, EndRun):
         effects = finish_next_probe(member, FAILED)
-    assert member.now > 3000
+    assert member.now >= started_at + 3000
 
 
 def test_a_leader_that_shuts_down_ignores_its_probe_and_starts_no_new_one() -> None:

@@ -267,7 +267,7 @@ def test_a_member_that_has_lost_its_note_takes_a_peers_lag_and_does_not_change_i
     assert before <= lag(pool, C) <= before + 100
 
 
-def test_a_standby_that_was_cut_off_has_no_lag_once_a_peer_confirms_its_version() -> None:
+def test_a_standby_that_was_cut_off_keeps_a_short_lag_if_a_peer_has_the_same_version() -> None:
     """The leader has led for another minute, but has written nothing."""
     pool = pool_with_leader()
     pool.wait(10_250)
@@ -280,7 +280,8 @@ def test_a_standby_that_was_cut_off_has_no_lag_once_a_peer_confirms_its_version(
     pool.wait(5_000)
     pool.connect(B, C)
     pool.run()
-    assert 60_000 <= lag(pool, B) <= 61_500 or pool.version(B) == pool.version(C)
+    assert pool.version(B) == pool.version(C)
+    assert lag(pool, B) <= 500
 
 
 def test_an_old_leader_is_not_current_once_another_has_led() -> None:

@@ -879,8 +879,11 @@ def test_a_reload_applies_a_shorter_interval_at_once_and_disturbs_no_transfer() 
         pass
     assert isinstance(pool.daemons[B].work[0], Fetch)
     for name in (A, B):
-        pool.daemons[name].feed(events.Reloaded())
-        assert pool.daemons[name].state.live.scan_due <= pool.now + 20_000
+        daemon = pool.daemons[name]
+        assert daemon.state.live.scan_due > pool.now + 5_000
+        daemon.rules = replace(daemon.rules, interval_ms=Millis(5_000))
+        daemon.feed(events.Reloaded())
+        assert daemon.state.live.scan_due <= pool.now + 5_000
     assert not pool.daemons[B].cancelled
     pool.run()
     assert pool.live(B) == [1, 2]
