@@ -91,3 +91,14 @@ def test_the_real_stories_can_be_loaded() -> None:
         check=False,
     )
     assert done.returncode == 0, done.stdout
+
+
+IMPORT_OF_A_TEST_FILE = re.compile(
+    r"^ *(?:from|import) tests[\w.]*(?:\.| import (?:\([^)]*|.*)\b)test_", re.MULTILINE
+)
+
+
+def test_nothing_imports_from_a_test_file() -> None:
+    """Move a shared helper into a module of its own, and a shared fixture into conftest.py."""
+    files = (*ROOT.glob("tests/**/*.py"), *ROOT.glob("scripts/**/*.py"))
+    assert [file for file in files if IMPORT_OF_A_TEST_FILE.search(file.read_text())] == []
