@@ -23,23 +23,14 @@ from hadelect.had.replication_reload import ANSWER_SECONDS
 from hadelect.history.history_file import HistoryBusy, HistoryReader
 from hadelect.net import transport
 from hadelect.pb.control_pb2 import (
-    ChangeMembersRequest,
     CommandReply,
-    DrainRequest,
-    DrillRequest,
     ExplainReply,
     ExplainRequest,
-    HandoverRequest,
     HistoryReply,
     HistoryRequest,
-    HoldRequest,
     ReloadedVariable,
     ReloadReply,
     ReloadRequest,
-    RestartRequest,
-    RestoreStateRequest,
-    RetryRequest,
-    SetActivationRequest,
     StatusReply,
     StatusRequest,
 )
@@ -51,8 +42,28 @@ RELOAD_SECONDS = PATIENCE_SECONDS + ANSWER_SECONDS
 HISTORIES, OF_ONE_ADDRESS = 16, 4
 
 
+def _command(carry_out: Callable[[Commands, Any], Awaitable[CommandReply]]) -> Callable[..., Any]:
+    """Return a gRPC method that takes a command from the Unix socket, and calls `carry_out`."""
+
+    async def method(service: "ControlService", request: Any, context: Any) -> CommandReply:
+        await service.require_socket(context)
+        return await carry_out(service.commands, request)
+
+    return method
+
+
 class ControlService(ControlServicer):
     """Answers the gRPC calls that the `hadelect` command makes to a member."""
+
+    Handover = _command(Commands.handover)
+    Drain = _command(Commands.drain)
+    Retry = _command(Commands.retry)
+    ChangeMembers = _command(Commands.change_members)
+    Hold = _command(Commands.hold)
+    Restart = _command(Commands.restart)
+    Drill = _command(Commands.drill)
+    RestoreState = _command(Commands.restore_state)
+    SetActivation = _command(Commands.set_activation)
 
     def __init__(
         self,
@@ -62,14 +73,14 @@ class ControlService(ControlServicer):
         reload: Callable[[str], Awaitable[ReloadResult]],
     ) -> None:
         self._reload = reload
-        self._commands = commands
+        self.commands = commands
         self._watchers = watchers
         self._archive = archive
         # The history replies that are being sent, counted by the caller's address.
         self._histories = Counter[str]()
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
-        return self._commands.status()
+        return self.commands.status()
 
     async def Watch(  # noqa: N802
         self, request: StatusRequest, context: Any
@@ -86,26 +97,26 @@ class ControlService(ControlServicer):
             self._watchers.leave(number)
 
     async def Explain(self, request: ExplainRequest, context: Any) -> ExplainReply:  # noqa: N802
-        reply = self._commands.explain(request.member)
+        reply = self.commands.explain(request.member)
         if reply is None:
-            words = stranger(request.member[:255] or self._commands.me)
+            words = stranger(request.member[:255] or self.commands.me)
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
             raise AssertionError  # Not reached, because abort raises.
         return reply
 
     async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
         try:
-            if is_local(context) and request.member not in ("", self._commands.me):
-                return await self._commands.history_of(request)
+            if is_local(context) and request.member not in ("", self.commands.me):
+                return await self.commands.history_of(request)
             self._count_history(context)
-            whole = is_local(context) or self._commands.is_member(request.sender, context)
+            whole = is_local(context) or self.commands.is_member(request.sender, context)
             found = await self._archive.read(request.cursor, request.since, whole=whole)
         except (HistoryBusy, OSError, transport.Unresolvable, grpc.aio.AioRpcError) as error:
             code = grpc.StatusCode.RESOURCE_EXHAUSTED
             await context.abort(code, f"the history cannot be read now: {transport.reason(error)}")
             raise AssertionError from error  # Not reached, because abort raises.
         return HistoryReply(
-            member=self._commands.me,
+            member=self.commands.me,
             lines=found.lines,
             cursor=found.cursor,
             more=found.more,
@@ -129,66 +140,24 @@ class ControlService(ControlServicer):
 
         context.add_done_callback(over)
 
-    async def Handover(self, request: HandoverRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.handover(request)
-
-    async def Drain(self, request: DrainRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drain(request)
-
-    async def Retry(self, request: RetryRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.retry(request)
-
-    async def ChangeMembers(  # noqa: N802
-        self, request: ChangeMembersRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.change_members(request)
-
-    async def Hold(self, request: HoldRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.hold(request)
-
-    async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.restart(request)
-
-    async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drill(request)
-
-    async def RestoreState(  # noqa: N802
-        self, request: RestoreStateRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.restore_state(request)
-
-    async def SetActivation(  # noqa: N802
-        self, request: SetActivationRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.set_activation(request)
-
     async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
-        await self._require_socket(context)
-        before = self._commands.leases()
+        await self.require_socket(context)
+        before = self.commands.leases()
         try:
             async with asyncio.timeout(RELOAD_SECONDS):
                 reply = reply_of(await self._reload(request.operator))
         except TimeoutError:
             return ReloadReply(ok=False, problems=[NOT_READ_YET])
-        await self._commands.agree_on_lease(reply, before)
+        await self.commands.agree_on_lease(reply, before)
         return reply
 
-    async def _require_socket(self, context: Any) -> None:
+    async def require_socket(self, context: Any) -> None:
         """Abort the call with PERMISSION_DENIED unless it came through the Unix socket."""
         if not is_local(context):
             await context.abort(
                 grpc.StatusCode.PERMISSION_DENIED,
                 "commands are taken on the Unix socket only (HAD_CONTROL_SOCKET); give this one on"
-                f" the host of {self._commands.me}, as a user who may write that socket",
+                f" the host of {self.commands.me}, as a user who may write that socket",
             )
 
 
