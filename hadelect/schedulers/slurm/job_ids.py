@@ -12,33 +12,27 @@ slurmctld answers `sbatch` up to 5 s before it saves job_state, whose header has
 """
 
 import contextlib
-import itertools
 import math
 import os
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from hadelect.schedulers.id_range import IdRange
+from hadelect.schedulers.lost_jobs import MOST_NAMED, NAMING_SECONDS, prepare_copies, until
 from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Counter, LostJob, StartPlan
 from hadelect.schedulers.slurm import repair
 from hadelect.schedulers.slurm.conf import number_in
 from hadelect.system.paths import exists, matching
 
-T = TypeVar("T")
 # The pool may not know the ids that slurmctld gave in this many seconds before a crash. These are
 # Slurm's 5 s, and the time until the other members learn of a save.
 UNKNOWN_SECONDS = 30
 IDS_PER_SECOND = 5_000  # An upper bound. Slurm's guide to high throughput names a tenth of this.
-MOST_NAMED = 500  # The history has room for this many lost jobs.
 DAY = 86_400
-KEPT_SECONDS = 30 * DAY  # Our copies of the scripts are deleted after this time.
-# On a slow disk, the search for lost jobs must not delay the start for longer than this.
-NAMING_SECONDS = 5.0
 CLOCKS_APART = 300  # The clocks of two machines differ by at most so many seconds, or munge fails.
 
 
@@ -100,7 +94,7 @@ class SlurmIdPlanner:
         # An error is ignored, because the skipped ids also cover the jobs that are not found.
         with contextlib.suppress(OSError):
             found = self._jobs_after(counter, self.ids.steps(saved, used) + self.ids.margin)
-            jobs.update(_until(deadline, found))
+            jobs.update(until(deadline, found))
         for number in jobs:
             used = self.ids.later(used, self.ids.plus(number, 1))
         new = self.ids.plus(used, self.ids.margin)
@@ -146,25 +140,17 @@ class SlurmIdPlanner:
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
         """Copy the scripts of these lost jobs to `self.copies`, and describe each job.
 
-        Copies that are older than KEPT_SECONDS are deleted first. If the disk is full, the jobs are
-        returned without scripts.
+        If the disk is full, the jobs are returned without scripts.
         """
-        with contextlib.suppress(OSError):
-            self.copies.mkdir(mode=0o700, exist_ok=True)
-            for old in self.copies.iterdir():
-                if old.lstat().st_mtime < time.time() - KEPT_SECONDS:
-                    old.unlink()
-        named = _until(deadline, sorted(jobs)[:MOST_NAMED])
+        prepare_copies(self.copies)
+        named = until(deadline, sorted(jobs)[:MOST_NAMED])
         return tuple([self._lost_job(number, jobs[number]) for number in named])
 
     def _lost_job(self, number: int, directory: Path) -> LostJob:
         environ, script = _environment_in(self.state, directory), ""
         with contextlib.suppress(OSError):
-            content, copy = (
-                read_below(self.state, directory / "script"),
-                self.copies / f"{number}.sh",
-            )
-            copy.write_bytes(content)
+            copy = self.copies / f"{number}.sh"
+            copy.write_bytes(read_below(self.state, directory / "script"))
             script = str(copy)
         user = environ.get("USER") or environ.get("LOGNAME", "")
         return LostJob(number, user, environ.get("SLURM_SUBMIT_DIR", ""), script)
@@ -175,10 +161,6 @@ def _changed_at(path: Path) -> float:
         return path.lstat().st_mtime
     except FileNotFoundError:  # A running slurmctld has purged the job.
         return -math.inf
-
-
-def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
-    return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
 
 
 def _environment_in(state: Path, directory: Path) -> dict[str, str]:

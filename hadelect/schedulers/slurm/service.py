@@ -21,6 +21,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.lost_jobs import LOST_JOBS
 from hadelect.schedulers.machine import (
     NOT_STARTED,
     ToolResult,
@@ -70,7 +71,6 @@ TOOL_SECONDS = 5.0
 PARSE_SECONDS = 2.0
 CRASH_SECONDS = 10  # A crash loses the jobs of this many seconds: Slurm's 5, and a standby's lag.
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
-LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
 CONSENT = "handover --even-if-not-ready --force --reason WHY"

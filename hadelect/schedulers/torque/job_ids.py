@@ -14,24 +14,22 @@ lose jobs.
 """
 
 import contextlib
-import itertools
 import os
 import re
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 from xml.sax.saxutils import unescape
 
+from hadelect.schedulers.lost_jobs import MOST_NAMED, NAMING_SECONDS, prepare_copies, until
 from hadelect.schedulers.machine import MB, read_below
 from hadelect.schedulers.service import Counter, Fate, LostJob, StartPlan
 from hadelect.schedulers.torque import repair
 from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
 from hadelect.system.paths import exists
 
-T = TypeVar("T")
 # After this many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
 IDS = 100_000_000
 # A start skips this many ids. The other members may not have learned the ids of the half minute
@@ -40,10 +38,6 @@ IDS = 100_000_000
 MARGIN = 10_000
 # A file that is more than so many seconds older than serverdb was not being written at the failure.
 RECENT_SECONDS = 60
-MOST_NAMED = 500  # The history has room for this many lost jobs.
-KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
-# On a slow disk, the search for lost jobs must not delay the start for longer than this.
-NAMING_SECONDS = 5.0
 LAST_BYTES = 16 * MB
 NUMBER = re.compile(r"\d+")
 # The accounting record of a job that has ended, or was deleted or aborted.
@@ -235,15 +229,10 @@ class TorqueIdPlanner:
     def _lost_jobs(self, lost: set[int], by_id: IdsInState, deadline: float) -> tuple[LostJob, ...]:
         """Copy the scripts of these lost jobs to `self.copies`, and describe each job.
 
-        Copies that are older than KEPT_SECONDS are deleted first. If the disk is full, the jobs are
-        returned without scripts.
+        If the disk is full, the jobs are returned without scripts.
         """
-        with contextlib.suppress(OSError):
-            self.copies.mkdir(mode=0o700, exist_ok=True)
-            for old in self.copies.iterdir():
-                if old.lstat().st_mtime < time.time() - KEPT_SECONDS:
-                    old.unlink()
-        named = _until(deadline + 1, sorted(lost)[:MOST_NAMED])
+        prepare_copies(self.copies)
+        named = until(deadline + 1, sorted(lost)[:MOST_NAMED])
         return tuple([self._lost_job(number, by_id) for number in named])
 
     def _lost_job(self, number: int, by_id: IdsInState) -> LostJob:
@@ -282,7 +271,3 @@ def _end_of(log: Path, size: int = 0) -> bytes:
 def _first(pattern: re.Pattern[str], text: str) -> str:
     found = pattern.search(text)
     return unescape(found[found.lastindex or 0]) if found else ""
-
-
-def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
-    return itertools.takewhile(lambda _: time.monotonic() < deadline, items)

@@ -16,6 +16,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.lost_jobs import LOST_JOBS
 from hadelect.schedulers.machine import (
     LONGEST_COMPLAINT,
     ToolResult,
@@ -47,7 +48,6 @@ NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this t
 # The defaults of these settings, which `qstat` does not always print.
 TCP_SECONDS = {"tcp_timeout": 300, "tcp_incoming_timeout": 600}
 PROMPT_CYCLE_SECONDS = 60  # With a longer scheduler_iteration, jobs may wait long after a start.
-LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 # Two names in the result of `facts`, and the release of a pbs_server that is missing.
 RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
