@@ -53,6 +53,7 @@ from hadelect.supervisor import child_process
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
+from hadelect.system.sockets import connect_error
 
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
@@ -109,7 +110,8 @@ def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
     except ConfigError as error:
         with contextlib.suppress(ConfigError):
             pool = load_in_spite_of_errors(path, sets)
-            if not refused_start.is_second(pool.control_socket):
+            # If a HAD runs already, a stored refusal would later seem to explain its end.
+            if connect_error(pool.control_socket):
                 refused_start.note(pool.state_dir, error.problems)
         refuse(error.lines, PASSING if error.passing else CONFIGURATION)
 

@@ -15,6 +15,7 @@ from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.system.sockets import connect_error
 from hadelect.system.text import printable
 
 P = ParamSpec("P")
@@ -189,13 +190,8 @@ class SocketProblem:
 
 def check_socket(path: Path) -> SocketProblem | None:
     """Try to connect to this Unix socket. Return the problem, or None if a process listens."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as attempt:
-        attempt.settimeout(0.5)
-        try:
-            attempt.connect(str(path))
-        except OSError as error:
-            return _problem(path, error)
-    return None
+    error = connect_error(path)
+    return _problem(path, error) if error else None
 
 
 def require_member(path: Path) -> None:

@@ -24,6 +24,7 @@ from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
 from hadelect.net.tls import Credentials
 from hadelect.net.transport import lookup
+from hadelect.system.sockets import connect_error
 
 ANY = "::"
 # /proc/net shows these states for a TCP socket and for a UDP socket of a server.
@@ -93,7 +94,8 @@ def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL
     names `variable` as the setting to change.
     """
     remedy = f"name another path with {variable}"
-    if _somebody_listens(path):
+    error = connect_error(path)
+    if error is None or error.errno == errno.EAGAIN:
         raise PortError(f"{variable}: {path} is in use by another daemon; {remedy}")
     before = os.umask(SOCKET_MODE)
     try:
@@ -102,12 +104,6 @@ def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL
         raise PortError(f"{variable}: {path} cannot be made; {remedy}") from None
     finally:
         os.umask(before)
-
-
-def _somebody_listens(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as knock:
-        knock.setblocking(False)
-        return knock.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
 def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:

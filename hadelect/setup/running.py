@@ -5,7 +5,6 @@ that does not answer is left out, and never keeps `init` from writing.
 """
 
 import os
-import socket
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -26,6 +25,7 @@ from hadelect.schedulers.recipe import Pool
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import content_of
 from hadelect.setup.pool import settings_with_config_d
+from hadelect.system.sockets import connect_error
 from hadelect.system.text import printable
 
 KNOCK_SECONDS = 1.5  # A machine that is off delays `init` by this time.
@@ -94,9 +94,7 @@ def _new_lock(old: Settings, new: Settings) -> Path | None:
 
 
 def _listens(path: str) -> bool:
-    with socket.socket(socket.AF_UNIX) as link:
-        link.settimeout(1)
-        return link.connect_ex(path[:LONGEST_SOCKET_PATH]) == 0
+    return connect_error(path[:LONGEST_SOCKET_PATH]) is None
 
 
 class DaemonFinder:

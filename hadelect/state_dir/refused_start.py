@@ -4,20 +4,10 @@ The reasons are only a hint. If the state directory cannot be used, they are not
 """
 
 import contextlib
-import socket
 from collections.abc import Iterable
 from pathlib import Path
 
 FILE = "refused"  # This file is in HAD_STATE_DIR. It has one problem on each line.
-
-
-def is_second(control_socket: Path) -> bool:
-    """Return whether a HAD runs already. A stored refusal would later seem to explain its end."""
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as attempt:
-        attempt.settimeout(0.5)
-        attempt.connect(str(control_socket))
-        return True
-    return False
 
 
 def note(state_dir: Path, problems: Iterable[str]) -> None:
