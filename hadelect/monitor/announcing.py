@@ -18,6 +18,8 @@ from hadelect.system.text import printable
 SEND_SECONDS = 60.0  # sendmail or HAD_MONITOR_COMMAND may take this long.
 LONGEST_SUBJECT = 150
 LONGEST_LINE = 900  # SMTP allows lines of 998 bytes.
+# Python's parser of addresses raises these by accident, for texts such as "a@[".
+PARSER_ERRORS = (AttributeError, IndexError, NameError, RecursionError, TypeError, ValueError)
 
 
 class NotSent(Exception):
@@ -70,14 +72,14 @@ def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
 
 
 def _set_recipients(message: EmailMessage, mail_to: str) -> None:
-    """Raises NotSent. For a bad address, older Pythons raise any error, and newer ones guess."""
+    """Raises NotSent. For a bad address, Python either raises an error or guesses."""
     refusal = NotSent(
         f"HAD_MONITOR_MAIL_TO = {mail_to}: that is not a list of mail addresses;"
         " write it like root, ops@example.org"
     )
     try:
         message["To"] = mail_to
-    except Exception as error:
+    except PARSER_ERRORS as error:
         raise refusal from error
     has_user = any(address.username for address in message["To"].addresses)
     # A mail server accepts some addresses that Python cannot read, such as one with a final dot.
