@@ -178,10 +178,6 @@ class _Input:
         """Read the rest, which a tape or `dd conv=sync` may have filled up with zeros."""
         return not any(self._waiting) and not any(map(any, iter(self._more, b"")))
 
-    def seek(self, _position: int) -> None:
-        # tarfile seeks only to skip unread bytes, and we read every byte of an intact archive.
-        raise InvalidFromPeer(DAMAGED)
-
 
 @contextlib.contextmanager
 def _malformed_as(why: str) -> Iterator[None]:
@@ -220,9 +216,11 @@ class Backup:
 
     def _next_header(self) -> tarfile.TarInfo:
         with _malformed_as(DAMAGED):
-            info = self._tar.next()
-        vars(self._tar)["members"].clear()  # tarfile would keep every header in memory.
-        if info is None:
+            # `TarFile.next` would keep every header in memory.
+            info = tarfile.TarInfo.fromtarfile(self._tar)
+        # For such entries, tar would not take the next `size` bytes as the content.
+        is_sparse = any(key.startswith("GNU.sparse.") for key in info.pax_headers)
+        if is_sparse or (info.size and (info.isdir() or info.issym())):
             raise InvalidFromPeer(DAMAGED)
         return info
 
