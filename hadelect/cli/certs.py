@@ -345,7 +345,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
     """
     with site_of(source) as site:
         finish_writing(site.home)
-        authority, voters = site.authority(ca_key), site.pool.members + site.pool.witnesses
+        authority, voters = site.authority(ca_key), site.pool.voters
         me = own_entry_among(voters)
         site.require_key_of_its_own(ca_key)
         census = Census(site.pool, site.layout)
@@ -430,7 +430,7 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     Raises SetupError if the carried file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
-    voters = site.pool.members + site.pool.witnesses
+    voters = site.pool.voters
     if present is None:  # The present certificate is missing or damaged.
         me = next((one for one in voters if one.name == own_entry_of(site.pool)), None)
         hosts = site.hosts_of(me) if me else []

@@ -15,7 +15,7 @@ import click
 
 from hadelect.cli.options import config_options, format_option
 from hadelect.cli.output import age, end_as_plugin
-from hadelect.client.calls import ask_all, ask_member, credentials_of
+from hadelect.client.calls import ask_all, ask_each
 from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Failure
 from hadelect.client.targets import pool_of
@@ -133,10 +133,8 @@ async def missing_daemons(pool: PoolView) -> list[str]:
     Each daemon is sent a status request, which only HAD understands. So a refusal is the expected
     answer, and proves that the daemon runs.
     """
-    credentials = credentials_of(pool.tls)
-    calls = (ask_member(one, credentials, StatusRequest()) for one in pool.replication)
     return [
         f"the replication daemon {one.member} does not answer here: {one.why}"
-        for one in await asyncio.gather(*calls)
+        for one in await ask_each(pool, pool.replication, StatusRequest())
         if isinstance(one, NoAnswer) and one.silent
     ]

@@ -91,7 +91,7 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         await warn_of_hold(pool, warn)
         names = [await entry_of(pool, member)] if member else []
         if whole or moves:
-            names = [entry.name for entry in pool.members + pool.witnesses]
+            names = [entry.name for entry in pool.voters]
         sources: list[HistorySource] = [RemoteHistory(pool, name) for name in names]
         sources = sources or [LocalHistory(pool)]
         if moves:

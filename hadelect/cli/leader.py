@@ -63,7 +63,7 @@ def leader_by_http(pool: PoolView) -> str:
     try:
         document = status_json(on_this_machine(pool.http_address), HTTP_SECONDS)
         names = [member["member"] for member in document["members"]]
-        ours = {entry.name for entry in pool.members + pool.witnesses}
+        ours = {entry.name for entry in pool.voters}
         is_ours = document["answered_by"] in ours and document["leader"] in names
         return str(document["leader"]) if is_ours else ""
     except (OSError, ValueError, KeyError, TypeError):  # Something else may answer there.

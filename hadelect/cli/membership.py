@@ -20,10 +20,10 @@ from hadelect.client.failure import Exit, Failure
 from hadelect.client.membership import (
     Result,
     agreed_status,
-    ask_members,
     change_members,
     failures_survived,
     known_entry,
+    member_statuses,
     new_entry,
     remove_lost,
     voters_of,
@@ -67,7 +67,7 @@ def list_members(source: ConfigSource, form: str) -> None:
     The exit code is 0 if all files agree, 1 if a file differs or its member does not answer, and 3
     if no member answers on this machine.
     """
-    status, replies = asyncio.run(ask_members(pool_of(source), warn))
+    status, replies = asyncio.run(member_statuses(pool_of(source), warn))
     differences = {
         name: file_difference(reply.agreed.file, status.agreed.now)
         for name, reply in replies.items()

@@ -23,9 +23,9 @@ from hadelect.cli.output import age, print_json, warn
 from hadelect.cli.tables import Table
 from hadelect.client.calls import (
     ask,
+    ask_each,
     ask_here,
     ask_member,
-    credentials_of,
     entry_of,
     subscribe,
     warn_of_hold,
@@ -34,7 +34,6 @@ from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Exit, Failure
 from hadelect.client.targets import own_entry_of, pool_to_ask
 from hadelect.config.model import PoolView
-from hadelect.config.values import address
 from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
@@ -229,14 +228,14 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
             f" {pool.members[0].name if pool.members else 'MEMBER'}`",
             Exit.NO_ANSWER,
         )
-    request, credentials = ExplainRequest(member=member), credentials_of(pool.tls)
-    own: ExplainReply | NoAnswer = await ask_member(address(member), credentials, request)
+    request = ExplainRequest(member=member)
+    own: ExplainReply | NoAnswer = await ask_member(pool, member, request)
     if isinstance(own, ExplainReply):
         return own
     if isinstance(local, ExplainReply):
         return local
-    others = [entry for entry in pool.members + pool.witnesses if entry.name != member]
-    answers = await asyncio.gather(*(ask_member(one, credentials, request) for one in others))
+    others = [entry for entry in pool.voters if entry.name != member]
+    answers = await ask_each(pool, others, request)
     replies = [reply for reply in answers if isinstance(reply, ExplainReply)]
     if not replies:
         raise Failure(f"{member} did not answer ({own.why}), nor did any other", Exit.NO_ANSWER)

@@ -105,12 +105,8 @@ async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers
     return everybody.result()
 
 
-async def ask_all(pool: PoolView, seconds: float | None = None) -> Answers:
-    """Ask all members for their status at once, each on a connection of its own."""
-    credentials = credentials_of(pool.tls)
-    voters = pool.members + pool.witnesses
-    calls = (ask_member(one, credentials, StatusRequest(), seconds) for one in voters)
-    return _answers(pool, await asyncio.gather(*calls))
+async def ask_all(pool: PoolView) -> Answers:
+    return _answers(pool, await ask_each(pool, pool.voters, StatusRequest()))
 
 
 def _answers(
@@ -132,7 +128,7 @@ async def entry_of(pool: PoolView, given: str) -> str:
     if not given:
         return ""
     try:
-        return entry_named(pool.members + pool.witnesses, given)
+        return entry_named(pool.voters, given)
     except Failure:
         status = await _status_or_empty(pool)
         if not status.HasField("agreed"):
@@ -171,12 +167,11 @@ async def ask_by_http(pool: PoolView) -> Answers:
     if pool.http_address is None:
         return _answers(pool, ())
     here, port = on_this_machine(pool.http_address)
-    entries = pool.members + pool.witnesses
-    names = [entry.name for entry in entries]
+    names = [entry.name for entry in pool.voters]
     own = await _fetch_status(here, (here, port), names)
     if isinstance(own, StatusReply):
         return _answers(pool, (own,), local=True)
-    calls = (_fetch_status(entry.name, (entry.host, port), names) for entry in entries)
+    calls = (_fetch_status(entry.name, (entry.host, port), names) for entry in pool.voters)
     return _answers(pool, await asyncio.gather(*calls))
 
 
@@ -269,15 +264,21 @@ def _members_in(status: StatusReply) -> list[str]:
     return [status.answered_by, *(row.member for row in status.members)]
 
 
-async def ask_member(
-    entry: Address,
-    credentials: grpc.ChannelCredentials | None,
-    request: Any,
-    seconds: float | None = None,
-) -> Any:
-    """Send a request to a member over the network, and return its reply or NoAnswer."""
-    channel = _channel(entry, credentials)
-    return await _answer(entry.name, channel, request, seconds or POOL_SECONDS)
+async def ask_member(pool: PoolView, name: str, request: Any, seconds: float | None = None) -> Any:
+    """Like `ask_each`, for one member."""
+    return (await ask_each(pool, [address(name)], request, seconds))[0]
+
+
+async def ask_each(
+    pool: PoolView, entries: Iterable[Address], request: Any, seconds: float | None = None
+) -> list[Any]:
+    """Send a request to these daemons at once over the network. Return each reply or NoAnswer.
+
+    Raises Failure if this machine's certificate cannot be read.
+    """
+    credentials, seconds = credentials_of(pool.tls), seconds or POOL_SECONDS
+    calls = (_answer(one.name, _channel(one, credentials), request, seconds) for one in entries)
+    return await asyncio.gather(*calls)
 
 
 async def _answer(who: str, channel: grpc.aio.Channel, request: Any, seconds: float) -> Any:

@@ -13,10 +13,9 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any
 
-from hadelect.client.calls import ask_here, ask_member, credentials_of
+from hadelect.client.calls import ask_here, ask_member
 from hadelect.client.failure import Exit, Failure, Say
 from hadelect.config.model import PoolView
-from hadelect.config.values import address
 from hadelect.faults.rows import RUNNING
 from hadelect.history.history_file import FILE, Excerpt, for_anybody, for_operator
 from hadelect.history.history_file import entry_of as change_of
@@ -109,8 +108,7 @@ async def _scheduler_start(pool: PoolView, source: "HistorySource") -> float | N
 
     The member is asked, because the start may be older than the lines that were read.
     """
-    credentials = credentials_of(pool.tls)
-    reply = await ask_member(address(source.name), credentials, StatusRequest(), ANSWER_SECONDS)
+    reply = await ask_member(pool, source.name, StatusRequest(), ANSWER_SECONDS)
     for row in reply.members if isinstance(reply, StatusReply) else ():
         if row.member == source.name and row.controllee.state == RUNNING:
             at = seconds_of(row.controllee.since)
@@ -265,8 +263,7 @@ class RemoteHistory(HistorySource):
 
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
         request = HistoryRequest(cursor=cursor, since=since)
-        credentials = credentials_of(self._pool.tls)
-        asked = ask_member(address(self.name), credentials, request, ANSWER_SECONDS)
+        asked = ask_member(self._pool, self.name, request, ANSWER_SECONDS)
         reply = await self.ask(asked, f"{self.name}: its history cannot be read: ")
         if not reply.withheld:
             return reply

@@ -11,7 +11,7 @@ import functools
 from dataclasses import dataclass, field
 
 from hadelect import __version__
-from hadelect.client.calls import ask_all, ask_member, credentials_of, status_here, warn_of_hold
+from hadelect.client.calls import ask_each, ask_member, status_here, warn_of_hold
 from hadelect.client.failure import Exit, Failure, Say
 from hadelect.client.handover import RETRY_SECONDS, move_then
 from hadelect.client.orders import ORDER_SECONDS, send
@@ -19,7 +19,6 @@ from hadelect.client.targets import entry_named
 from hadelect.config import values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, PoolView
-from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
@@ -42,7 +41,7 @@ FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
 Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
 
-async def ask_members(pool: PoolView, warn: Say) -> tuple[StatusReply, Replies]:
+async def member_statuses(pool: PoolView, warn: Say) -> tuple[StatusReply, Replies]:
     """Return one status that shows the pool's present members, and each member's own status.
 
     The first status comes from the HAD on this machine. If that HAD is not a member of the pool,
@@ -95,8 +94,8 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
     A member is left out if it does not answer, or does not know yet which members the pool has
     agreed on. Raises Failure if this machine's certificate cannot be read.
     """
-    members, witnesses = (tuple(map(_address, names)) for names in (lists.members, lists.witnesses))
-    replies = (await ask_all(changed(pool, members=members, witnesses=witnesses))).replies
+    answers = await ask_each(pool, map(_address, voters_of(lists)), StatusRequest())
+    replies = (one for one in answers if isinstance(one, StatusReply))
     return {reply.answered_by: reply for reply in replies if reply.HasField("agreed")}
 
 
@@ -212,24 +211,21 @@ async def _ask_newcomers(
     HAD may still be starting. If this user may not read this machine's certificate, warn and
     return an empty dict.
     """
-    if not names:
-        return {}
-    try:
-        credentials = credentials_of(pool.tls)
-    except Failure as failure:
-        warn(f"these members could not be checked: {' '.join(names)}: {failure.message}")
-        return {}
     until = boottime() + START_SECONDS
 
     async def ask(name: str) -> StatusReply | NoAnswer:
         while True:
-            asked = ask_member(_address(name), credentials, StatusRequest(), NEWCOMER_SECONDS)
+            asked = ask_member(pool, name, StatusRequest(), NEWCOMER_SECONDS)
             answer: StatusReply | NoAnswer = await asked
             if not (isinstance(answer, NoAnswer) and waits and boottime() < until):
                 return answer
             await asyncio.sleep(RETRY_SECONDS)
 
-    return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
+    try:
+        return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
+    except Failure as failure:
+        warn(f"these members could not be checked: {' '.join(names)}: {failure.message}")
+        return {}
 
 
 def _newcomer_refusal(

@@ -107,7 +107,7 @@ def status_json(where: tuple[str, int], seconds: float) -> Any:
 def own_entry_of(pool: PoolView) -> str:
     """Return the name of the only member that has an address of this machine, or else ""."""
     try:
-        return find(pool.members + pool.witnesses, None, this_host()).name
+        return find(pool.voters, None, this_host()).name
     except InvalidValue:
         return ""
 
@@ -148,7 +148,7 @@ def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
     common with `pool` makes it the same pool, because hadelect.conf may be older or newer than the
     list that the members have agreed on.
     """
-    ours = {entry.name.lower() for entry in pool.members + pool.witnesses}
+    ours = {entry.name.lower() for entry in pool.voters}
     theirs = list(dict.fromkeys(member for member in members if member))
     if not ours or not theirs or not ours.isdisjoint(map(str.lower, theirs)):
         return ""

@@ -255,6 +255,10 @@ class PoolView:
     lock_file: Path | None = None  # None except in mode lock.
     is_named: bool = False  # True if HAD_POOL is set. A client's file may leave that variable out.
 
+    @property
+    def voters(self) -> tuple[Address, ...]:
+        return self.members + self.witnesses
+
 
 @frozen_struct
 class MonitorSpec:

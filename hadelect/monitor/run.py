@@ -107,7 +107,7 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
             memory = replace(memory, known=remembering.mark_announced(memory.known, news))
     except NotSent as error:
         problems.append(f"the report was not sent, so the next run tries again: {error}")
-    listed = [entry.name for entry in pool.members + pool.witnesses]
+    listed = [entry.name for entry in pool.voters]
     try:
         remembering.save(spec.state, remembering.pruned(memory, listed, outcome.present.now))
     except OSError as error:
@@ -169,7 +169,7 @@ class Outcome:
 
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
     """Read the members' new lines and status, and add the failures to a copy of `memory`."""
-    readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
+    readers = [Reader(pool, entry.name, memory) for entry in pool.voters]
     since = stamp_at(memory.since)
     histories, answers = await asyncio.gather(
         asyncio.gather(*(one.new_lines("" if one.cursor else since) for one in readers)),

@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from hadelect.client.calls import ask_here, ask_member, credentials_of
+from hadelect.client.calls import ask_each, ask_here
 from hadelect.client.failure import Failure
 from hadelect.config import values
 from hadelect.config.errors import InvalidValue
@@ -99,7 +99,7 @@ class Census:
         return self._machines.setdefault(plain_name(host), Machine(host))
 
     def _read_file(self) -> None:
-        for entry in self._pool.members + self._pool.witnesses:
+        for entry in self._pool.voters:
             machine = self._machine(entry.host)
             machine.is_in_file = True
             machine.voters.append(entry)
@@ -144,11 +144,9 @@ class Census:
 
         Raises Failure if this machine's own certificate or key cannot be read.
         """
-        credentials = credentials_of(self._pool.tls)
         hads = {one for machine in self.machines for one in self._hads_of(machine)}
         asked = [one for one in daemons if one in hads and self._shown[one]]
-        calls = (ask_member(one, credentials, StatusRequest(), SECONDS) for one in asked)
-        return list(await asyncio.gather(*calls))
+        return await ask_each(self._pool, asked, StatusRequest(), SECONDS)
 
 
 def _add(entries: list[Address], entry: Address) -> None:

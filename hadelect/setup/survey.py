@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
-from hadelect.client.calls import ask_here, ask_member, credentials_of
+from hadelect.client.calls import ask_each, ask_here
 from hadelect.client.failure import Exit, Failure
 from hadelect.client.targets import check_socket, entry_named
 from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
@@ -69,13 +69,11 @@ async def _ask_all(
         raise Failure(f"{problem.text}; {problem.remedy}", Exit.REFUSED)
     if isinstance(here, NoAnswer) and not problem:
         raise Failure(f"hadelect runs here, but cannot be asked: {here.why}", Exit.REFUSED)
-    entries = {entry: entry in pool.witnesses for entry in pool.members + pool.witnesses}
+    entries = {entry: entry in pool.witnesses for entry in pool.voters}
     if isinstance(here, StatusReply):
         entries = {address(row.member): row.witness for row in here.members}
     entries = {entry: is_witness for entry, is_witness in entries.items() if entry.name != me.name}
-    credentials = credentials_of(pool.tls)
-    calls = (ask_member(entry, credentials, StatusRequest(), ANSWER_SECONDS) for entry in entries)
-    return here, entries, await asyncio.gather(*calls)
+    return here, entries, await ask_each(pool, entries, StatusRequest(), ANSWER_SECONDS)
 
 
 def _voter(entry: Address, answer: StatusReply | NoAnswer, *, is_witness: bool) -> Voter:

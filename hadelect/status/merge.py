@@ -54,7 +54,7 @@ def merge_answers(answers: Answers) -> StatusReply:
 
 def _names(answers: Answers) -> list[str]:
     """Return the names of all members, in the order in which `hadelect status` lists them."""
-    listed = [entry.name for entry in answers.pool.members + answers.pool.witnesses]
+    listed = [entry.name for entry in answers.pool.voters]
     agreed = [reply.agreed for reply in answers.replies if reply.HasField("agreed")]
     if agreed:
         newest = max(agreed, key=lambda one: (one.term, one.number)).now

@@ -8,7 +8,7 @@ import grpc.aio
 import pytest
 
 from hadelect.client import histories
-from hadelect.client.calls import ask_member, credentials_of
+from hadelect.client.calls import ask_member
 from hadelect.client.histories import LocalHistory, RemoteHistory
 from hadelect.config.load import load_pool
 from hadelect.config.model import Config, PoolView
@@ -113,7 +113,8 @@ async def test_with_tls_only_a_members_certificate_reveals_the_owner_over_tcp(
         (other,) = (one.name for one in pool if one is not leader)
         for tls, sender, is_shown in ((members, "", True), (monitors, other, False)):
             request = HistoryRequest(sender=sender)
-            reply = await ask_member(leader.config.me, credentials_of(tls), request, DEADLINE)
+            view = replace(view_from(leader, tmp_path), tls=tls)
+            reply = await ask_member(view, leader.name, request, DEADLINE)
             assert ("alice" in str(reply), reply.withheld) == (is_shown, not is_shown)
 
 
