@@ -19,7 +19,7 @@ from hadelect.config.errors import InvalidValue, Unresolved
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
-from hadelect.system.paths import exists
+from hadelect.system.paths import exists, text_or_empty
 
 RESOLVE_SECONDS = 2.0
 
@@ -63,7 +63,7 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
     # address is never accepted.
     if not ours:
         unknown = [entry for entry in asked if entry.host.lower() in silent]
-        ours = [entry for entry in unknown if _short(entry.host) == _short(host.name)]
+        ours = [entry for entry in unknown if short_name(entry.host) == short_name(host.name)]
     if len(ours) == 1:
         return ours[0]
     if not ours:
@@ -84,7 +84,7 @@ def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Addr
     alike = {
         name.host.lower()
         for one, other in itertools.combinations(names, 2)
-        if one.port == other.port and _short(one.host) == _short(other.host)
+        if one.port == other.port and short_name(one.host) == short_name(other.host)
         if one.host.lower() != other.host.lower()
         for name in (one, other)
     }
@@ -128,7 +128,7 @@ def _no_entry_error(
             f"{words}, and {', '.join(sorted(silent))} cannot be resolved at the moment",
             f"correct the name, check the name server, or {name_it}",
         )
-    namesake = any(_short(entry.host) == _short(host.name) for entry in asked)
+    namesake = any(short_name(entry.host) == short_name(host.name) for entry in asked)
     kind = Unresolved if host.waits or namesake else InvalidValue
     return kind(words, f"add this host's entry, or {name_it}")
 
@@ -142,9 +142,11 @@ def is_loopback(host: str) -> bool:
 
 def own_addresses() -> frozenset[str]:
     found = set()
-    for match in re.finditer(r"\|-- ([0-9.]+)\s+/32 host LOCAL", _read(Path("/proc/net/fib_trie"))):
+    for match in re.finditer(
+        r"\|-- ([0-9.]+)\s+/32 host LOCAL", text_or_empty(Path("/proc/net/fib_trie"))
+    ):
         found.add(match[1])
-    for line in _read(Path("/proc/net/if_inet6")).splitlines():
+    for line in text_or_empty(Path("/proc/net/if_inet6")).splitlines():
         found.add(str(ipaddress.IPv6Address(bytes.fromhex(line.split()[0]))))
     return frozenset(found)
 
@@ -180,12 +182,6 @@ def _is_own(address: str, host: Host) -> bool:
     return parsed.is_loopback or str(parsed).partition("%")[0] in host.addresses
 
 
-def _short(name: str) -> str:
+def short_name(name: str) -> str:
+    """Return a host name in lower case and without its domain. An IP address stays as it is."""
     return name if is_literal(name) else name.lower().partition(".")[0]
-
-
-def _read(path: Path) -> str:
-    try:
-        return path.read_text()
-    except OSError:
-        return ""

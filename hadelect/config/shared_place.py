@@ -6,7 +6,7 @@ from pathlib import Path
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
 from hadelect.system.mounts import file_system_of, mounts
-from hadelect.system.paths import is_dir, is_mount, real_path
+from hadelect.system.paths import is_dir, is_mount, real_path, text_or_empty
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
@@ -121,13 +121,6 @@ def _nearest(path: Path, places: Iterable[Path]) -> Path:
 def _places_in_fstab() -> list[Path]:
     return [
         Path(words[1].replace("\\040", " "))
-        for words in map(str.split, _lines(FSTAB))
+        for words in map(str.split, text_or_empty(FSTAB).splitlines())
         if len(words) > 2 and words[1].startswith("/") and not words[0].startswith("#")
     ]
-
-
-def _lines(file: Path) -> list[str]:
-    try:
-        return file.read_text(errors="replace").splitlines()
-    except OSError:
-        return []

@@ -22,7 +22,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from hadelect.config import values
 from hadelect.config.load import controllee_of
 from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
@@ -309,11 +308,6 @@ def installed(name: str, spec: ControlleeSpec | None = None) -> str:
 def host_in(entry: str) -> str:
     """Return the host in an entry such as `cm1:9618?sock=collector`."""
     return re.sub(r"(:\d+)?(\?.*)?$", "", entry)
-
-
-def short_name(host: str) -> str:
-    """Return a host name in lower case and without its domain. An IP address stays as it is."""
-    return host if values.is_literal(host) else host.lower().partition(".")[0]
 
 
 def deploy() -> Path:

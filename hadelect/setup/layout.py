@@ -12,7 +12,7 @@ from hadelect.schedulers.recipe import SetupError, deploy
 from hadelect.setup.carried_file import CarriedFile
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of
-from hadelect.system.paths import real_path
+from hadelect.system.paths import real_path, text_or_empty
 
 UNITS_COMMAND = "/usr/local/bin/hadelect"  # The units in deploy/systemd have this path in them.
 SELINUX_MODE = Path("/sys/fs/selinux/enforce")
@@ -160,10 +160,7 @@ def _in_a_unit(program: Path) -> str:
 
 
 def _selinux_enforces() -> bool:
-    try:
-        return SELINUX_MODE.read_text().strip() == "1"
-    except OSError:
-        return False
+    return text_or_empty(SELINUX_MODE).strip() == "1"
 
 
 def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:

@@ -231,12 +231,10 @@ def unit_of(pid: int, program: str) -> str:
 def _systemctl(verb: str, unit: str) -> bool:
     """Return whether `systemctl VERB UNIT` exits with 0. Raises SetupError if it cannot be run."""
     try:
-        return (
-            subprocess.run(("systemctl", verb, unit), capture_output=True, check=False).returncode
-            == 0
-        )
+        done = subprocess.run(("systemctl", verb, unit), capture_output=True, check=False)
     except OSError as error:
         raise SetupError(f"this command needs systemd (systemctl: {error.strerror})") from error
+    return done.returncode == 0
 
 
 def _within(seconds: float, is_done: Callable[[], bool]) -> bool:

@@ -6,6 +6,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.supervisor.memory import may_lock_memory
 from hadelect.supervisor.previous_run import living_init
+from hadelect.system.paths import text_or_empty
 
 
 def swap_advice(config: Config, proc: Path = Path("/proc")) -> Iterator[str]:
@@ -27,8 +28,5 @@ def swap_advice(config: Config, proc: Path = Path("/proc")) -> Iterator[str]:
 
 
 def _kilobytes(path: Path, key: str) -> int:
-    try:
-        lines = path.read_text(errors="replace").splitlines()
-    except OSError:
-        return 0
+    lines = text_or_empty(path).splitlines()
     return sum(int(line.split()[1]) for line in lines if line.startswith(f"{key}:"))

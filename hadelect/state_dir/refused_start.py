@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Iterable
 from pathlib import Path
 
+from hadelect.system.paths import text_or_empty
+
 FILE = "refused"  # This file is in HAD_STATE_DIR. It has one problem on each line.
 
 
@@ -23,7 +25,4 @@ def forget(state_dir: Path) -> None:
 
 def problems(state_dir: Path) -> list[str]:
     """Return the reasons why HAD last refused to start, or an empty list if none are stored."""
-    try:
-        return (state_dir / FILE).read_text(errors="replace").splitlines()
-    except OSError:
-        return []
+    return text_or_empty(state_dir / FILE).splitlines()

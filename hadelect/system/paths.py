@@ -60,3 +60,11 @@ def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:
         if error.errno in _MISSING:
             return None
         raise
+
+
+def text_or_empty(path: Path) -> str:
+    """Return the file's text, or "" after any error. Use it only where no error matters."""
+    try:
+        return path.read_text(errors="replace")
+    except OSError:
+        return ""

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from hadelect.config import own_entry, parser, values
 from hadelect.config.model import ControlleeSpec
+from hadelect.config.own_entry import short_name
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.htcondor.machines import host_of
@@ -26,7 +27,6 @@ from hadelect.schedulers.recipe import (
     environ_of,
     host_in,
     installed,
-    short_name,
 )
 from hadelect.schedulers.unit_files import text_of
 from hadelect.system.paths import exists, is_dir, is_file, real_path

@@ -23,6 +23,7 @@ from typing import ClassVar
 
 from hadelect.config import parser, values
 from hadelect.config.model import Config
+from hadelect.config.own_entry import short_name
 from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log, undone
@@ -33,7 +34,6 @@ from hadelect.schedulers.htcondor.service import CondorService, journal_obstacle
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory, wait_for_replacement
-from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import (
     Counter,
     Loss,

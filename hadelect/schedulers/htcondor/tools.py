@@ -8,9 +8,9 @@ from itertools import pairwise
 from pathlib import Path
 
 from hadelect.config import values
+from hadelect.config.own_entry import short_name
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.machine import ToolResult, find_tool, run_tool
-from hadelect.schedulers.recipe import short_name
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 from hadelect.system.paths import is_file
 

@@ -11,8 +11,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
+from hadelect.config.own_entry import short_name
 from hadelect.schedulers.machine import account_of, find_tool, run_tool
-from hadelect.schedulers.recipe import Instruction, short_name
+from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, HOST_SETTINGS, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
 from hadelect.system.paths import is_file, real_path

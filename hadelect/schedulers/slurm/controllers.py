@@ -14,8 +14,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from hadelect.config import own_entry
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
+from hadelect.config.own_entry import short_name
 from hadelect.config.values import is_literal
-from hadelect.schedulers.recipe import Instruction, short_name
+from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 
 Ip = IPv4Address | IPv6Address
