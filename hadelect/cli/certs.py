@@ -149,7 +149,7 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
     if pool.tls is None:
         text = "this configuration has no TLS: set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA"
         raise Failure(text, Exit.REFUSED)
-    conf = source.path or Path(os.environ.get("HADELECT_CONFIG") or conf_of(pool_name.chosen()))
+    conf = source.named_file or conf_of(pool_name.chosen())
     try:
         yield Site(pool, pool.tls, Layout(conf.absolute()))
     except SetupError as error:
@@ -430,14 +430,13 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     Raises SetupError if the carried file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
-    voters = site.pool.voters
     if present is None:  # The present certificate is missing or damaged.
-        me = next((one for one in voters if one.name == own_entry_of(site.pool)), None)
+        me = next((one for one in site.pool.voters if one.name == own_entry_of(site.pool)), None)
         hosts = site.hosts_of(me) if me else []
         names = hosts or names_of(new)
     elif is_of_client(present):
         hosts, names = [], names_of(present)
-    elif mine := tuple(one for one in voters if is_for(present, one.host)):
+    elif mine := tuple(one for one in site.pool.voters if is_for(present, one.host)):
         hosts = site.hosts_of(mine[0] if len(mine) == 1 else own_entry_among(mine))
         names = hosts
     else:
@@ -510,9 +509,8 @@ def _listener(path: Path) -> int:
     with socket.socket(socket.AF_UNIX) as link:
         link.settimeout(1)
         link.connect(str(path))
-        pid: int = struct.unpack("3i", link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[
-            0
-        ]
+        peer = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+    pid: int = struct.unpack("3i", peer)[0]
     if pid <= 0:
         raise ProcessLookupError("it is in another PID namespace")
     return pid

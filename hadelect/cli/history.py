@@ -8,7 +8,7 @@ from collections.abc import Callable
 import click
 
 from hadelect.cli.moves import move_line
-from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
+from hadelect.cli.options import Time, config_options, format_option, since_option
 from hadelect.cli.output import print_wrapped, warn
 from hadelect.client.calls import entry_of, require_no_other_pool, warn_of_hold
 from hadelect.client.config_source import ConfigSource
@@ -28,12 +28,7 @@ CLOCKS_NOTE = "note: the entries are sorted by each member's own clock, and thes
 
 
 @click.command()
-@click.option(
-    "--since",
-    type=Time(),
-    default="",
-    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
-)
+@since_option
 @click.option("--until", type=Time(), default="", help="Show only what happened before this time.")
 @click.option(
     "--member",

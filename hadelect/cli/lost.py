@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
+from hadelect.cli.options import config_options, format_option, since_option
 from hadelect.cli.output import print_line, print_wrapped, warn
 from hadelect.client.config_source import ConfigSource
 from hadelect.client.histories import Entry, RemoteHistory, merged_entries
@@ -32,12 +32,7 @@ DAG_NODES = (
 
 
 @click.command()
-@click.option(
-    "--since",
-    type=Time(),
-    default="",
-    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
-)
+@since_option
 @format_option
 @config_options
 def lost(source: ConfigSource, since: str, form: str) -> None:

@@ -163,9 +163,6 @@ def main() -> NoReturn:
     except click.UsageError as error:
         click.echo(_usage_text(error), err=True)
         code = int(Exit.USAGE)
-    except click.ClickException as error:
-        error.show()
-        code = error.exit_code
     except (click.Abort, KeyboardInterrupt):
         code = int(Exit.INTERRUPTED)
     except OSError as error:

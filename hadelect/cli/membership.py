@@ -153,11 +153,8 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
         new, now = wanted(status.agreed, **given), status.agreed.now
         if new == now:
             text = "the pool has these members and this lease already"
-            _end(
-                CommandReply(ok=True, text=text, leader=status.leader),
-                Result(dry_run=dry_run),
-                form,
-            )
+            reply = CommandReply(ok=True, text=text, leader=status.leader)
+            _end(reply, Result(dry_run), form)
         _warn_of_two_voters(status, new, asks=not (yes or dry_run or form == "json"))
         request = ChangeMembersRequest(
             members=new.members,

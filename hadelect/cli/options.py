@@ -146,6 +146,12 @@ class Time(click.ParamType[str]):
 
 TIME_HELP = "10m (ago), 2026-01-31, 2026-01-31T17:05 or 17:05, in UTC"
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
+since_option = click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
 
 
 def parse_length(text: str) -> float | None:

@@ -583,17 +583,15 @@ def _progress_text(progress: pb.Progress) -> str:
 
 
 def _transfer(progress: pb.Progress) -> str:
-    return f"{progress.version.term}.{progress.version.sequence} from {getattr(progress, 'from')}"
+    return f"{_version(progress)} from {getattr(progress, 'from')}"
 
 
-def _version(replica: pb.Replica) -> str:
-    if not replica.HasField("version"):
-        return "-"
-    return f"{replica.version.term}.{replica.version.sequence}"
+def _version(message: pb.Replica | pb.Progress | pb.KeptVersion) -> str:
+    return f"{message.version.term}.{message.version.sequence}"
 
 
 def _peer_row(peer: pb.PeerState, leader: str) -> dict[str, str | Text]:
-    version = _version(peer.replica)
+    version = _version(peer.replica) if peer.replica.HasField("version") else "-"
     known = version != "-" and peer.reachable
     lag = "leader" if peer.member == leader else _lag(peer.replica)
     return {
@@ -606,7 +604,7 @@ def _peer_row(peer: pb.PeerState, leader: str) -> dict[str, str | Text]:
 
 def _version_row(kept: pb.KeptVersion) -> dict[str, str]:
     return {
-        "KEPT": f"{kept.version.term}.{kept.version.sequence}",
+        "KEPT": _version(kept),
         "TAKEN": kept.taken_at,
         "ENTRIES": str(kept.entries),
         "SIZE": size(kept.bytes),

@@ -198,7 +198,6 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
         print_json(explain_dict(reply))
     else:
         console().print(_explanation(reply))
-    sys.exit(Exit.OK)
 
 
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
@@ -215,8 +214,7 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
     member answers.
     """
     member = await entry_of(pool, member)
-    local: ExplainReply | NoAnswer
-    local = await ask_here(pool, ExplainRequest(member=member))
+    local: ExplainReply | NoAnswer = await ask_here(pool, ExplainRequest(member=member))
     if isinstance(local, ExplainReply) and local.member == local.answered_by:
         return local
     # The member may still answer by TCP, which needs no permission to use its Unix socket.
@@ -438,13 +436,10 @@ def _cells(
     row: MemberStatus, view: StatusReply, health: Health, me: str, hidden: str
 ) -> dict[str, str | Text]:
     bold = "bold" if row.member == view.leader else ""
+    no_priority = "witness" if row.witness else "-"
     return {
         "MEMBER": Text(row.member.removesuffix(hidden), bold),
-        "PRIO": str(row.priority)
-        if row.HasField("priority")
-        else "witness"
-        if row.witness
-        else "-",
+        "PRIO": str(row.priority) if row.HasField("priority") else no_priority,
         "ROLE": Text(
             row.role + (" (no vote)" if row.mute else ""), _ROLE_COLOURS.get(row.role, "")
         ),

@@ -29,7 +29,6 @@ from hadelect.client.targets import (
     entry_named,
     on_this_machine,
     other_members,
-    require_member,
     require_same_pool,
     status_json,
 )
@@ -298,7 +297,8 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
     Raises Failure if no member runs here, if it belongs to another pool, or if the call fails.
     """
     socket = pool.control_socket
-    require_member(socket)
+    if problem := check_socket(socket):
+        raise Failure(f"{problem.text}; {problem.remedy}", problem.exit_code)
     async with channel_here(socket, f"the member at {socket}") as channel:
         member = ControlStub(channel)
         status = await call(member, StatusRequest(), seconds)
@@ -334,10 +334,8 @@ async def channel_here(socket: Path, who: str) -> AsyncIterator[grpc.aio.Channel
         if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
             text = not_known("no answer in time, and the command may still be running")
         elif error.code() is grpc.StatusCode.UNAVAILABLE:
-            text, code = (
-                not_known(f"{who} has stopped answering ({reason_of(error)})"),
-                Exit.NO_ANSWER,
-            )
+            text = not_known(f"{who} has stopped answering ({reason_of(error)})")
+            code = Exit.NO_ANSWER
         raise Failure(text, code) from error
 
 

@@ -79,15 +79,11 @@ async def read_moves(
     """Return one record for each change of the leader. Raises Failure if no history can be read."""
 
     async def milestones(source: HistorySource) -> list[Milestone]:
-        return [
-            one
+        found = (
+            milestone_of(entry, MemberSource(source.name, time.time(), source.ahead or 0.0))
             async for entry in source.new_entries(since)
-            if (
-                one := milestone_of(
-                    entry, MemberSource(source.name, time.time(), source.ahead or 0.0)
-                )
-            )
-        ]
+        )
+        return [one async for one in found if one]
 
     # `now` is taken before the histories are read. So if the histories do not show the end of a
     # scheduler, that scheduler still ran at `now`.

@@ -194,12 +194,6 @@ def check_socket(path: Path) -> SocketProblem | None:
     return _problem(path, error) if error else None
 
 
-def require_member(path: Path) -> None:
-    """Raise Failure, with the remedy, unless a process listens on this control socket."""
-    if problem := check_socket(path):
-        raise Failure(f"{problem.text}; {problem.remedy}", problem.exit_code)
-
-
 def _problem(path: Path, error: OSError) -> SocketProblem:
     if "too long" in str(error):  # Python itself raises this error, without an errno.
         return SocketProblem(

@@ -189,8 +189,7 @@ class ThisMachine:
         recipe, files = self._own.recipe, UnitFiles()
         if self._config.witness:
             return list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
-        named = self._source.named_file
-        conf = named.absolute() if named else conf_of(pool_name.chosen())
+        conf = (self._source.named_file or conf_of(pool_name.chosen())).absolute()
         return advice_on_units(recipe, self._config.controllee, conf, files)
 
     def _mind_the_primary(self, sessions: Sessions) -> None:
