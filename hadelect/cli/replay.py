@@ -27,6 +27,7 @@ from hadelect.core.vocabulary import Millis, public_name
 from hadelect.had.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
 from hadelect.system.clock import stamp
 from hadelect.system.paths import is_dir
+from hadelect.system.text import counted
 
 # All builds up to commit 438c4c2 have this version number, although their cores differ.
 AMBIGUOUS_VERSION = "0.1.0"
@@ -210,7 +211,7 @@ class ReplayPrinter:
             )
 
     def end(self, files: int) -> None:
-        what = f"{files} file{'' if files == 1 else 's'}, {self._events} events"
+        what = f"{counted(files, 'file')}, {self._events} events"
         how = "shown" if self._as_recorded else "the same decisions as recorded"
         self.note(f"{how}: {what}")
 

@@ -500,12 +500,10 @@ def _print_state(reply: pb.StateReply, form: str) -> None:
 
 def state_dict(reply: pb.StateReply) -> dict[str, Any]:
     """Return the JSON output of `state list`, including the empty fields."""
-    fields: dict[str, Any] = _numbers(
-        MessageToDict(
-            reply, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
-        )
+    fields = MessageToDict(
+        reply, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
     )
-    return fields
+    return dict(_numbers(fields))
 
 
 _NUMBERS = ("term", "sequence", "lag_ms", "entries", "bytes", "of_bytes", "size")

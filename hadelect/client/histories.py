@@ -40,84 +40,6 @@ WITHHELD = (
 Entry = dict[str, Any]
 
 
-async def merged_entries(
-    sources: "Sequence[HistorySource]", since: str, warn: Say, *, follow: bool
-) -> AsyncIterator[Entry]:
-    """Yield the entries of these histories in the order of time.
-
-    With `follow`, wait for new entries for ever. Otherwise, raise Failure if no history can be
-    read.
-    """
-    while True:
-        streams = [source.new_entries(since) for source in sources]
-        firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
-        if not any(source.was_read for source in sources) and not follow:
-            raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
-        _warn_of(sources, warn)
-        heads = {stream: first for stream, first in zip(streams, firsts, strict=True) if first}
-        while heads:
-            stream = min(heads, key=lambda one: str(heads[one]["time"]))
-            yield heads[stream]
-            if entry := await anext(stream, None):
-                heads[stream] = entry
-            else:
-                del heads[stream]
-        _warn_of(sources, warn)
-        if not follow:
-            break
-        await asyncio.sleep(FOLLOW_SECONDS)
-    for source in sources:
-        if source.half_written:
-            warn(f"{source.name}: the last line is half-written: skipped")
-    if any(source.withheld for source in sources):
-        warn(WITHHELD)
-
-
-async def read_moves(
-    pool: PoolView, sources: "Sequence[HistorySource]", since: str, warn: Say
-) -> Iterator[Move]:
-    """Return one record for each change of the leader. Raises Failure if no history can be read."""
-
-    async def milestones(source: HistorySource) -> list[Milestone]:
-        found = (
-            milestone_of(entry, MemberSource(source.name, time.time(), source.ahead or 0.0))
-            async for entry in source.new_entries(since)
-        )
-        return [one async for one in found if one]
-
-    # `now` is taken before the histories are read. So if the histories do not show the end of a
-    # scheduler, that scheduler still ran at `now`.
-    now = time.time()
-    found = await asyncio.gather(*map(milestones, sources))
-    answered = frozenset(source.name for source in sources if source.was_read)
-    if not answered:
-        raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
-    _warn_of(sources, warn)
-    read = [source for source in sources if source.was_read and not source.trouble]
-    starts = await asyncio.gather(*(_scheduler_start(pool, source) for source in read))
-    active = {source.name: at for source, at in zip(read, starts, strict=True) if at is not None}
-    return moves_in(in_order(chain(*found)), Answers(now, answered, active))
-
-
-async def _scheduler_start(pool: PoolView, source: "HistorySource") -> float | None:
-    """Return when this member's scheduler started, by our clock, or None if none is known to run.
-
-    The member is asked, because the start may be older than the lines that were read.
-    """
-    reply = await ask_member(pool, source.name, StatusRequest(), ANSWER_SECONDS)
-    for row in reply.members if isinstance(reply, StatusReply) else ():
-        if row.member == source.name and row.controllee.state == RUNNING:
-            at = seconds_of(row.controllee.since)
-            return None if at is None else at - (source.ahead or 0.0)
-    return None
-
-
-def _warn_of(sources: "Sequence[HistorySource]", warn: Say) -> None:
-    for source in sources:
-        for text in (*source.new_warnings(), *source.new_clock_warning()):
-            warn(text)
-
-
 # --- Where a history is read: the file on this machine, or a member ---
 #
 # After an error, the next call tries again and continues at the same position. An error is
@@ -275,3 +197,84 @@ async def _as_operator(pool: PoolView, member: str, cursor: str, since: str) -> 
     reply = await ask_here(pool, request, ANSWER_SECONDS)
     # A HAD of release 0.4.0 ignores `member`, and always sends its own history.
     return reply if isinstance(reply, HistoryReply) and member in ("", reply.member) else None
+
+
+# --- Several histories together ---
+
+
+async def merged_entries(
+    sources: Sequence[HistorySource], since: str, warn: Say, *, follow: bool
+) -> AsyncIterator[Entry]:
+    """Yield the entries of these histories in the order of time.
+
+    With `follow`, wait for new entries for ever. Otherwise, raise Failure if no history can be
+    read.
+    """
+    while True:
+        streams = [source.new_entries(since) for source in sources]
+        firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
+        if not any(source.was_read for source in sources) and not follow:
+            raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
+        _warn_of(sources, warn)
+        heads = {stream: first for stream, first in zip(streams, firsts, strict=True) if first}
+        while heads:
+            stream = min(heads, key=lambda one: str(heads[one]["time"]))
+            yield heads[stream]
+            if entry := await anext(stream, None):
+                heads[stream] = entry
+            else:
+                del heads[stream]
+        _warn_of(sources, warn)
+        if not follow:
+            break
+        await asyncio.sleep(FOLLOW_SECONDS)
+    for source in sources:
+        if source.half_written:
+            warn(f"{source.name}: the last line is half-written: skipped")
+    if any(source.withheld for source in sources):
+        warn(WITHHELD)
+
+
+async def read_moves(
+    pool: PoolView, sources: Sequence[HistorySource], since: str, warn: Say
+) -> Iterator[Move]:
+    """Return one record for each change of the leader. Raises Failure if no history can be read."""
+
+    async def milestones(source: HistorySource) -> list[Milestone]:
+        found = (
+            milestone_of(entry, MemberSource(source.name, time.time(), source.ahead or 0.0))
+            async for entry in source.new_entries(since)
+        )
+        return [one async for one in found if one]
+
+    # `now` is taken before the histories are read. So if the histories do not show the end of a
+    # scheduler, that scheduler still ran at `now`.
+    now = time.time()
+    found = await asyncio.gather(*map(milestones, sources))
+    answered = frozenset(source.name for source in sources if source.was_read)
+    if not answered:
+        raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
+    _warn_of(sources, warn)
+    read = [source for source in sources if source.was_read and not source.trouble]
+    starts = await asyncio.gather(*(_scheduler_start(pool, source) for source in read))
+    active = {source.name: at for source, at in zip(read, starts, strict=True) if at is not None}
+    return moves_in(in_order(chain(*found)), Answers(now, answered, active))
+
+
+async def _scheduler_start(pool: PoolView, source: HistorySource) -> float | None:
+    """Return when this member's scheduler started, by our clock, or None if none is known to run.
+
+    The member is asked, because the start may be older than the lines that were read.
+    """
+    reply = await ask_member(pool, source.name, StatusRequest(), ANSWER_SECONDS)
+    for row in reply.members if isinstance(reply, StatusReply) else ():
+        if row.member == source.name and row.controllee.state == RUNNING:
+            at = seconds_of(row.controllee.since)
+            return None if at is None else at - (source.ahead or 0.0)
+    return None
+
+
+def _warn_of(sources: Sequence[HistorySource], warn: Say) -> None:
+    for source in sources:
+        for text in (*source.new_warnings(), *source.new_clock_warning()):
+            warn(text)

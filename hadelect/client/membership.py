@@ -41,6 +41,25 @@ FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
 Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
 
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The pool after a change of its members, and what the administrator must still do.
+
+    Its fields are keys of the JSON output, which docs/reference/api.md explains.
+    """
+
+    dry_run: bool
+    changed: bool | None = False  # None means that the outcome is not known.
+    members: list[str] | None = None
+    witnesses: list[str] | None = None
+    survives: int | None = None
+    survives_now: int | None = None
+    unreachable: list[str] = field(default_factory=list)
+    stop_on: list[str] = field(default_factory=list)
+    write_on: list[str] = field(default_factory=list)
+    write: list[str] = field(default_factory=list)
+
+
 async def member_statuses(pool: PoolView, warn: Say) -> tuple[StatusReply, Replies]:
     """Return one status that shows the pool's present members, and each member's own status.
 
@@ -145,7 +164,7 @@ def with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
 
 async def change_members(
     pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest, warn: Say
-) -> tuple[CommandReply, "Result"]:
+) -> tuple[CommandReply, Result]:
     """Check and send the change to `new`. Return the reply, and what is left to do.
 
     `status` describes the pool before the change. Raises Failure if a call fails.
@@ -173,7 +192,7 @@ async def change_members(
 
 async def remove_lost(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest, warn: Say
-) -> tuple[CommandReply, "Result"]:
+) -> tuple[CommandReply, Result]:
     """Remove `request.lost` without a majority. Return the reply, and what is left to do."""
     reply = await _send_change(pool, request)
     new = functools.reduce(with_instead, request.lost, status.agreed.now)
@@ -314,25 +333,6 @@ def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[s
 
 
 # --- What a change means, and what is left to do ---
-
-
-@dataclass(frozen=True, slots=True)
-class Result:
-    """The pool after a change of its members, and what the administrator must still do.
-
-    Its fields are keys of the JSON output, which docs/reference/api.md explains.
-    """
-
-    dry_run: bool
-    changed: bool | None = False  # None means that the outcome is not known.
-    members: list[str] | None = None
-    witnesses: list[str] | None = None
-    survives: int | None = None
-    survives_now: int | None = None
-    unreachable: list[str] = field(default_factory=list)
-    stop_on: list[str] = field(default_factory=list)
-    write_on: list[str] = field(default_factory=list)
-    write: list[str] = field(default_factory=list)
 
 
 async def _result(  # noqa: PLR0913, PLR0917 - The pool before, the change, and its answer.

@@ -141,11 +141,8 @@ def is_loopback(host: str) -> bool:
 
 
 def own_addresses() -> frozenset[str]:
-    found = set()
-    for match in re.finditer(
-        r"\|-- ([0-9.]+)\s+/32 host LOCAL", text_or_empty(Path("/proc/net/fib_trie"))
-    ):
-        found.add(match[1])
+    routes = text_or_empty(Path("/proc/net/fib_trie"))
+    found = set(re.findall(r"\|-- ([0-9.]+)\s+/32 host LOCAL", routes))
     for line in text_or_empty(Path("/proc/net/if_inet6")).splitlines():
         found.add(str(ipaddress.IPv6Address(bytes.fromhex(line.split()[0]))))
     return frozenset(found)

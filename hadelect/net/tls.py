@@ -26,6 +26,7 @@ from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.supervisor.linux import memory_file
+from hadelect.system.text import counted
 
 # --- The files of the certificate, and warnings for operators ---
 
@@ -89,7 +90,7 @@ def expiry_warning(expires_at: float, now: float) -> str:
         return ""
     day = datetime.fromtimestamp(expires_at, UTC).strftime("%Y-%m-%d %H:%M UTC")
     days = int(left // DAY)
-    ends = f"expires in {days} day{'' if days == 1 else 's'}" if left > 0 else "has expired"
+    ends = f"expires in {counted(days, 'day')}" if left > 0 else "has expired"
     return (
         f"the certificate (HAD_TLS_CERT, HAD_TLS_CA) {ends} ({day}), and members cannot connect"
         f" with an expired certificate; renew it, then run `{HADELECT} reload`"

@@ -182,7 +182,8 @@ class ThisMachine:
                 )
             case Act.JOIN | Act.NOTHING:
                 self._prepare(survey, Stage.ACTIVE)
-                self._release(survey if survey.me.runs_our_scheduler else None)
+                if survey.me.runs_our_scheduler:
+                    self._release(survey)
                 self._end(Stage.ACTIVE, f"{self._me} is active")
 
     def _advice_on_units(self) -> list[Advice]:
@@ -302,9 +303,8 @@ class ThisMachine:
         """Ask the replication daemon whether it has adopted this machine's files at its start."""
         asyncio.run(wait_for_daemon(self._source))
         request = AdoptRequest(at_start=True)
-        reply = asyncio.run(
-            send_to_daemon(self._source, request, lambda text: self._say(f"hadelect: {text}"))
-        )
+        asking = send_to_daemon(self._source, request, lambda text: self._say(f"hadelect: {text}"))
+        reply = asyncio.run(asking)
         if not reply.ok:
             raise SetupError(reply.text)
 
@@ -363,9 +363,9 @@ class ThisMachine:
             lines += [meanwhile, *_in_lines(changes)]
         return "\n".join(lines)
 
-    def _release(self, survey: Survey | None) -> None:
-        """Activate the head nodes that are WAITING in `survey`. With None, do nothing."""
-        for one in survey.heads if survey else ():
+    def _release(self, survey: Survey) -> None:
+        """Activate the head nodes that are WAITING in `survey`."""
+        for one in survey.heads:
             if one.stage is Stage.WAITING:
                 try:
                     self._set(one.name, Activation())
