@@ -1,9 +1,13 @@
-"""A state of 100 000 small files."""
+"""States with very many files."""
 
+import random
 from pathlib import Path
 
 import pytest
 
+from hadelect.replication.files.buckets import Buckets
+from hadelect.replication.files.manifest import DIGEST, bucket_digest
+from hadelect.replication.watching import watches
 from tests.replication.stores import Member, have_same_files, replicate
 
 FILES = 100_000
@@ -30,3 +34,35 @@ def test_a_hundred_thousand_files_are_copied_and_one_more_is_a_single_change(pla
     assert [change.path for change in poll] == [b"50/one\nmore"]
     leader.store.close()
     other.store.close()
+
+
+def test_many_new_directories_are_copied_and_watched_without_a_list_of_them(
+    source, target, monkeypatch
+):
+    monkeypatch.setattr(watches, "FEW", 0)
+    monkeypatch.setattr(watches, "MANY_DIRECTORIES", 3)
+    source.snap()
+    jobs = [source.spool / f"jobs/{number}" for number in range(6)]
+    for job in jobs:
+        job.mkdir(parents=True)
+    assert source.store.watches.since_version() is watches.EVERYWHERE
+    source.snap()
+    for job in jobs:
+        (job / "script").write_text(job.name)
+    assert len(source.store.watches.since_version()) == len(jobs)
+    source.snap()
+    replicate(source, target)
+    assert have_same_files(source, target)
+
+
+def test_a_remembered_bucket_has_the_same_digest_as_one_that_is_read_again():
+    dice, buckets = random.Random(1), Buckets()
+    entries, digest = set(), buckets.digest(0, b"unknown", [], list)
+    candidates = [dice.randbytes(DIGEST) for _ in range(20)]
+    for _ in range(100):
+        changes = []
+        for entry in dice.choices(candidates, k=5):
+            changes.append((entry, entry not in entries))
+            entries ^= {entry}
+        digest = buckets.digest(0, digest, changes, lambda: pytest.fail("the bucket is read"))
+        assert digest == bucket_digest(sorted(entries))

@@ -4,10 +4,10 @@ A version with a few hundred changes touches most buckets. If each of these buck
 the catalog again, the cost of such a version would grow with the size of the state.
 """
 
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections.abc import Callable
 
-from hadelect.replication.files.manifest import bucket_digest
+from hadelect.replication.files.manifest import DIGEST, bucket_digest
 
 # After this many changes, a bucket is read from the catalog again. So its further changes need not
 # be recorded.
@@ -20,7 +20,8 @@ class Buckets:
     """The sorted digests of the entries in each bucket, as they were last hashed."""
 
     def __init__(self) -> None:
-        self._known: dict[int, tuple[bytes, list[bytes]]] = {}
+        # A list of digests would take three times the memory of the joined digests.
+        self._known: dict[int, tuple[bytes, bytearray]] = {}
 
     def digest(
         self, bucket: int, before: bytes, changes: Changes, read: Callable[[], list[bytes]]
@@ -30,15 +31,22 @@ class Buckets:
         `read` returns the bucket's sorted digests from the catalog. It is called if there are too
         many changes, or if the remembered digests do not match `before`, as after a rollback.
         """
-        digest, entries = self._known.pop(bucket, (b"", []))
+        digest, entries = self._known.pop(bucket, (b"", bytearray()))
         if digest == before and len(changes) < MOST_CHANGES:
             for entry, is_added in changes:
+                start = _offset_of(entry, entries)
                 if is_added:
-                    insort(entries, entry)
+                    entries[start:start] = entry
                 else:
-                    del entries[bisect_left(entries, entry)]
+                    del entries[start : start + DIGEST]
         else:
-            entries = read()
-        digest = bucket_digest(entries)
+            entries = bytearray().join(read())
+        digest = bucket_digest([bytes(entries)])
         self._known[bucket] = digest, entries
         return digest
+
+
+def _offset_of(entry: bytes, entries: bytearray) -> int:
+    """Return where the digest `entry` stands or belongs among the sorted, joined `entries`."""
+    starts = range(0, len(entries), DIGEST)
+    return DIGEST * bisect_left(starts, entry, key=lambda start: entries[start : start + DIGEST])

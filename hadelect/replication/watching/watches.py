@@ -28,6 +28,7 @@ import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import islice
 
 from hadelect.replication.files.file_tree import EntryPath, Root, Tree, joined, too_long
 from hadelect.replication.watching import inotify
@@ -45,6 +46,9 @@ RETRY_SECONDS = 60.0
 # A state of up to this many entries is always scanned whole, whatever inotify reports.
 FEW = 1000
 MANY_PATHS = 200  # To scan this many paths takes about 10 ms.
+# So many new directories at once are treated like lost events, because a scan of all files needs
+# less memory than their paths. The kernel's queue has room for as many events by default.
+MANY_DIRECTORIES = 16_384
 
 
 def is_small(entries: int) -> bool:
@@ -205,7 +209,8 @@ class Side:
                     self.is_partial = True
                 else:
                     new.add(entry)
-        events.directories = set(self._watch_all(trees, new))
+        events.directories = set(islice(self._watch_all(trees, new), MANY_DIRECTORIES))
+        events.lost |= len(events.directories) == MANY_DIRECTORIES
 
     def _watch_all(self, trees: Sequence[Tree], tops: set[EntryPath]) -> Iterator[EntryPath]:
         """Watch the directories `tops` and all directories below them, and yield their paths."""
