@@ -10,15 +10,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Message, Probe, ProbeReply
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.texts.log_events import LogEvent
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Cause,
-    Millis,
-    Name,
-    PoolConfig,
-    Role,
-    Term,
-)
+from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, PoolConfig, Role, Term
 
 
 @frozen_struct

@@ -6,21 +6,14 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import PeerState
 from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.queries.copies import copy_for_peers, copy_now
-from hadelect.core.queries.fitness import (
-    declines,
-    is_drained,
-    why_unfit,
-    why_unready,
-)
+from hadelect.core.queries.fitness import declines, is_drained, why_unfit, why_unready
 from hadelect.core.queries.leases import (
     is_vote_embargoed,
     leader_lives,
     lock_of_leader,
     longest_lease,
 )
-from hadelect.core.queries.misfits import (
-    is_calling,
-)
+from hadelect.core.queries.misfits import is_calling
 from hadelect.core.queries.mode import mode_is_confirmed
 from hadelect.core.queries.own_scheduler import why_stopped
 from hadelect.core.queries.peers import reached

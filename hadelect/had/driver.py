@@ -21,15 +21,7 @@ from typing import Protocol
 
 from hadelect.core import effects
 from hadelect.core.effects import Record, carry_out
-from hadelect.core.events import (
-    Event,
-    Order,
-    Persisted,
-    PersistFailed,
-    Reloaded,
-    Shutdown,
-    Tick,
-)
+from hadelect.core.events import Event, Order, Persisted, PersistFailed, Reloaded, Shutdown, Tick
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Message, Probe

@@ -26,13 +26,7 @@ from google.protobuf.message import DecodeError
 
 from hadelect.config.model import Config
 from hadelect.core.effects import Cancel, Run
-from hadelect.core.events import (
-    ActionFinished,
-    Event,
-    Received,
-    ReplicaChanged,
-    ReplicationLogged,
-)
+from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello

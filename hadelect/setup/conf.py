@@ -11,12 +11,7 @@ from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import NAME, decoded
 from hadelect.config.schema import LONG_LEASE
-from hadelect.config.shared_place import (
-    CLUSTER,
-    LOCAL_FILE_SYSTEMS,
-    mounts_to_guard,
-    unmounted,
-)
+from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, mounts_to_guard, unmounted
 from hadelect.config.values import Settings, is_lease_chosen
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX

@@ -4,16 +4,8 @@ from collections.abc import Iterable
 
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import (
-    Name,
-    PoolSettings,
-    Rules,
-    seconds,
-)
-from hadelect.pb.control_pb2 import (
-    Agreement,
-    PoolProposal,
-)
+from hadelect.core.vocabulary import Name, PoolSettings, Rules, seconds
+from hadelect.pb.control_pb2 import Agreement, PoolProposal
 from hadelect.status.facts import Facts
 
 

@@ -11,23 +11,10 @@ from hadelect.core.queries.leases import leader_lives
 from hadelect.core.state import State
 from hadelect.core.texts.explain import explain, explain_peer
 from hadelect.core.texts.sentences import Fact as Value
-from hadelect.core.texts.sentences import (
-    Reason,
-    explained,
-    promise_in_words,
-)
-from hadelect.core.vocabulary import (
-    Millis,
-    Name,
-    Role,
-    Rules,
-)
+from hadelect.core.texts.sentences import Reason, explained, promise_in_words
+from hadelect.core.vocabulary import Millis, Name, Role, Rules
 from hadelect.faults.rows import UNREACHABLE
-from hadelect.pb.control_pb2 import (
-    ExplainReply,
-    Fact,
-    ReasonLine,
-)
+from hadelect.pb.control_pb2 import ExplainReply, Fact, ReasonLine
 from hadelect.status.takeover import failures_survived
 
 

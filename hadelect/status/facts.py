@@ -3,14 +3,8 @@
 from collections.abc import Mapping
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.vocabulary import (
-    Name,
-    PoolSettings,
-    Rules,
-)
-from hadelect.pb.control_pb2 import (
-    Notice,
-)
+from hadelect.core.vocabulary import Name, PoolSettings, Rules
+from hadelect.pb.control_pb2 import Notice
 
 Digests = Mapping[Name, str]  # For each peer, the configuration hash that the peer has sent.
 

@@ -18,11 +18,7 @@ from hadelect.faults.finder import scheduler_state
 from hadelect.faults.health import Health, judge_pool
 from hadelect.faults.notices import HOLDS
 from hadelect.faults.rows import LEADER, RUNNING, UNREACHABLE, is_held_back
-from hadelect.pb.control_pb2 import (
-    MemberStatus,
-    ReplicaStatus,
-    StatusReply,
-)
+from hadelect.pb.control_pb2 import MemberStatus, ReplicaStatus, StatusReply
 
 ONLY_STATES = (FaultName.SCHEDULER_STOPPED, FaultName.SCHEDULER_STARTING)
 

@@ -10,24 +10,10 @@ from hadelect.core.queries.peers import leads, reached, reaches
 from hadelect.core.state import Check, State
 from hadelect.core.texts.explain import misfits, recent_ends, two_leaders
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.texts.sentences import (
-    because,
-    end_of,
-    held,
-    refused,
-)
-from hadelect.core.vocabulary import (
-    LOCK,
-    Millis,
-    Name,
-    Role,
-    Rules,
-    seconds,
-)
+from hadelect.core.texts.sentences import because, end_of, held, refused
+from hadelect.core.vocabulary import LOCK, Millis, Name, Role, Rules, seconds
 from hadelect.faults.notices import warnings
-from hadelect.pb.control_pb2 import (
-    Notice,
-)
+from hadelect.pb.control_pb2 import Notice
 from hadelect.status.agreement import file_warning, own_file_difference
 from hadelect.status.facts import Digests, Facts
 from hadelect.system.clock import stamp_of

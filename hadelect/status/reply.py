@@ -10,17 +10,8 @@ from hadelect.core.reported_fault import labels_of, texts_of
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Check, PeerView, State
-from hadelect.core.texts.sentences import (
-    promise_in_words,
-)
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Millis,
-    Name,
-    Role,
-    Rules,
-    seconds,
-)
+from hadelect.core.texts.sentences import promise_in_words
+from hadelect.core.vocabulary import ActionKind, Millis, Name, Role, Rules, seconds
 from hadelect.faults.notices import put_notices
 from hadelect.faults.rows import UNREACHABLE
 from hadelect.net.wire import put_hold

@@ -33,12 +33,7 @@ import os
 import select
 
 from hadelect.supervisor import packets
-from hadelect.supervisor.child_process import (
-    NOT_RUN,
-    ChildReaper,
-    SimpleReaper,
-    start_tied,
-)
+from hadelect.supervisor.child_process import NOT_RUN, ChildReaper, SimpleReaper, start_tied
 from hadelect.supervisor.fence import CgroupFence, KillLoop, kill_below
 from hadelect.supervisor.init import Init
 from hadelect.supervisor.linux import adopt_orphans, boottime_ms

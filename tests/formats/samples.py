@@ -12,9 +12,7 @@ from click.testing import CliRunner
 from hadelect.cli.main import cli
 from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
-from hadelect.core.replication.versions import (
-    StateMark,
-)
+from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import (
     Arbitration,
     Hold,

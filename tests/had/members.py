@@ -18,13 +18,7 @@ import grpc.aio
 
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
-from hadelect.core.events import (
-    ActionFinished,
-    ControlleeChanged,
-    Event,
-    Reloaded,
-    SupervisorReady,
-)
+from hadelect.core.events import ActionFinished, ControlleeChanged, Event, Reloaded, SupervisorReady
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome, Role, Term
 from hadelect.had.member import Member, MemberDeps

@@ -5,10 +5,7 @@ from hadelect.config.schema import VARIABLES
 from hadelect.core.frozen import replace
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.had.members import (
-    RunningMember,
-    unix_channel,
-)
+from tests.had.members import RunningMember, unix_channel
 
 
 def with_texts(config: Config, **texts: str) -> Config:

@@ -9,27 +9,13 @@ from hypothesis import strategies as st
 
 from hadelect.core import messages as core
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import (
-    ControlleeState,
-    Millis,
-    Name,
-    Role,
-    Term,
-    VoteDenial,
-)
+from hadelect.core.vocabulary import ControlleeState, Millis, Name, Role, Term, VoteDenial
 from hadelect.had.network.session import Session
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.wire import Opened, ProtocolError, UnknownMessage, Wire
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
-from tests.net.message_strategies import (
-    IDENTITY,
-    KINDS,
-    NAMES,
-    OURS,
-    THEIRS,
-    any_of,
-)
+from tests.net.message_strategies import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of
 
 
 @pytest.mark.full

@@ -10,14 +10,7 @@ from typing import Any, Self
 
 import grpc.aio
 
-from hadelect.config.model import (
-    Address,
-    Config,
-    ControlleeSpec,
-    LogSpec,
-    ReplicationSpec,
-    TlsSpec,
-)
+from hadelect.config.model import Address, Config, ControlleeSpec, LogSpec, ReplicationSpec, TlsSpec
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Version
 from hadelect.pb import replication_pb2 as pb

@@ -12,7 +12,7 @@ from blake3 import blake3
 from hadelect.core.frozen import replace
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
-from hadelect.replication.store.backup_file import CHECKSUM, Backup
+from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Item
 from tests.replication.sample_backups import ITEMS, backup_of
 from tests.seeds import RELEASE
@@ -99,3 +99,25 @@ def test_a_tar_entry_outside_the_state_is_refused_even_with_the_right_checksum(n
 def test_a_version_that_does_not_match_its_digest_gives_no_backup() -> None:
     with pytest.raises(StoreError, match="does not match its checksum"):
         backup_of(ITEMS, digest="0" * 64)
+
+
+@pytest.mark.parametrize(
+    ("kind", "headers"),
+    [(tarfile.DIRTYPE, {}), (tarfile.SYMTYPE, {}), (tarfile.REGTYPE, {"GNU.sparse.size": "600"})],
+)
+def test_an_entry_whose_content_tar_would_read_differently_is_refused(kind, headers) -> None:
+    manifest = Manifest(
+        **dict.fromkeys(("release", "pool", "scheduler", "member", "digest"), ""),
+        made_at=0,
+        version="1.1",
+        state_file=("/state",),
+        users={},
+        groups={},
+        entries=1,
+        bytes=1,
+    )
+    entry = tarfile.TarInfo("0.state")
+    entry.type, entry.size, entry.pax_headers = kind, 1, headers
+    pieces = iter([next(archive(manifest, ())), entry.tobuf()])
+    with pytest.raises(InvalidFromPeer, match="damaged"):
+        next(Backup(lambda: next(pieces, b"")).items())

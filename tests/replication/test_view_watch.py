@@ -19,12 +19,7 @@ from hadelect.replication.daemon.view_watch import ViewTiming
 from tests import needs
 from tests.mounting import bound
 from tests.ordinary_user import NOBODY, public_directory, users_container
-from tests.replication.daemons import (
-    RunningDaemon,
-    ScriptedHad,
-    one_member_config,
-    running,
-)
+from tests.replication.daemons import RunningDaemon, ScriptedHad, one_member_config, running
 from tests.replication.shell_scheduler import Shell, scheduler
 from tests.waiting import async_wait_until
 

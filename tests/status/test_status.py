@@ -7,13 +7,7 @@ from hadelect.core.member import boot
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Hold,
-    Millis,
-    Name,
-    Role,
-)
+from hadelect.core.vocabulary import ActionKind, Hold, Millis, Name, Role
 from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import HealthCode, judge_pool
 from hadelect.faults.notices import hold_warning

@@ -16,13 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from hadelect.config.model import (
-    ActionSpec,
-    Address,
-    Config,
-    ControlleeSpec,
-    ExternalSpec,
-)
+from hadelect.config.model import ActionSpec, Address, Config, ControlleeSpec, ExternalSpec
 from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
 from hadelect.core.events import Event
 from hadelect.core.frozen import asdict, replace

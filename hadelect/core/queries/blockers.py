@@ -2,30 +2,14 @@
 
 from collections.abc import Iterator
 
-from hadelect.core.queries.fitness import (
-    is_drained,
-    unfit_because,
-    why_barred,
-    why_waiting,
-)
-from hadelect.core.queries.leases import (
-    active_promise,
-    is_vote_embargoed,
-    longest_lease,
-)
-from hadelect.core.queries.misfits import (
-    blocking_misfits,
-)
+from hadelect.core.queries.fitness import is_drained, unfit_because, why_barred, why_waiting
+from hadelect.core.queries.leases import active_promise, is_vote_embargoed, longest_lease
+from hadelect.core.queries.misfits import blocking_misfits
 from hadelect.core.queries.own_scheduler import is_tree_dead
 from hadelect.core.queries.ranking import best_successor
 from hadelect.core.queries.terms import has_learned, known_term, next_own_term
 from hadelect.core.state import State
-from hadelect.core.texts.sentences import (
-    Reason,
-    Topic,
-    because,
-    blocking_reason,
-)
+from hadelect.core.texts.sentences import Reason, Topic, because, blocking_reason
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     MAX_TERM,

@@ -4,11 +4,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lag_limits
 from hadelect.core.replication.versions import Replica
 from hadelect.core.state import PeerView, State
-from hadelect.core.vocabulary import (
-    Millis,
-    Name,
-    Role,
-)
+from hadelect.core.vocabulary import Millis, Name, Role
 
 # While another member leads and writes, a copy grows older than its replication daemon has
 # reported. The leader's own copy is as old as reported, and so is every copy while nobody leads.

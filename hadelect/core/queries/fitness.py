@@ -8,16 +8,8 @@ from hadelect.core.queries.peers import reaches
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.state import LONG_AGO, State
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.core.texts.sentences import (
-    held,
-    stranger,
-)
-from hadelect.core.vocabulary import (
-    LOCK,
-    ControlleeState,
-    Role,
-    Rules,
-)
+from hadelect.core.texts.sentences import held, stranger
+from hadelect.core.vocabulary import LOCK, ControlleeState, Role, Rules
 
 
 def unfit_because(rules: Rules, state: State) -> str:

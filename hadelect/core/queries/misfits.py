@@ -5,9 +5,7 @@ from hadelect.core.queries.peers import leads, reached
 from hadelect.core.queries.terms import led_term
 from hadelect.core.state import PeerView, State
 from hadelect.core.texts.pool_name import HAD_UNIT
-from hadelect.core.texts.sentences import (
-    may_belong_elsewhere,
-)
+from hadelect.core.texts.sentences import may_belong_elsewhere
 from hadelect.core.vocabulary import (
     CALL_MS,
     NO_TERM,

@@ -3,16 +3,8 @@
 from hadelect.core.queries.misfits import last_hello
 from hadelect.core.queries.peers import reaches
 from hadelect.core.state import PeerView, State
-from hadelect.core.texts.sentences import (
-    force_without,
-)
-from hadelect.core.vocabulary import (
-    NO_MODE,
-    Arbitration,
-    Millis,
-    Role,
-    Rules,
-)
+from hadelect.core.texts.sentences import force_without
+from hadelect.core.vocabulary import NO_MODE, Arbitration, Millis, Role, Rules
 
 
 def mode_is_confirmed(rules: Rules, state: State) -> bool:

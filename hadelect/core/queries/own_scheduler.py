@@ -2,9 +2,7 @@
 
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.state import State
-from hadelect.core.vocabulary import (
-    ControlleeState,
-)
+from hadelect.core.vocabulary import ControlleeState
 
 
 def is_idle(state: State) -> bool:

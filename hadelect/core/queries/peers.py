@@ -2,12 +2,7 @@
 
 from hadelect.core.messages import PeerState
 from hadelect.core.state import PeerView, State
-from hadelect.core.vocabulary import (
-    Millis,
-    Name,
-    Role,
-    Rules,
-)
+from hadelect.core.vocabulary import Millis, Name, Role, Rules
 
 
 def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:

@@ -2,24 +2,11 @@
 
 from collections.abc import Iterator
 
-from hadelect.core.queries.fitness import (
-    unfit_because,
-    why_unready,
-)
-from hadelect.core.queries.leases import (
-    is_vote_embargoed,
-    longest_lease,
-)
+from hadelect.core.queries.fitness import unfit_because, why_unready
+from hadelect.core.queries.leases import is_vote_embargoed, longest_lease
 from hadelect.core.queries.peers import is_backed, reached, reaches
 from hadelect.core.state import PeerView, State
-from hadelect.core.vocabulary import (
-    Arbitration,
-    Leadership,
-    Millis,
-    Name,
-    Role,
-    Rules,
-)
+from hadelect.core.vocabulary import Arbitration, Leadership, Millis, Name, Role, Rules
 
 
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:

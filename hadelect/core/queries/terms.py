@@ -7,14 +7,7 @@ from hadelect.core.queries.peers import reaches
 from hadelect.core.replication.versions import Replica
 from hadelect.core.state import PeerView, State
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.vocabulary import (
-    NO_TERM,
-    TERM_LEAP,
-    Millis,
-    Rules,
-    Term,
-    next_term,
-)
+from hadelect.core.vocabulary import NO_TERM, TERM_LEAP, Millis, Rules, Term, next_term
 
 # 1. A member always believes its proven terms. These are the terms in its own record, the term that
 #    it leads or follows, and the term of its copy. A leader is also believed about its own term.

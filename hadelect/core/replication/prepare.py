@@ -20,13 +20,7 @@ from hadelect.core.replication import lag, lag_limits, lineages, provenance, ter
 from hadelect.core.replication.effects import ActionDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import LONG_AGO, Phase, Provenance
-from hadelect.core.replication.state import (
-    Draft,
-    Peer,
-    Preparing,
-    ReplicationRules,
-    State,
-)
+from hadelect.core.replication.state import Draft, Peer, Preparing, ReplicationRules, State
 from hadelect.core.replication.verdict import (
     has_not_answered,
     how_to_go_on,

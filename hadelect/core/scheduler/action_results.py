@@ -4,27 +4,15 @@ from hadelect.core.effects import EndLeadership, Run
 from hadelect.core.election import candidate
 from hadelect.core.election.resign import continue_resign
 from hadelect.core.election.roles import to_passive
-from hadelect.core.events import (
-    ActionFinished,
-)
+from hadelect.core.events import ActionFinished
 from hadelect.core.frozen import replace
 from hadelect.core.scheduler import actions, start_gate
 from hadelect.core.scheduler.lifecycle import resign_unfit
 from hadelect.core.scheduler.replication_news import on_flush_finished, on_prepare_finished
 from hadelect.core.scheduler.restart_orders import end_for_restart
-from hadelect.core.state import (
-    Candidacy,
-    Draft,
-    Phase,
-)
+from hadelect.core.state import Candidacy, Draft, Phase
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Cause,
-    ControlleeState,
-    Outcome,
-    Rules,
-)
+from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState, Outcome, Rules
 
 FENCE_FIRST_MS = 2_000
 FENCE_LONGEST_MS = 60_000

@@ -16,22 +16,10 @@ from hadelect.core.frozen import replace
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import actions, cooldown, start_gate
-from hadelect.core.state import (
-    Draft,
-    Phase,
-    ResignState,
-    State,
-)
+from hadelect.core.state import Draft, Phase, ResignState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Cause,
-    ControlleeState,
-    Millis,
-    Role,
-    Rules,
-)
+from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState, Millis, Role, Rules
 
 STORE_RETRY_MS = 1_000
 NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"

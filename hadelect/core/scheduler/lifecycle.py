@@ -16,24 +16,13 @@ from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import release
 from hadelect.core.election.resign import begin_resign, on_tree_dead
 from hadelect.core.election.roles import to_passive
-from hadelect.core.events import (
-    ControlleeChanged,
-    SchedulerStuck,
-    ServiceChanged,
-)
+from hadelect.core.events import ControlleeChanged, SchedulerStuck, ServiceChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries.fitness import lacks_state
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.scheduler import actions, cooldown, start_gate
-from hadelect.core.state import (
-    Check,
-    Draft,
-    LeaderState,
-    Permit,
-    ResignState,
-    State,
-)
+from hadelect.core.state import Check, Draft, LeaderState, Permit, ResignState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     ActionKind,

@@ -2,29 +2,15 @@
 
 from hadelect.core.effects import Run
 from hadelect.core.election.resign import continue_resign
-from hadelect.core.events import (
-    ActionFinished,
-    ReplicaChanged,
-)
+from hadelect.core.events import ActionFinished, ReplicaChanged
 from hadelect.core.frozen import replace
 from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import start_gate
 from hadelect.core.scheduler.lifecycle import resign_with_cooldown
-from hadelect.core.state import (
-    Draft,
-    Gate,
-    Permit,
-    ResignState,
-)
+from hadelect.core.state import Draft, Gate, Permit, ResignState
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.vocabulary import (
-    PLANNED,
-    Cause,
-    Millis,
-    Outcome,
-    Rules,
-)
+from hadelect.core.vocabulary import PLANNED, Cause, Millis, Outcome, Rules
 
 # If our copy's lag grows by this much more than the time that has passed, the peers are told at
 # once. It is half of the time between two reports of the replication daemon.

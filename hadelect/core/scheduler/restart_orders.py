@@ -5,25 +5,15 @@ as a failure. For a restore of the state, the stop and the start are two orders.
 """
 
 from hadelect.core.effects import EndRun
-from hadelect.core.events import (
-    Restart,
-)
+from hadelect.core.events import Restart
 from hadelect.core.frozen import replace
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.scheduler import actions, start_gate
 from hadelect.core.scheduler.lifecycle import allow_restart, mark_stopped, restart_after_pause
-from hadelect.core.state import (
-    Draft,
-    State,
-)
+from hadelect.core.state import Draft, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import (
-    ActionKind,
-    Cause,
-    ControlleeState,
-    Rules,
-)
+from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState, Rules
 
 
 def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:

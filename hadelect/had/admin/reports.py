@@ -17,15 +17,8 @@ from hadelect.core.messages import Controllee
 from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.texts.sentences import (
-    explained,
-    unfenced,
-)
-from hadelect.core.vocabulary import (
-    ControlleeState,
-    Role,
-    Rules,
-)
+from hadelect.core.texts.sentences import explained, unfenced
+from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.faults.health import judge_pool
 from hadelect.faults.notices import warnings
 from hadelect.had.activator import Activator

@@ -15,12 +15,7 @@ from functools import partial
 from typing import Any
 
 from hadelect.config.model import Config
-from hadelect.core.events import (
-    MakeWay,
-    ReadinessChanged,
-    ServiceChanged,
-    ServiceLogged,
-)
+from hadelect.core.events import MakeWay, ReadinessChanged, ServiceChanged, ServiceLogged
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts, JobIds, ServiceReport

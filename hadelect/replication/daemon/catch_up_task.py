@@ -6,11 +6,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from hadelect.replication.files.disk import (
-    StoreError,
-    Worker,
-    store_errors,
-)
+from hadelect.replication.files.disk import StoreError, Worker, store_errors
 from hadelect.replication.store.version_store import Store
 
 # The shadow is updated in short pieces, so that other work waits for at most one piece.

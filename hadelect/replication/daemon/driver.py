@@ -9,13 +9,7 @@ from typing import Any, Protocol
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import effects, lag
 from hadelect.core.replication.effects import Decided, carry_out
-from hadelect.core.replication.events import (
-    Accept,
-    AskRestore,
-    Event,
-    Found,
-    Tick,
-)
+from hadelect.core.replication.events import Accept, AskRestore, Event, Found, Tick
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Replica

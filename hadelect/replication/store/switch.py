@@ -17,12 +17,7 @@ from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import OpenFile
 from hadelect.replication.files.catalog import PendingVersion, Row, Rows, VersionRow
-from hadelect.replication.files.disk import (
-    EmptyStateError,
-    GoneError,
-    LockedError,
-    StoreError,
-)
+from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
 from hadelect.replication.files.file_tree import Root, Tree, signature
 from hadelect.replication.files.manifest import (
     BLOCK,

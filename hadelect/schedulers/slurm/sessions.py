@@ -10,13 +10,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
-from hadelect.schedulers.machine import (
-    ToolResult,
-    account_of,
-    find_tool,
-    listening_ports,
-    run_tool,
-)
+from hadelect.schedulers.machine import ToolResult, account_of, find_tool, listening_ports, run_tool
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.slurm.conf import SlurmConf
 from hadelect.schedulers.slurm.controllers import Controller

@@ -8,14 +8,7 @@ from pathlib import Path
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.schedulers.machine import run_tool
-from hadelect.schedulers.recipe import (
-    Instruction,
-    Pool,
-    Recipe,
-    SetupError,
-    host_in,
-    installed,
-)
+from hadelect.schedulers.recipe import Instruction, Pool, Recipe, SetupError, host_in, installed
 from hadelect.schedulers.torque.fitness import (
     may_start_jobs,
     name_of,

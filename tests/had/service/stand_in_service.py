@@ -1,14 +1,7 @@
 """A stand-in for a scheduler's module. The test chooses its answers."""
 
 from hadelect.core.vocabulary import Outcome
-from hadelect.schedulers.service import (
-    Counter,
-    LostJob,
-    QueryResult,
-    Service,
-    StartPlan,
-    Survey,
-)
+from hadelect.schedulers.service import Counter, LostJob, QueryResult, Service, StartPlan, Survey
 
 
 class StandInService(Service):

@@ -15,11 +15,7 @@ from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.watch import WatchDeps
 from hadelect.pb.control_pb2 import DrainRequest, DrillRequest, RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.schedulers.service import (
-    Obstacle,
-    QueryResult,
-    Severity,
-)
+from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from hadelect.startup import start_needs
 from tests.had.members import pool_of, unix_channel, wait_for_stable_leader, with_slow_timing
 from tests.had.service.stand_in_service import StandInService, service_report

@@ -14,12 +14,7 @@ from hadelect.core.record import Head, NewRules, RecordLine, Replay, Snapshot, S
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Millis, Rules
 from hadelect.had.telemetry import recorder
-from hadelect.had.telemetry.recorder import (
-    Block,
-    Flight,
-    Unreadable,
-    files_in,
-)
+from hadelect.had.telemetry.recorder import Block, Flight, Unreadable, files_in
 from tests.had.telemetry.recorded_core import RULES, RecordedCore
 from tests.waiting import wait_until
 
