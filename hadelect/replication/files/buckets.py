@@ -49,4 +49,6 @@ class Buckets:
 def _offset_of(entry: bytes, entries: bytearray) -> int:
     """Return where the digest `entry` stands or belongs among the sorted, joined `entries`."""
     starts = range(0, len(entries), DIGEST)
-    return DIGEST * bisect_left(starts, entry, key=lambda start: entries[start : start + DIGEST])
+    return DIGEST * bisect_left(
+        starts, bytearray(entry), key=lambda start: entries[start : start + DIGEST]
+    )
