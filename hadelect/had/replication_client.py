@@ -30,7 +30,6 @@ from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
-from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.replication.versions import Replica
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import planned_stop
@@ -40,9 +39,10 @@ from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
 from hadelect.had.driver import Driver, Observer
 from hadelect.had.stand_in import StandIn
+from hadelect.net.fields import ProtocolError, words
 from hadelect.net.redial import backoff, redial
 from hadelect.net.transport import STREAM_ERRORS, StreamEnded, connect, reason
-from hadelect.net.wire import ProtocolError, put_mark, put_version, take_replica, words
+from hadelect.net.wire import LEADER_UPDATE, REPLICA, put_version
 from hadelect.pb import replication_pb2 as pb
 
 FOLLOW = "/hadelect.v1.Local/Follow"
@@ -150,7 +150,7 @@ class ReplicationClient(Observer):
         if daemons != self._daemons:
             self._daemons = daemons
             self._send(self._envelope(daemons=daemons))
-        update = put_leader_update(leader_update(self._deps.rules(), state))
+        update = LEADER_UPDATE.put(leader_update(self._deps.rules(), state))
         if update != self._update:
             self._update = update
             self._send(self._envelope(told=update))
@@ -310,7 +310,7 @@ class ReplicationClient(Observer):
     def _take(self, message: pb.ToHad) -> None:
         """Pass a message to the core or the metrics. Raises ProtocolError if it is invalid."""
         if message.HasField("replica"):
-            self._reported = take_replica(message.replica)
+            self._reported = REPLICA.take(message.replica)
         self._changed(self._reported)  # After any message, the last report is trusted again.
         match message.WhichOneof("message"):
             case "done":
@@ -371,22 +371,6 @@ def parsed(data: bytes) -> pb.ToHad:
         return pb.ToHad.FromString(data)
     except DecodeError:
         raise ProtocolError("the message is not from a replication daemon") from None
-
-
-def put_leader_update(update: LeaderUpdate) -> pb.Told:
-    return pb.Told(
-        leader=update.leader or "",
-        term=update.term,
-        leads=update.leads,
-        started=update.started,
-        stopped=update.stopped,
-        since=update.since,
-        leaving=update.leaving,
-        mark=put_mark(update.mark),
-        is_certain=update.is_certain,
-        planned_end=update.planned_end,
-        unflushed=update.unflushed,
-    )
 
 
 def client_of(

@@ -14,7 +14,7 @@ from hadelect.core.texts.sentences import promise_in_words
 from hadelect.core.vocabulary import ActionKind, Millis, Name, Role, Rules, seconds
 from hadelect.faults.notices import put_notices
 from hadelect.faults.rows import UNREACHABLE
-from hadelect.net.wire import put_hold
+from hadelect.net.wire import HOLD
 from hadelect.pb.control_pb2 import (
     CheckStatus,
     ControlleeStatus,
@@ -49,7 +49,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         promise=promise_in_words(rules, left, allow_unfenced=facts.allow_unfenced),
         failures_left=0 if rules.hold else left,
         agreed=agreement_of(facts, state),
-        paused=put_hold(hold) if hold else None,
+        paused=HOLD.put(hold) if hold else None,
     )
     put_notices(reply, [*facts.notices, *warnings_of(facts, digests, state, now)])
     return reply

@@ -20,8 +20,9 @@ from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.state import State
 from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Outcome, Role, Term
 from hadelect.had import replication_client
-from hadelect.had.replication_client import ClientDeps, ReplicationClient, put_leader_update
+from hadelect.had.replication_client import ClientDeps, ReplicationClient
 from hadelect.had.telemetry.metrics import Metrics
+from hadelect.net.wire import LEADER_UPDATE
 from hadelect.pb import replication_pb2 as pb
 from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 
@@ -360,15 +361,15 @@ def test_a_silent_leader_is_still_reported_unless_we_reach_a_majority_without_it
     state: State = boot(RULES, None, same_boot=True, now=Millis(0)).state
     followed = replace(state, role=Role.PASSIVE, leader=Name(B), term=Term(65))
     heard = replace(followed, patience_until=Millis(state.now + 1))
-    assert put_leader_update(leader_update(RULES, heard)) == pb.Told(
+    assert LEADER_UPDATE.put(leader_update(RULES, heard)) == pb.Told(
         leader=B, term=65, mark=pb.StateMark()
     )
     # A member that reaches no peer may be cut off itself.
     silent = replace(followed, patience_until=Millis(state.now))
-    assert put_leader_update(leader_update(RULES, silent)) == pb.Told(
+    assert LEADER_UPDATE.put(leader_update(RULES, silent)) == pb.Told(
         leader=B, term=65, mark=pb.StateMark()
     )
     among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
-    assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(
+    assert LEADER_UPDATE.put(leader_update(RULES, among_us)) == pb.Told(
         term=65, mark=pb.StateMark()
     )

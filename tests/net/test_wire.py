@@ -12,7 +12,8 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Millis, Name, Role, Term, VoteDenial
 from hadelect.had.network.session import Session
 from hadelect.had.telemetry.metrics import Metrics
-from hadelect.net.wire import Opened, ProtocolError, UnknownMessage, Wire
+from hadelect.net.fields import ProtocolError
+from hadelect.net.wire import Opened, UnknownMessage, Wire
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
 from tests.net.message_strategies import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of

@@ -14,7 +14,7 @@ import pytest
 from hadelect.core.replication.effects import Cancel, Scan
 from hadelect.core.replication.events import Failure, LeaderUpdate
 from hadelect.core.replication.versions import Lineage
-from hadelect.net.wire import ProtocolError
+from hadelect.net.fields import ProtocolError
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS

@@ -11,7 +11,8 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import PeerState
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import LOCK, Millis, Name, Rules, Term
-from hadelect.net.wire import ProtocolError, Wire
+from hadelect.net.fields import ProtocolError
+from hadelect.net.wire import Wire
 from tests.simulator.world import Core
 
 

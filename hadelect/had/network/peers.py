@@ -28,11 +28,12 @@ from hadelect.had.network.session import (
 )
 from hadelect.log import RateLimited, and_more
 from hadelect.net import transport
+from hadelect.net.fields import ProtocolError
 from hadelect.net.knock import PortAnswer, knock
 from hadelect.net.redial import backoff, failure_of, redial
 from hadelect.net.tls import admits
 from hadelect.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
-from hadelect.net.wire import Opened, ProtocolError
+from hadelect.net.wire import Opened
 from hadelect.pb.control_pb2 import Notice
 from hadelect.schedulers.table import rival_at
 from hadelect.system.threads import in_a_daemon_thread

@@ -20,9 +20,10 @@ from hadelect.core.vocabulary import Name, Rules, public_name
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.log import RateLimited, and_more
 from hadelect.net import transport
+from hadelect.net.fields import ProtocolError
 from hadelect.net.tls import Credentials
 from hadelect.net.transport import STREAM_ERRORS, AddressBook, StreamEnded
-from hadelect.net.wire import PROTOCOL, Opened, ProtocolError, UnknownMessage, Wire, identity_digest
+from hadelect.net.wire import PROTOCOL, Opened, UnknownMessage, Wire, identity_digest
 
 
 class StreamListener(Protocol):

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 
 from hadelect.core.replication.versions import Version
-from hadelect.net.wire import MAX_TEXT
+from hadelect.net.fields import MAX_TEXT
 from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.network.copy_exchange import CopyExchange
 from hadelect.replication.network.peers import KnownRestores

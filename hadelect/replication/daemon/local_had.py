@@ -21,17 +21,9 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.events import Event, Flush, HadGone, LeaderUpdate, Prepare, Unwanted
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.net.fields import MAX_NUMBER, MAX_WORDS, ProtocolError, bounded, text
 from hadelect.net.transport import STREAM_ERRORS
-from hadelect.net.wire import (
-    MAX_NUMBER,
-    MAX_WORDS,
-    ProtocolError,
-    bounded,
-    mark_within,
-    put_replica,
-    take_version,
-    text,
-)
+from hadelect.net.wire import LEADER_UPDATE, REPLICA, take_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network.wire import PROTOCOL, Members, parsed, take_daemons
 from hadelect.replication.store.json_files import UnsentMessages
@@ -186,7 +178,7 @@ def event_of(message: pb.FromHad) -> Event | None:
 
     match message.WhichOneof("message"):
         case "told":
-            return take_leader_update(message.told)
+            return LEADER_UPDATE.take(message.told)
         case "prepare":
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None
@@ -201,23 +193,6 @@ def event_of(message: pb.FromHad) -> Event | None:
         case "cancel":
             return Unwanted(number(message.cancel.id, "id"))
     return None
-
-
-def take_leader_update(told: pb.Told) -> LeaderUpdate:
-    """Raise ProtocolError if a field is invalid."""
-    return LeaderUpdate(
-        Name(text(told.leader, "leader")) if told.leader else None,
-        Term(bounded(told.term, "term", MAX_NUMBER)),
-        leads=told.leads,
-        started=told.started,
-        stopped=told.stopped,
-        since=Millis(bounded(told.since, "since", MAX_NUMBER)) if told.since else None,
-        leaving=told.leaving,
-        mark=mark_within(told),
-        is_certain=told.is_certain,
-        planned_end=Term(bounded(told.planned_end, "planned_end", MAX_NUMBER)),
-        unflushed=Term(bounded(told.unflushed, "unflushed", MAX_NUMBER)),
-    )
 
 
 class HadStream:
@@ -292,7 +267,7 @@ class HadStream:
             # A report must arrive before the answer that depends on it.
             replica, self._replica = self._replica, None
             if replica is not None:
-                await self._write(pb.ToHad(replica=put_replica(replica)))
+                await self._write(pb.ToHad(replica=REPLICA.put(replica)))
             while self._waiting:
                 await self._write(self._waiting.popleft())
 

@@ -17,7 +17,7 @@ from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
-from hadelect.net.wire import put_replica, put_version
+from hadelect.net.wire import REPLICA, put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
@@ -221,7 +221,7 @@ class StateView:
             term=update.term,
             leads=update.leads,
             roots=[str(root) for root in sources.roots],
-            replica=put_replica(sources.replica()),
+            replica=REPLICA.put(sources.replica()),
             versions=[put_kept(version) for version in self._versions],
             asides=[put_aside(one) for one in self.asides],
             peers=[put_peer(view) for view in sources.peers()],
@@ -280,7 +280,7 @@ def put_peer(view: PeerView) -> pb.PeerState:
     return pb.PeerState(
         member=view.name,
         reachable=not view.trouble,
-        replica=put_replica(replica),
+        replica=REPLICA.put(replica),
         trouble=view.trouble,
     )
 

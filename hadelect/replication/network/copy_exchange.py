@@ -26,8 +26,8 @@ import grpc.aio
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name
+from hadelect.net.fields import HEX_256, MAX_WORDS, ProtocolError, bounded, words
 from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
-from hadelect.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded, words
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, StoreError

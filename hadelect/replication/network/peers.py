@@ -29,10 +29,10 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import Name
 from hadelect.log import RateLimited, and_more
 from hadelect.net import transport
+from hadelect.net.fields import ProtocolError
 from hadelect.net.redial import backoff, failure_of, redial
 from hadelect.net.tls import Credentials, admits
 from hadelect.net.transport import AddressBook, HandshakeLimit, Options, StreamEnded, Unresolvable
-from hadelect.net.wire import ProtocolError
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.shared_files import Exchange

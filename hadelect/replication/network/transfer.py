@@ -17,8 +17,9 @@ import grpc.aio
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Lineage, Version
 from hadelect.core.vocabulary import Name
+from hadelect.net.fields import ProtocolError
 from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
-from hadelect.net.wire import ProtocolError, put_version, take_version
+from hadelect.net.wire import put_version, take_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import GoneError, StoreError, Worker
 from hadelect.replication.files.manifest import BlockRef, InvalidFromPeer

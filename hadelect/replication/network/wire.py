@@ -27,17 +27,22 @@ from hadelect.core.replication.versions import (
     TermEnd,
     break_cause,
 )
-from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
-from hadelect.net.wire import (
+from hadelect.core.vocabulary import TERM_STRIDE, Name
+from hadelect.net.fields import (
+    AS_IS,
     MAX_NUMBER,
     MAX_TEXT,
+    NUMBER,
+    TEXT,
+    TEXTS,
     ProtocolError,
     bounded,
-    put_version,
-    take_state_id,
-    take_version,
+    converted,
+    optional,
+    table,
     text,
 )
+from hadelect.net.wire import STATE_ID, VERSION, put_version, take_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -121,18 +126,27 @@ def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
 # --- Lineages ---
 
 
+END = table(TermEnd, pb.End, term=NUMBER, sequence=NUMBER, store=NUMBER)
+BREAK = table(
+    Break,
+    pb.Break,
+    term=NUMBER,
+    sequence=NUMBER,
+    cause=converted(break_cause, lambda cause: cause.value),
+)
+ORIGIN = table(Origin, pb.Origin, replaces=NUMBER, state_id=STATE_ID)
+
+
 def put_lineage(lineage: Lineage | None) -> pb.Line | None:
     if lineage is None:
         return None
-    ends = [pb.End(term=end.term, sequence=end.sequence, store=end.store) for end in lineage.ends]
-    message = pb.Line(version=put_version(lineage.version), ends=ends, store=lineage.store)
-    if last := lineage.last_break:
-        message.last_break.CopyFrom(
-            pb.Break(term=last.term, sequence=last.sequence, cause=last.cause.value)
-        )
-    if origin := lineage.origin:
-        message.origin.CopyFrom(pb.Origin(state_id=origin.state_id, replaces=origin.replaces))
-    return message
+    return pb.Line(
+        version=put_version(lineage.version),
+        ends=map(END.put, lineage.ends),
+        store=lineage.store,
+        last_break=BREAK.put(lineage.last_break) if lineage.last_break else None,
+        origin=ORIGIN.put(lineage.origin) if lineage.origin else None,
+    )
 
 
 def take_lineage(message: pb.Line) -> Lineage:
@@ -144,36 +158,17 @@ def take_lineage(message: pb.Line) -> Lineage:
             f"a version lists {len(message.ends)} earlier terms,"
             f" but at most {ENDS_KEPT} are allowed"
         )
-    ends = tuple(
-        TermEnd(
-            Term(bounded(end.term, "term", MAX_NUMBER)),
-            bounded(end.sequence, "sequence", MAX_NUMBER),
-            bounded(end.store, "store", MAX_NUMBER),
-        )
-        for end in message.ends
-    )
+    ends = tuple(map(END.take, message.ends))
     places = [(end.term, end.sequence) for end in ends] + [version.place]
     if any(later <= earlier for earlier, later in itertools.pairwise(places)):
         raise ProtocolError("a version lists its earlier terms in the wrong order")
-    last = take_break(message.last_break) if message.HasField("last_break") else None
+    last = BREAK.take(message.last_break) if message.HasField("last_break") else None
     if last is not None and last.place > version.place:
         raise ProtocolError(
             "a version names an event, such as a restore, that is later than itself"
         )
-    origin = take_origin(message.origin) if message.origin.state_id else None
+    origin = ORIGIN.take(message.origin) if message.origin.state_id else None
     return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last, origin)
-
-
-def take_origin(message: pb.Origin) -> Origin:
-    replaces = Term(bounded(message.replaces, "replaces", MAX_NUMBER))
-    return Origin(take_state_id(message.state_id), replaces)
-
-
-def take_break(message: pb.Break) -> Break:
-    term = Term(bounded(message.term, "term", MAX_NUMBER))
-    return Break(
-        term, bounded(message.sequence, "sequence", MAX_NUMBER), break_cause(message.cause)
-    )
 
 
 # --- From HAD ---
@@ -217,18 +212,22 @@ def open_word(data: object) -> Envelope:
     return Envelope(text(word.pool, "pool"), sender, word.protocol, word.seal, word.said)
 
 
+GREETING = table(
+    Greeting,
+    pb.Greeting,
+    members=TEXTS.called("member"),
+    version=TEXT,
+    roots=AS_IS,
+    life=AS_IS,
+    nonce=AS_IS,
+    compares_files=AS_IS,
+    root_paths=converted(tuple),
+    root_names=converted(tuple),
+)
+
+
 def put_greeting(greeting: Greeting) -> bytes:
-    message = pb.Greeting(
-        version=greeting.version,
-        members=greeting.members,
-        roots=greeting.roots,
-        life=greeting.life,
-        nonce=greeting.nonce,
-        compares_files=greeting.compares_files,
-        root_paths=greeting.root_paths,
-        root_names=greeting.root_names,
-    )
-    return pb.Spoken(greeting=message).SerializeToString()
+    return pb.Spoken(greeting=GREETING.put(greeting)).SerializeToString()
 
 
 def take_greeting(message: bytes) -> Greeting:
@@ -240,11 +239,7 @@ def take_greeting(message: bytes) -> Greeting:
         raise ProtocolError(
             f"the fields `life` and `nonce` of the first message must have {NONCE} bytes each"
         )
-    members = tuple(text(name, "member") for name in greeting.members)
-    version = text(greeting.version, "version")
-    life, nonce = greeting.life, greeting.nonce
-    order = tuple(greeting.root_paths), tuple(greeting.root_names)
-    return Greeting(version, members, greeting.roots, life, nonce, greeting.compares_files, *order)
+    return GREETING.take(greeting)
 
 
 def put_markers(*, answer: bool) -> bytes:
@@ -312,53 +307,35 @@ def take_restorations(message: bytes) -> list[Restoration]:
     ]
 
 
+ADVERT = table(
+    Advert,
+    pb.Advert,
+    lineage=optional(converted(take_lineage, put_lineage)).sent_as("line"),
+    known=optional(VERSION),
+    leads=NUMBER,
+    sure=AS_IS,
+    age_ms=NUMBER,
+    idle_ms=NUMBER,
+    highest_foreign=NUMBER.sent_as("others"),
+    wrote=NUMBER,
+    clean=AS_IS,
+    is_final=AS_IS,
+    planned_end=NUMBER,
+    sent_at=optional(NUMBER),
+    asks=NUMBER,
+    echoes=NUMBER,
+)
+
+
 def put_advert(advert: Advert) -> bytes:
-    message = pb.Advert(
-        line=put_lineage(advert.lineage),
-        known=put_version(advert.known),
-        leads=advert.leads,
-        sure=advert.sure,
-        age_ms=advert.age_ms,
-        idle_ms=advert.idle_ms,
-        others=advert.highest_foreign,
-        wrote=advert.wrote,
-        clean=advert.clean,
-        is_final=advert.is_final,
-        planned_end=advert.planned_end,
-        sent_at=advert.sent_at,
-        asks=advert.asks,
-        echoes=advert.echoes,
-    )
-    return pb.Spoken(advert=message).SerializeToString()
-
-
-def sent_at(advert: pb.Advert) -> Millis | None:
-    if not advert.HasField("sent_at"):
-        return None
-    return Millis(bounded(advert.sent_at, "sent_at", MAX_NUMBER))
+    return pb.Spoken(advert=ADVERT.put(advert)).SerializeToString()
 
 
 def take_advert(message: bytes) -> Advert:
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("the message is not the expected report about a copy")
-    advert = spoken.advert
-    return Advert(
-        lineage=take_lineage(advert.line) if advert.HasField("line") else None,
-        known=take_version(advert.known) if advert.HasField("known") else None,
-        leads=Term(bounded(advert.leads, "leads", MAX_NUMBER)),
-        sure=advert.sure,
-        age_ms=Millis(bounded(advert.age_ms, "age_ms", MAX_NUMBER)),
-        idle_ms=Millis(bounded(advert.idle_ms, "idle_ms", MAX_NUMBER)),
-        highest_foreign=Term(bounded(advert.others, "others", MAX_NUMBER)),
-        wrote=Term(bounded(advert.wrote, "wrote", MAX_NUMBER)),
-        clean=advert.clean,
-        is_final=advert.is_final,
-        planned_end=Term(bounded(advert.planned_end, "planned_end", MAX_NUMBER)),
-        sent_at=sent_at(advert),
-        asks=bounded(advert.asks, "asks", MAX_NUMBER),
-        echoes=bounded(advert.echoes, "echoes", MAX_NUMBER),
-    )
+    return ADVERT.take(spoken.advert)
 
 
 # --- Entries and blocks of a version ---

@@ -15,7 +15,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.core.frozen import asdict, is_frozen
-from hadelect.net.wire import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError, Wire
+from hadelect.net.fields import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError
+from hadelect.net.wire import Wire
 from hadelect.supervisor import death_notice, packets
 from hadelect.system.text import printable
 from hadelect.web.server import HttpServer, HttpView

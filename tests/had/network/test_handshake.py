@@ -13,8 +13,9 @@ from hadelect.core.messages import Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
 from hadelect.had.admin.commands import OPERATE
 from hadelect.had.network.session import Handshake, HandshakeRefused
+from hadelect.net.fields import ProtocolError
 from hadelect.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
-from hadelect.net.wire import PROTOCOL, Opened, ProtocolError, Wire
+from hadelect.net.wire import PROTOCOL, Opened, Wire
 from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
 from hadelect.pb.election_pb2 import OperateRequest
 from tests.had.members import RunningMember, pool_of, wait_for_stable_leader
