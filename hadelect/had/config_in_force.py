@@ -5,12 +5,13 @@ reload.py reads and checks the files, for HAD and for the replication daemon.
 
 import asyncio
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from hadelect.config.errors import is_about
 from hadelect.config.model import Config
 from hadelect.config.schema import Change, UsedBy
 from hadelect.core.events import Reloaded
-from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
 from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
@@ -134,8 +135,14 @@ def same_run(one: Controllee, other: Controllee) -> bool:
     return runs and (one.pid, one.since) == (other.pid, other.since)
 
 
-@frozen_struct
-class ReloadTargets:
+@dataclass(eq=False)
+class ReloadHandler:
+    """Makes a running HAD use a reloaded configuration, or reports that the reload was refused.
+
+    `Reloader` reads the files, and then calls these methods.
+    """
+
+    in_force: ConfigInForce
     driver: Driver
     wire: Wire
     peers: Peers
@@ -145,40 +152,27 @@ class ReloadTargets:
     adjust_supervisor: Callable[[Config, Body | None], None]
     advertise: Callable[[], None]
 
-
-class ReloadHandler:
-    """Makes a running HAD use a reloaded configuration, or reports that the reload was refused.
-
-    `Reloader` reads the files, and then calls these methods.
-    """
-
-    def __init__(self, in_force: ConfigInForce, targets: ReloadTargets) -> None:
-        self._in_force = in_force
-        self._targets = targets
-        self._driver = targets.driver
-
     @property
     def config(self) -> Config:
-        return self._in_force.config
+        return self.in_force.config
 
     @property
     def alone(self) -> bool:
-        return not self._in_force.rules.others
+        return not self.in_force.rules.others
 
     def note(self, text: str, *, warning: bool = False) -> None:
-        log = self._targets.log
-        (log.warning if warning else log.info)(text)
+        (self.log.warning if warning else self.log.info)(text)
 
     def reloading(self) -> None:
         """Tell systemd that a reload has begun, unless the member is still starting."""
-        if self._driver.state.role is not Role.PRE:
-            self._targets.systemd.reloading()
+        if self.driver.state.role is not Role.PRE:
+            self.systemd.reloading()
 
     def refuse_reload(self, outcome: ReloadResult) -> None:
         """Report that the reload was refused. The old configuration stays in force."""
-        self._in_force.refused_reload = outcome.text
-        event = Reloaded(self._driver.own, outcome.text, warning=True)
-        self._driver.reloaded(event, outcome.operator)
+        self.in_force.refused_reload = outcome.text
+        event = Reloaded(self.driver.own, outcome.text, warning=True)
+        self.driver.reloaded(event, outcome.operator)
         self._tell_systemd_ready()
 
     def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult:
@@ -188,38 +182,38 @@ class ReloadHandler:
         warnings added. A changed list of members is marked in it as applied if the pool uses that
         list already.
         """
-        in_force, targets, config = self._in_force, self._targets, found.merged
-        if found.pair is not None and targets.tls is not None:
-            targets.tls.renew(found.pair)
-        targets.log.reopen(found.log, debug=config.log.debug)
-        own = own_rules(config, self._driver.state.record, in_force.voters_at_start)
+        in_force, config = self.in_force, found.merged
+        if found.pair is not None and self.tls is not None:
+            self.tls.renew(found.pair)
+        self.log.reopen(found.log, debug=config.log.debug)
+        own = own_rules(config, self.driver.state.record, in_force.voters_at_start)
         in_force.replace_config(config)
-        targets.wire.reloaded(config.digest)
-        targets.peers.reloaded(config.connection_timeout)
+        self.wire.reloaded(config.digest)
+        self.peers.reloaded(config.connection_timeout)
         # The replication daemon itself warns of the changes that need its restart.
         waiting = [str(item) for item in outcome.differences if item.needs_restart_of(UsedBy.HAD)]
         in_force.facts = replace(in_force.facts, file=file_of(found.config))
-        targets.wire.tell_of_file(in_force.file_difference())
+        self.wire.tell_of_file(in_force.file_difference())
         kept = in_force.warning_about_file()
         if in_force.file_has_lists_in_force():  # Then a changed list needs no further action.
             in_force.config = with_agreed_lists(config, found.config)
             outcome = outcome.with_agreed_lists()
         in_force.facts = replace(in_force.facts, config_digest=config.digest)
         in_force.file_warnings = (*config.warnings, *waiting)
-        targets.adjust_supervisor(config, found.program)
-        targets.advertise()
+        self.adjust_supervisor(config, found.program)
+        self.advertise()
         outcome = self._with_move_to_primary(outcome)
         failure = outcome.replication_failure
         late = bool(waiting or kept or failure or in_force.changes_for_next_start())
         unchanged = not (outcome.differences or failure)
         event = Reloaded(own, outcome.text, warning=late, unchanged=unchanged)
-        self._driver.reloaded(event, outcome.operator)
+        self.driver.reloaded(event, outcome.operator)
         self._report_success()
         return replace(outcome, warnings=(*in_force.still_true(config.warnings), *outcome.warnings))
 
     def _with_move_to_primary(self, outcome: ReloadResult) -> ReloadResult:
         """Announce the planned move that follows if this reload switches HAD_USE_PRIMARY on."""
-        primary, leader = self._in_force.rules.identity.members[0], self._driver.state.leader
+        primary, leader = self.in_force.rules.identity.members[0], self.driver.state.leader
         if not self.config.use_primary or leader in (None, primary):
             return outcome
         remark = (
@@ -233,11 +227,11 @@ class ReloadHandler:
         return replace(outcome, differences=changes)
 
     def _report_success(self) -> None:
-        self._in_force.refused_reload = ""
-        self._in_force.reloaded.set()
+        self.in_force.refused_reload = ""
+        self.in_force.reloaded.set()
         self._tell_systemd_ready()
 
     def _tell_systemd_ready(self) -> None:
-        state = self._driver.state
+        state = self.driver.state
         if state.role is not Role.PRE:
-            self._targets.systemd.ready(f"{state.role.value}, term {state.term}")
+            self.systemd.ready(f"{state.role.value}, term {state.term}")

@@ -27,13 +27,13 @@ from hadelect.had.admin import killed_stops
 from hadelect.had.admin.commands import CommandDeps, Commands
 from hadelect.had.admin.control_service import ControlService
 from hadelect.had.admin.drill import Drill, DrillDeps
-from hadelect.had.admin.reports import HttpAnswers, HttpSources, StatusReporter, StatusSources
+from hadelect.had.admin.reports import HttpAnswers, StatusReporter
 from hadelect.had.admin.restore import Restorer
 from hadelect.had.admin.split_watch import SplitWatch
 from hadelect.had.admin.timeline import PoolHistory
 from hadelect.had.admin.watchers import Watchers
 from hadelect.had.boot_check import BootCheck
-from hadelect.had.config_in_force import ConfigInForce, ReloadHandler, ReloadTargets
+from hadelect.had.config_in_force import ConfigInForce, ReloadHandler
 from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
 from hadelect.had.lock_file import LockPort, lock_port
@@ -208,7 +208,8 @@ class Member:
         return Peers(local)
 
     def _new_reload_handler(self) -> ReloadHandler:
-        targets = ReloadTargets(
+        return ReloadHandler(
+            in_force=self.in_force,
             driver=self.driver,
             wire=self.wire,
             peers=self.peers,
@@ -218,7 +219,6 @@ class Member:
             adjust_supervisor=self._adjust_supervisor,
             advertise=self._ad.send_soon,
         )
-        return ReloadHandler(self.in_force, targets)
 
     def _new_service_watch(self) -> ServiceWatch | None:
         service = service_of(lambda: self.config)
@@ -257,7 +257,7 @@ class Member:
         return AddressKeeper(self.config, deps)
 
     def _new_status_reporter(self) -> StatusReporter:
-        sources = StatusSources(
+        return StatusReporter(
             driver=self.driver,
             in_force=self.in_force,
             peers=self.peers,
@@ -273,7 +273,6 @@ class Member:
             replication=self._hello.replication,
             is_unfenced=self._is_unfenced,
         )
-        return StatusReporter(sources)
 
     def _command_deps(self) -> CommandDeps:
         return CommandDeps(
@@ -292,7 +291,7 @@ class Member:
         )
 
     def _http_view(self) -> HttpView:
-        sources = HttpSources(
+        answers = HttpAnswers(
             driver=self.driver,
             in_force=self.in_force,
             status=self._reporter.status,
@@ -302,7 +301,7 @@ class Member:
             readings=self._reporter.readings,
             recorder=self.recorder,
         )
-        return HttpAnswers(sources).view()
+        return answers.view()
 
     # --- Start and stop ---
 

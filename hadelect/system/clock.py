@@ -33,7 +33,7 @@ def seconds_of(text: str) -> float | None:
         return None
 
 
-def stamp_of(seconds: int) -> str:
+def stamp_of(seconds: float) -> str:
     """Return these seconds since 1970 as a time in UTC, such as "2026-11-25T17:01:22Z"."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 

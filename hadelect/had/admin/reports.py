@@ -8,11 +8,12 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from hadelect.core.fault_names import FaultName
-from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
 from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.texts.explain import explain
@@ -46,8 +47,10 @@ from hadelect.status.status_json import status_dict
 from hadelect.web.server import HttpView, WebView
 
 
-@frozen_struct
-class StatusSources:
+@dataclass(eq=False)
+class StatusReporter:
+    """Builds the reply to `hadelect status`, and logs a summary regularly."""
+
     driver: Driver
     in_force: ConfigInForce
     peers: Peers
@@ -65,92 +68,79 @@ class StatusSources:
     # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
     is_unfenced: Callable[[], bool]
 
-
-class StatusReporter:
-    """Builds the reply to `hadelect status`, and logs a summary regularly."""
-
-    def __init__(self, sources: StatusSources) -> None:
-        self._sources = sources
-        self._driver = sources.driver
-        self._in_force = sources.in_force
-
     def status(self) -> StatusReply:
         """Return the status of the pool as this member sees it. Any thread may call this."""
-        sources, driver, in_force = self._sources, self._driver, self._in_force
-        links = [sources.peers.link(name) for name in in_force.rules.others]
+        driver, in_force = self.driver, self.in_force
+        links = [self.peers.link(name) for name in in_force.rules.others]
         digests = {link.name: link.config_digest for link in links}
         other_files = tuple((link.name, link.file_differs) for link in links)
         notices = (*self._warnings(), *self._boot_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
-        reply.replication = sources.replication
-        reply.activation.CopyFrom(sources.activator.to_wire(driver.state))
+        reply.replication = self.replication
+        reply.activation.CopyFrom(self.activator.to_wire(driver.state))
         if address := in_force.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:
-            row.proved_at = sources.drill_results.passed.get(row.member, 0)
+            row.proved_at = self.drill_results.passed.get(row.member, 0)
         return reply
 
     def _warnings(self) -> Iterator[Notice]:
-        sources, in_force, rules = self._sources, self._in_force, self._in_force.rules
+        in_force, rules = self.in_force, self.in_force.rules
         about_list = FaultName.MEMBER_LIST_DIFFERS if rules.is_voter else FaultName.NOT_A_MEMBER
-        replaced = outdated_program(rules, self._driver.state.controllee)
+        replaced = outdated_program(rules, self.driver.state.controllee)
         own: dict[FaultName, Iterable[str]] = {
             FaultName.CONFIG_WARNING: in_force.still_true(in_force.file_warnings),
             about_list: [in_force.warning_about_list()],
             FaultName.RELOAD_REFUSED: [in_force.refused_reload],
-            FaultName.CERTIFICATE_EXPIRES: [tls.ends_soon(sources.tls)],
-            FaultName.LOG_FAILS: [sources.log.trouble, sources.history.trouble],
-            FaultName.SERVICE_ADDRESS: sources.address.warnings if sources.address else (),
+            FaultName.CERTIFICATE_EXPIRES: [tls.ends_soon(self.tls)],
+            FaultName.LOG_FAILS: [self.log.trouble, self.history.trouble],
+            FaultName.SERVICE_ADDRESS: self.address.warnings if self.address else (),
             FaultName.RESTART_PENDING: [*in_force.changes_for_next_start(), *replaced],
-            FaultName.UNFENCED: [unfenced(rules)] if sources.is_unfenced() else (),
+            FaultName.UNFENCED: [unfenced(rules)] if self.is_unfenced() else (),
         }
         for name, texts in own.items():
             yield from warnings(name, texts, rules.me)
         for head in rules.identity.members:
-            yield from warnings(
-                FaultName.DRILL_FAILED, sources.drill_results.warnings([head]), head
-            )
-        for peer in self._driver.state.peers:
+            yield from warnings(FaultName.DRILL_FAILED, self.drill_results.warnings([head]), head)
+        for peer in self.driver.state.peers:
             # The status already shows a refused peer, with the reason for the refusal.
             if not peer.refused_because and peer.name in rules.voters:
-                yield from sources.peers.link(peer.name).warnings()
+                yield from self.peers.link(peer.name).warnings()
 
     def _boot_warnings(self) -> Iterator[Notice]:
-        sources, rules = self._sources, self._in_force.rules
-        heard = reached(rules, self._driver.state, self._driver.now)
-        told = {
-            name: sources.peers.link(name).boot_warning for name in rules.others if name in heard
-        }
-        told[rules.me] = sources.boot_check.warning
+        rules = self.in_force.rules
+        heard = reached(rules, self.driver.state, self.driver.now)
+        told = {name: self.peers.link(name).boot_warning for name in rules.others if name in heard}
+        told[rules.me] = self.boot_check.warning
         for name in filter(told.get, rules.voters):
             yield from warnings(FaultName.UNIT_NOT_ENABLED, [f"on {name}: {told[name]}"], name)
 
     def _notes(self) -> Iterator[Notice]:
-        service, stop, now = self._sources.service, self._driver.state.killed_stop, time.time()
+        service, stop, now = self.service, self.driver.state.killed_stop, time.time()
         notes = {
-            FaultName.SPLIT_BRAIN_ENDED: self._sources.splits.notes(now),
+            FaultName.SPLIT_BRAIN_ENDED: self.splits.notes(now),
             FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
-            FaultName.STOP_KILLED: killed_stops.notes(self._in_force.rules, stop, now),
+            FaultName.STOP_KILLED: killed_stops.notes(self.in_force.rules, stop, now),
         }
         for name, texts in notes.items():
             yield from (Notice(name=name, text=text, is_note=True) for text in texts)
 
     def readings(self) -> Iterator[Reading]:
         """Yield the gauges that do not come from the core's state. Any thread may call this."""
-        sources, driver, facts = self._sources, self._driver, self._in_force.facts
-        service, rules = sources.service, facts.rules
+        driver, facts = self.driver, self.in_force.facts
+        service, rules = self.service, facts.rules
         yield from health_readings(judge_pool(self.status()))
         yield "jobs_lost_timestamp_seconds", service.ledger.newest.lost_at if service else 0
-        yield "config_reload_failed", bool(self._in_force.refused_reload)
-        expires_at = sources.tls.expires_at if sources.tls else tls.NEVER
+        yield "config_reload_failed", bool(self.in_force.refused_reload)
+        expires_at = self.tls.expires_at if self.tls else tls.NEVER
         yield "certificate_expiry_timestamp_seconds", expires_at
-        yield "lines_dropped", sources.log.dropped, "log"
-        yield "lines_dropped", sources.history.dropped, "history"
+        yield "lines_dropped", self.log.dropped, "log"
+        yield "lines_dropped", self.history.dropped, "history"
         for name in rules.identity.members:
-            yield "drill_passed_timestamp_seconds", sources.drill_results.passed.get(name, 0), name
+            yield "drill_passed_timestamp_seconds", self.drill_results.passed.get(name, 0), name
         for peer in (peer for peer in driver.state.peers if peer.name in rules.voters):
-            digest = sources.peers.link(peer.name).config_digest
+            digest = self.peers.link(peer.name).config_digest
             differs = digest not in ("", facts.config_digest) and reaches(rules, peer, driver.now)
             yield "config_mismatch", differs or bool(peer.refused_because), peer.name
 
@@ -160,17 +150,19 @@ class StatusReporter:
         A reload begins a new interval, because it may have changed the interval's length.
         """
         while True:
-            interval = max(1.0, self._in_force.config.log.update_interval)
+            interval = max(1.0, self.in_force.config.log.update_interval)
             try:
                 async with asyncio.timeout(interval):
-                    await self._in_force.reloaded.wait()
-                self._in_force.reloaded.clear()
+                    await self.in_force.reloaded.wait()
+                self.in_force.reloaded.clear()
             except TimeoutError:
-                self._sources.log.info(line_of(self.status()))
+                self.log.info(line_of(self.status()))
 
 
-@frozen_struct
-class HttpSources:
+@dataclass(eq=False)
+class HttpAnswers:
+    """Computes the content of each HTTP page, in the server's threads."""
+
     driver: Driver
     in_force: ConfigInForce
     status: Callable[[], StatusReply]
@@ -180,47 +172,37 @@ class HttpSources:
     readings: Callable[[], Iterable[Reading]]
     recorder: FlightRecorder | None
 
-
-class HttpAnswers:
-    """Computes the content of each HTTP page, in the server's threads."""
-
-    def __init__(self, sources: HttpSources) -> None:
-        self._sources = sources
-        self._driver = sources.driver
-        self._in_force = sources.in_force
-
     def view(self) -> HttpView:
-        sources = self._sources
         return HttpView(
             leads=self._leads,
-            alive=lambda: sources.pulse.beats,
-            ready=lambda: self._driver.state.role is not Role.PRE,
-            status=lambda: status_dict(sources.status()),
+            alive=lambda: self.pulse.beats,
+            ready=lambda: self.driver.state.role is not Role.PRE,
+            status=lambda: status_dict(self.status()),
             page=self._page,
             metrics=self._metrics_text,
-            web=WebView(explain=self._explain, timeline=sources.timeline),
+            web=WebView(explain=self._explain, timeline=self.timeline),
         )
 
     def _leads(self) -> bool:
         """Return whether this member leads with a valid lease, and its scheduler runs."""
-        state = self._driver.state
+        state = self.driver.state
         led = state.leading if state.controllee.state is ControlleeState.RUNNING else None
-        return led is not None and self._driver.now < led.authority_until
+        return led is not None and self.driver.now < led.authority_until
 
     def _page(self) -> str:
-        reasons = explain(self._in_force.rules, self._driver.state, self._driver.now)
-        return page(self._sources.status(), map(explained, reasons))
+        reasons = explain(self.in_force.rules, self.driver.state, self.driver.now)
+        return page(self.status(), map(explained, reasons))
 
     def _explain(self) -> dict[str, Any]:
-        rules, state, now = self._in_force.rules, self._driver.state, self._driver.now
-        allowed = self._in_force.config.allow_unfenced
+        rules, state, now = self.in_force.rules, self.driver.state, self.driver.now
+        allowed = self.in_force.config.allow_unfenced
         return explain_dict(explain_reply(rules, state, rules.me, now, allow_unfenced=allowed))
 
     def _metrics_text(self) -> bytes:
-        sources, driver = self._sources, self._driver
-        dropped = sources.recorder.dropped if sources.recorder else 0
-        readings: list[Reading] = [*sources.readings(), ("lines_dropped", dropped, "flight")]
-        return sources.metrics.text(self._in_force.rules, driver.state, driver.now, readings)
+        driver = self.driver
+        dropped = self.recorder.dropped if self.recorder else 0
+        readings: list[Reading] = [*self.readings(), ("lines_dropped", dropped, "flight")]
+        return self.metrics.text(self.in_force.rules, driver.state, driver.now, readings)
 
 
 def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:

@@ -21,7 +21,7 @@ from hadelect.core.reported_fault import texts_of
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
+from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
@@ -35,6 +35,7 @@ from hadelect.replication.store.backup_file import Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Content, Delivery
 from hadelect.replication.store.saved_copies import LOADED
 from hadelect.replication.store.version_store import KeptVersion
+from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
 
@@ -180,7 +181,7 @@ class Backups:
         because = "it was read from a backup for a restore"
         wanted = Delivery(name, because, manifest.content, manifest.made_at)
         named_copy.receive(self.deps.store, config.state_paths, wanted, backup.items())
-        text = f"version {manifest.version} of {manifest.member}, {utc_text(manifest.made_at)}"
+        text = f"version {manifest.version} of {manifest.member}, {stamp_of(manifest.made_at)}"
         loaded = pb.LoadedBackup(ok=True, text=printable(text), name=name, member=config.me.name)
         if manifest.pool != config.pool:  # A pool that was set up anew may have a new name.
             loaded.warning = printable(

@@ -5,9 +5,9 @@ The comparison is done in short pieces, so that other work on the store waits fo
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 
-from hadelect.core.frozen import frozen_struct
 from hadelect.replication.files.disk import StoreError, Worker
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.store.version_store import Store
@@ -15,20 +15,15 @@ from hadelect.replication.store.version_store import Store
 PIECE_SECONDS = 0.01  # A piece takes about this long, and so does the pause after it.
 
 
-@frozen_struct
-class ComparisonDeps:
+@dataclass(eq=False)
+class ComparisonTask:
     store: Store
     worker: Worker
     metrics: Metrics
     found: Callable[[], None]  # Called when the live files may differ from their version.
     warn: Callable[[str], None]
-
-
-class ComparisonTask:
-    def __init__(self, deps: ComparisonDeps) -> None:
-        self._deps = deps
-        self._wanted = asyncio.Event()
-        self._is_written = False
+    _wanted: asyncio.Event = field(default_factory=asyncio.Event)
+    _is_written: bool = False
 
     def ask(self, *, is_written: bool) -> None:
         """Request a comparison. If one is running, another one follows it.
@@ -39,7 +34,7 @@ class ComparisonTask:
         self._wanted.set()
 
     async def run(self) -> None:
-        deps, now = self._deps, asyncio.get_running_loop().time
+        now = asyncio.get_running_loop().time
         while True:
             await self._wanted.wait()
             self._wanted.clear()
@@ -47,17 +42,17 @@ class ComparisonTask:
             try:
                 await self._compare()
             except StoreError as error:
-                deps.warn(f"the periodic comparison of STATE_FILE did not succeed: {error}")
+                self.warn(f"the periodic comparison of STATE_FILE did not succeed: {error}")
                 result = "disk"
-            deps.metrics.worked("comparison", result, now() - began)
+            self.metrics.worked("comparison", result, now() - began)
 
     async def _compare(self) -> None:
-        store, worker = self._deps.store, self._deps.worker
+        store, worker = self.store, self.worker
         await worker.do(partial(store.begin_comparison, is_written=self._is_written))
         while True:
             piece = await worker.do(partial(store.continue_comparison, PIECE_SECONDS))
             if piece.has_found:
-                self._deps.found()
+                self.found()
             if piece.is_done:
                 return
             await asyncio.sleep(PIECE_SECONDS)

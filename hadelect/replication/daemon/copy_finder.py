@@ -7,7 +7,6 @@ head node. So all reachable head nodes are asked. If their copies differ, the op
 import asyncio
 import contextlib
 import re
-from datetime import UTC, datetime
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Version
@@ -20,6 +19,7 @@ from hadelect.replication.network.transfer import PeerError, TransferDeps
 from hadelect.replication.store.named_copy import Content, Delivery
 from hadelect.replication.store.saved_copies import FETCHED
 from hadelect.state_dir.unfinished_restore import restore_command
+from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
 
 # In the name of a fetched copy, a hyphen replaces such characters.
@@ -28,10 +28,6 @@ ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")
 
 class NoCopy(Exception):
     """The named version or saved copy cannot be restored. The message says why, and what to do."""
-
-
-def utc_text(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class CopyFinder:
@@ -74,7 +70,7 @@ class CopyFinder:
         else:
             name = await self._bring(request.name, copies)
             warning = await self._check(request, name, first.content)
-        text = f"{printable(request.name)} of {utc_text(first.taken_at)}"
+        text = f"{printable(request.name)} of {stamp_of(first.taken_at)}"
         return pb.FetchCopyReply(ok=True, text=text, name=name, warning=warning)
 
     async def _check(self, request: pb.FetchCopyRequest, name: str, content: Content) -> str:
@@ -217,6 +213,6 @@ def _facts(copy: Description) -> str:
     content = copy.content
     altered = ", changed since it was saved" if copy.altered else ""
     return (
-        f"{utc_text(copy.taken_at)}, {content.entries} entries, {content.size} bytes{altered}:"
+        f"{stamp_of(copy.taken_at)}, {content.entries} entries, {content.size} bytes{altered}:"
         f" {copy.because[:200]}"
     )

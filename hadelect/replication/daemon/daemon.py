@@ -48,12 +48,12 @@ from hadelect.reload import NewConfig, Reloader, ReloadResult
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.catch_up_task import CatchUpTask
-from hadelect.replication.daemon.comparison_task import ComparisonDeps, ComparisonTask
+from hadelect.replication.daemon.comparison_task import ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import Core, Driver, World
 from hadelect.replication.daemon.file_work import FileTools, FileWork
 from hadelect.replication.daemon.local_had import LocalHad
-from hadelect.replication.daemon.room_watch import RoomDeps, RoomWatch
+from hadelect.replication.daemon.room_watch import RoomWatch
 from hadelect.replication.daemon.setup_watch import SetupDeps, SetupWatch
 from hadelect.replication.daemon.snapshot_command import SnapshotCommand
 from hadelect.replication.daemon.state_service import (
@@ -438,10 +438,10 @@ class Daemon:
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
         self.comparison = ComparisonTask(
-            ComparisonDeps(self.store, self._worker, self.metrics, self.trigger.touch, self._warn)
+            self.store, self._worker, self.metrics, self.trigger.touch, self._warn
         )
         told = self.driver.submit, self._warn, self._on_work_done, tools.restart
-        self.room_watch = RoomWatch(RoomDeps(self.store, self._worker, *told))
+        self.room_watch = RoomWatch(self.store, self._worker, *told)
         self.downloads.changed = self.state_view.touch
         self.state_service = StateService(self.driver, self.state_view, sources, self._log_command)
 

@@ -22,7 +22,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
-from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
+from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.file_work import FileWork
 from hadelect.replication.daemon.forget_in_pool import forget_in_pool
@@ -36,6 +36,7 @@ from hadelect.replication.store.version_store import KeptVersion, Store
 from hadelect.state_dir import unfinished_restore
 from hadelect.state_dir.activation import take_adoption_order
 from hadelect.state_dir.unfinished_restore import restore_command
+from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
 
 # --- A cached view for operators, refreshed on every change ---
@@ -254,7 +255,7 @@ def directory_warning(roots: Sequence[Path]) -> str:
 def put_kept(version: KeptVersion) -> pb.KeptVersion:
     return pb.KeptVersion(
         version=put_version(version.lineage.version),
-        taken_at=utc_text(version.taken_at),
+        taken_at=stamp_of(version.taken_at),
         entries=version.entries,
         bytes=version.size,
         installed=version.live,
@@ -266,7 +267,7 @@ def put_aside(one: SavedCopy) -> pb.KeptAside:
         name=one.name,
         path=str(one.path),
         because=one.because,
-        taken_at=utc_text(one.taken_at),
+        taken_at=stamp_of(one.taken_at),
         concern=one.concern.value,
     )
 
