@@ -87,7 +87,8 @@ class ServiceReport:
     term: Term = Term(0)
     facts: Facts = ()
     ids: JobIds = JobIds()
-    faults: tuple[ReportedFault, ...] = ()  # The findings that make the pool degraded.
+    # The findings that make the pool degraded. Peers get them only in `PeerState.faults`.
+    faults: tuple[ReportedFault, ...] = ()
     warnings: tuple[ReportedFault, ...] = ()
     # The scheduler has answered the sender lately. A witness that lacks the scheduler's commands
     # sets neither this flag nor `unserved`.

@@ -46,7 +46,7 @@ UNPROVED = Obstacle(
 START_WOULD_HANG = Obstacle(
     Severity.NOT_READY, "a new scheduler would wait for the accounting", FaultName.ACCOUNTING_HANGS
 )
-# A leader lists DISK_FULL or DISK_READ_ONLY in `ServiceReport.faults` only while it stays the
+# A leader lists DISK_FULL or DISK_READ_ONLY in `PeerState.faults` only while it stays the
 # leader because a stop would lose unsaved jobs.
 STOP_WOULD_LOSE = Obstacle(
     Severity.NOT_READY, "the leader has jobs that it cannot save", FaultName.MOVE_WOULD_LOSE
@@ -211,7 +211,8 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
         text += f"; to upgrade the pool, run `{HADELECT} handover`"
         found.append(Obstacle(Severity.NOT_READY, text, FaultName.SCHEDULER_NEWER))
     leaders = report_of(rules, state, state.leader)
-    leaders_faults = {fault.name for fault in leaders.faults} if leaders else set()
+    says = state.peer(state.leader).peer_state if leaders and state.leader else None
+    leaders_faults = {fault.name for fault in says.faults} if says else set()
     if FaultName.ACCOUNTING_HANGS in leaders_faults:
         found.append(START_WOULD_HANG)
     if leaders_faults & {FaultName.DISK_FULL, FaultName.DISK_READ_ONLY}:

@@ -2,8 +2,10 @@
 
 import pytest
 
+from hadelect.core.events import ServiceChanged
 from hadelect.core.messages import Report, ServiceReport
 from hadelect.core.reported_fault import ReportedFault
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Name, Outcome, Term
 from hadelect.had.service.findings import CheckTiming, Comparison, Findings
 from hadelect.had.service.verdict import (
@@ -13,6 +15,7 @@ from hadelect.had.service.verdict import (
     verdict_on,
     who_is_answered,
 )
+from hadelect.net.wire import PEER_STATE
 from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
 
@@ -47,8 +50,12 @@ def test_a_standby_is_unable_only_if_it_alone_gets_no_answer(leaders, witnesses,
 
 @pytest.mark.parametrize("name", ["accounting_hangs", "disk_full", "disk_read_only"])
 def test_no_standby_is_ready_while_a_stop_of_the_leaders_scheduler_would_do_harm(name):
-    leaders = ServiceReport(faults=(ReportedFault(name, "so it stays"),))
-    assert severity(follower(B, leaders, WELL), ConfirmedFindings()) is Severity.NOT_READY
+    standby, leader = follower(B, WELL, WELL), leader_of(rules_of(), B)
+    leader.feed(ServiceChanged(ServiceReport(faults=(ReportedFault(name, "so it stays"),))))
+    said = peer_state_of(leader.rules, leader.state, leader.now)
+    heard = PEER_STATE.take(PEER_STATE.put(said))
+    standby.hear(A, say_alive(A, 64, service=heard.service, faults=heard.faults))
+    assert severity(standby, ConfirmedFindings()) is Severity.NOT_READY
     assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
 
 
