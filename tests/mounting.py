@@ -9,7 +9,7 @@ from tests import needs
 
 
 @contextmanager
-def bound(source: Path, point: Path) -> Iterator[None]:
+def bind_mounted(source: Path, point: Path) -> Iterator[None]:
     needs.NAMESPACES.require()
     subprocess.run(["mount", "--bind", source, point], check=True)
     try:

@@ -29,14 +29,14 @@ def our_environment(**more: str) -> dict[str, str]:
     return {**inherited, "PYTHONPATH": str(ROOT), **more}
 
 
-def typed(
+def run_hadelect(
     *words: str | Path, within: float = 60, **more: str
 ) -> "subprocess.CompletedProcess[str]":
     """Run `hadelect WORDS` in a process of its own. `more` adds environment variables."""
-    return completed(command_line(*words), within, **more)
+    return run_captured(command_line(*words), within, **more)
 
 
-def completed(
+def run_captured(
     command: list[str], within: float = 60, **more: str
 ) -> "subprocess.CompletedProcess[str]":
     """Run a command with `our_environment`, and capture its output."""
@@ -55,7 +55,7 @@ def configure(path: Path, settings: Mapping[str, object]) -> None:
     path.write_text("".join(f"{name} = {value}\n" for name, value in settings.items()))
 
 
-def script(path: Path, text: str) -> Path:
+def write_script(path: Path, text: str) -> Path:
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path

@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from hadelect.demo.journal import judge, recent
 from hadelect.demo.pool import Blow, DemoPool
 from tests.ports import free_ports
-from tests.processes import ROOT, typed
+from tests.processes import ROOT, run_hadelect
 from tests.waiting import PATIENCE_S, wait_until
 
 
@@ -51,7 +51,7 @@ def test_a_pool_elects_fails_over_and_returns_to_its_primary(pool):
         living = [member.name for member in pool.members if member.is_up()]
         return (
             all(scraped(ports[it], "hadelect_is_leader") == (it == newest.member) for it in living)
-            and typed("leader", "--config", others[-1].config).stdout == f"{newest.member}\n"
+            and run_hadelect("leader", "--config", others[-1].config).stdout == f"{newest.member}\n"
         )
 
     def logs():

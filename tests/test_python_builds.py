@@ -11,7 +11,7 @@ import pytest
 
 from tests.certificates import certify
 from tests.ports import free_ports
-from tests.processes import ROOT, command_line, configure, our_environment, typed
+from tests.processes import ROOT, command_line, configure, our_environment, run_hadelect
 from tests.waiting import PATIENCE_S, wait_until
 
 RHEL = our_environment(PYTHONPATH=f"{ROOT / 'tests/rhel_python'}:{ROOT}")
@@ -101,6 +101,6 @@ def test_a_member_runs_and_writes_digests_that_another_python_confirms(
     with running("replication", conf, environment), running("had", conf, environment):
         wait_until((home / "started").exists, otherwise=(home / "log").read_text)
     assert "Traceback" not in (home / "log").read_text()
-    replayed = typed("replay", "--strict", "--config", conf)
+    replayed = run_hadelect("replay", "--strict", "--config", conf)
     assert replayed.returncode == 0, replayed.stdout + replayed.stderr
     assert "LEADER" in replayed.stdout

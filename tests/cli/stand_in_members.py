@@ -56,7 +56,7 @@ def row(member: str, priority: int | None, **more: object) -> MemberStatus:
     return status
 
 
-def leading(member: str, priority: int, term: int = 7, state: str = "running") -> MemberStatus:
+def leader_row(member: str, priority: int, term: int = 7, state: str = "running") -> MemberStatus:
     controllee = ControlleeStatus(
         name="NEGOTIATOR", state=state, pid=4711, since="2026-01-01T00:00:00Z"
     )
@@ -82,9 +82,9 @@ def view(answered_by: str, rows: list[MemberStatus], **more: object) -> StatusRe
     return reply
 
 
-def healthy(names: list[str], answered_by: str, leader: int = 0) -> StatusReply:
+def healthy_status(names: list[str], answered_by: str, leader: int = 0) -> StatusReply:
     rows = [
-        leading(name, 2 - i) if i == leader else row(name, 2 - i) for i, name in enumerate(names)
+        leader_row(name, 2 - i) if i == leader else row(name, 2 - i) for i, name in enumerate(names)
     ]
     return view(answered_by, rows)
 

@@ -20,14 +20,14 @@ from hadelect.pb.control_pb2 import (
 )
 from tests import needs
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
-from tests.processes import completed
+from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
+from tests.processes import run_captured
 
 # --- leader --------------------------------------------------------------------------------------
 
 
 def test_leader_prints_the_entry_and_nothing_else(pool: StandInPool, hadelect: Terminal) -> None:
-    pool.start_local(healthy(pool.names, pool.names[2]))
+    pool.start_local(healthy_status(pool.names, pool.names[2]))
     answer = hadelect("leader")
     assert (answer.code, answer.out, answer.err) == (0, f"{pool.names[0]}\n", "")
     assert hadelect("leader", "--format", "json").json == {"leader": pool.names[0]}
@@ -41,7 +41,7 @@ def test_leader_exits_1_if_there_is_no_leader_or_two(pool: StandInPool, hadelect
     assert answer.err == (
         "hadelect: NO LEADER: 3 of 3 members are reachable; `hadelect status` says what to do\n"
     )
-    member.change(view(one, [leading(one, 2), leading(two, 1, term=65), row(three, 0)]))
+    member.change(view(one, [leader_row(one, 2), leader_row(two, 1, term=65), row(three, 0)]))
     answer = hadelect("leader")
     assert (answer.code, answer.out) == (1, "")
     assert answer.err.startswith("hadelect: 2 LEADERS (split brain): ")
@@ -56,7 +56,7 @@ def test_leader_with_wait_returns_as_soon_as_there_is_a_leader(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     member = pool.start_local(view(pool.names[0], [row(name, 0) for name in pool.names]))
-    coming = threading.Timer(0.5, member.change, [healthy(pool.names, pool.names[0])])
+    coming = threading.Timer(0.5, member.change, [healthy_status(pool.names, pool.names[0])])
     coming.start()
     answer = hadelect("leader", "--wait", "30")
     assert (answer.code, answer.out) == (0, f"{pool.names[0]}\n")
@@ -71,12 +71,14 @@ def test_handover_waits_until_the_new_leaders_scheduler_runs(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one, two, _ = pool.names
-    member = pool.start_local(healthy(pool.names, one))
-    starting = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row("x:1", 0)])
+    member = pool.start_local(healthy_status(pool.names, one))
+    starting = view(
+        one, [row(one, 2), leader_row(two, 1, term=65, state="starting"), row("x:1", 0)]
+    )
 
     def move(_: HandoverRequest) -> CommandReply:
         member.change(starting)
-        threading.Timer(0.5, member.change, [healthy(pool.names, one, leader=1)]).start()
+        threading.Timer(0.5, member.change, [healthy_status(pool.names, one, leader=1)]).start()
         return CommandReply(ok=True, text=f"handed over to {two}", leader=two)
 
     member.on_handover = move
@@ -96,12 +98,12 @@ def test_the_command_fails_if_the_scheduler_ends_soon_after_its_start(
 ) -> None:
     monkeypatch.setattr(handover, "STAYS_SECONDS", 60.0)
     one, two, _ = pool.names
-    member = pool.start_local(healthy(pool.names, one))
+    member = pool.start_local(healthy_status(pool.names, one))
     leader = one if command == "restart" else two
 
     def start(_: object) -> CommandReply:
-        member.change(healthy(pool.names, one, leader=pool.names.index(leader)))
-        again = healthy(pool.names, one, leader=pool.names.index(leader))
+        member.change(healthy_status(pool.names, one, leader=pool.names.index(leader)))
+        again = healthy_status(pool.names, one, leader=pool.names.index(leader))
         again.members[pool.names.index(leader)].controllee.restarts = 1
         threading.Timer(0.5, member.change, [again]).start()
         return CommandReply(ok=True, text="it runs", leader=leader)
@@ -117,13 +119,13 @@ def test_restart_waits_if_the_local_member_still_shows_the_scheduler_as_starting
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one = pool.names[0]
-    member = pool.start_local(healthy(pool.names, one))
+    member = pool.start_local(healthy_status(pool.names, one))
 
     def restart(_: object) -> CommandReply:
-        stale = healthy(pool.names, one)
+        stale = healthy_status(pool.names, one)
         stale.members[0].controllee.state = "starting"
         member.change(stale)
-        threading.Timer(0.2, member.change, [healthy(pool.names, one)]).start()
+        threading.Timer(0.2, member.change, [healthy_status(pool.names, one)]).start()
         return CommandReply(ok=True, text="it runs", leader=one)
 
     member.on_restart = restart
@@ -134,10 +136,10 @@ def test_handover_fails_if_the_old_leader_already_leads_again(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one, two, _ = pool.names
-    member = pool.start_local(healthy(pool.names, one))
+    member = pool.start_local(healthy_status(pool.names, one))
 
     def move(_: HandoverRequest) -> CommandReply:
-        rows = [leading(one, 2, term=128), row(two, 1), row("x:1", 0)]
+        rows = [leader_row(one, 2, term=128), row(two, 1), row("x:1", 0)]
         member.change(view(one, rows))
         return CommandReply(ok=True, leader=two)
 
@@ -148,7 +150,7 @@ def test_handover_fails_if_the_old_leader_already_leads_again(
 
 
 def test_a_refused_handover_exits_1_with_the_reason(pool: StandInPool, hadelect: Terminal) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     member.on_handover = lambda _: CommandReply(ok=False, text="nobody else is fit")
     answer = hadelect("handover")
     assert (answer.code, answer.out) == (1, "")
@@ -160,7 +162,7 @@ def test_a_refused_handover_exits_1_with_the_reason(pool: StandInPool, hadelect:
 def test_a_late_handover_is_not_called_refused_and_a_wrong_name_is_reported_in_json(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(view(pool.names[0], [leading(pool.names[0], 2)]))
+    member = pool.start_local(view(pool.names[0], [leader_row(pool.names[0], 2)]))
     late = CommandReply(ok=False, text="not over after 1 s, it goes on", late=True)
     member.on_handover = lambda _: late
     answer = hadelect("handover")
@@ -174,8 +176,8 @@ def test_handover_fails_if_the_scheduler_does_not_run_in_time(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one, two, three = pool.names
-    member = pool.start_local(healthy(pool.names, one))
-    late = view(one, [row(one, 2), leading(two, 1, term=65, state="starting"), row(three, 0)])
+    member = pool.start_local(healthy_status(pool.names, one))
+    late = view(one, [row(one, 2), leader_row(two, 1, term=65, state="starting"), row(three, 0)])
 
     def move(_: HandoverRequest) -> CommandReply:
         member.change(late)
@@ -188,7 +190,7 @@ def test_handover_fails_if_the_scheduler_does_not_run_in_time(
 
 
 def test_a_dry_run_waits_for_nothing(pool: StandInPool, hadelect: Terminal) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     member.on_handover = lambda asked: CommandReply(ok=asked.dry_run, text="would move")
     answer = hadelect("handover", "--dry-run")
     assert (answer.code, answer.out) == (0, "would move\n")
@@ -197,7 +199,7 @@ def test_a_dry_run_waits_for_nothing(pool: StandInPool, hadelect: Terminal) -> N
 def test_handover_to_an_unknown_or_ambiguous_name_is_refused_at_once(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     answer = hadelect("handover", "--to", "10.77.0.99:1")
     assert answer.code == 1
     assert "10.77.0.99:1 is not in HAD_LIST; name one of " + pool.names[0] in answer.err
@@ -213,7 +215,7 @@ def test_handover_to_an_unknown_or_ambiguous_name_is_refused_at_once(
 def test_drain_and_undrain_send_operator_and_reason_and_print_the_reply(
     pool: StandInPool, hadelect: Terminal, command: str, undrain: bool
 ) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     member.on_drain = lambda asked: CommandReply(ok=True, text=f"as you say, {asked.operator}")
     answer = hadelect(command, pool.names[1], "--reason", "disk swap")
     assert (answer.code, answer.out) == (0, "as you say, alice\n")
@@ -224,7 +226,7 @@ def test_drain_and_undrain_send_operator_and_reason_and_print_the_reply(
 
 
 def test_a_refused_drain_exits_1(pool: StandInPool, hadelect: Terminal) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     member.on_drain = lambda _: CommandReply(ok=False, text="a witness never leads")
     answer = hadelect("drain", pool.names[1])
     assert (answer.code, answer.err) == (1, "hadelect: refused: a witness never leads\n")
@@ -233,7 +235,7 @@ def test_a_refused_drain_exits_1(pool: StandInPool, hadelect: Terminal) -> None:
 def test_retry_names_the_member_and_exits_1_if_it_stays_unfit(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     assert hadelect("retry").code == 0
     answer = hadelect("retry", pool.names[1], "--reason", "exec works")
     assert (answer.code, answer.err) == (1, "hadelect: refused: it is not fit: exec failed\n")
@@ -248,7 +250,7 @@ def test_retry_names_the_member_and_exits_1_if_it_stays_unfit(
 def test_restart_sends_its_member_operator_and_options(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     answer = hadelect("restart", "--reason", "new arguments")
     assert (answer.code, answer.out) == (0, "NEGOTIATOR runs again\n")
     assert hadelect("restart", pool.names[1], "--wait", "5", "--force").code == 0
@@ -296,7 +298,7 @@ def shared() -> Iterator[Path]:
 @needs.OTHER_USERS.mark
 def test_a_user_who_may_not_use_the_socket_is_told_what_to_do(shared: Path) -> None:
     pool = StandInPool(shared)
-    pool.start_local(healthy(pool.names, pool.names[0]))
+    pool.start_local(healthy_status(pool.names, pool.names[0]))
     pool.socket.chmod(0o660)
     script = (
         "import os, sys; from hadelect.cli import admin; "
@@ -304,7 +306,7 @@ def test_a_user_who_may_not_use_the_socket_is_told_what_to_do(shared: Path) -> N
         "os.setgroups([]); os.setgid(65534); os.setuid(65534);"
         f"sys.argv[1:] = ['handover', '--config', {str(pool.config)!r}]; main()"
     )
-    answer = completed([sys.executable, "-c", script])
+    answer = run_captured([sys.executable, "-c", script])
     pool.close()
     assert answer.returncode == 1, answer.stderr
     assert answer.stderr == (
@@ -323,7 +325,7 @@ def test_a_path_too_long_for_a_socket_is_a_configuration_error(tmp_path: Path) -
 def test_a_command_fails_in_one_line_if_the_member_dies_meanwhile(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     going = threading.Event()
 
     def die(_: DrainRequest) -> CommandReply:

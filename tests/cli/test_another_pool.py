@@ -9,7 +9,7 @@ import pytest
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer, add_StateServicer_to_server
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 
 OTHERS = ["cm1:1", "cm2:1", "cm3:1"]
 ORDERS = [
@@ -28,7 +28,7 @@ ORDERS = [
 ]
 
 
-def typed(words: tuple[str, ...], pool: StandInPool) -> list[str]:
+def with_member_name(words: tuple[str, ...], pool: StandInPool) -> list[str]:
     return [word.replace("MEMBER", pool.names[0]) for word in words]
 
 
@@ -37,16 +37,16 @@ def test_a_pool_with_other_members_gets_no_order(
     pool: StandInPool, hadelect: Terminal, words
 ) -> None:
     """Both pools may have the same name: `init` calls every Slurm pool slurm."""
-    member = pool.start_local(healthy(OTHERS, OTHERS[0]))
-    answer = hadelect(*typed(words, pool), "--set", "HAD_POOL=pool.example.org")
+    member = pool.start_local(healthy_status(OTHERS, OTHERS[0]))
+    answer = hadelect(*with_member_name(words, pool), "--set", "HAD_POOL=pool.example.org")
     assert (answer.code, member.asked) == (1, [])
     assert "lists none of its members (cm1:1, cm2:1, cm3:1); nothing was done" in answer.err
 
 
 @pytest.mark.parametrize("words", ORDERS, ids=lambda words: words[0])
 def test_a_pool_of_another_name_gets_no_order(pool: StandInPool, hadelect: Terminal, words) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
-    answer = hadelect(*typed(words, pool), "--set", "HAD_POOL=schedd")
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
+    answer = hadelect(*with_member_name(words, pool), "--set", "HAD_POOL=schedd")
     assert (answer.code, member.asked) == (1, [])
     assert "another pool, pool.example.org: this configuration has HAD_POOL = schedd" in answer.err
 
@@ -54,17 +54,17 @@ def test_a_pool_of_another_name_gets_no_order(pool: StandInPool, hadelect: Termi
 def test_a_file_without_a_name_and_with_an_old_list_works(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    member = pool.start_local(healthy([pool.names[0], *OTHERS[1:]], OTHERS[1]))
+    member = pool.start_local(healthy_status([pool.names[0], *OTHERS[1:]], OTHERS[1]))
     assert (hadelect("retry").code, len(member.asked)) == (0, 1)
 
 
 def test_status_and_leader_ask_the_members_of_the_file_and_not_the_other_pool(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    pool.start_local(healthy(OTHERS, OTHERS[0]))
+    pool.start_local(healthy_status(OTHERS, OTHERS[0]))
     assert (hadelect("status").code, hadelect("leader").code) == (3, 3)
     for position, name in enumerate(pool.names):
-        pool.start_remote(position, healthy(pool.names, name))
+        pool.start_remote(position, healthy_status(pool.names, name))
     assert hadelect("leader").out == f"{pool.names[0]}\n"
 
 

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from hadelect.cli.check import check
 from tests.certificates import certify
-from tests.processes import script
+from tests.processes import write_script
 
 VALID_CONF = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001
@@ -103,7 +103,7 @@ def test_a_program_without_had_controllee_is_not_ignored_in_silence(valid_conf, 
         valid_conf.read_text().replace("NEGOTIATOR", name) + f"\nSBIN = {valid_conf.parent}\n"
     )
     if has_htcondor:
-        script(valid_conf.with_name("condor_negotiator"), "")
+        write_script(valid_conf.with_name("condor_negotiator"), "")
     code, output = run("--config", str(valid_conf))
     assert code == (1 if has_htcondor else 2)
     assert f"add HAD_CONTROLLEE = {name}" in output

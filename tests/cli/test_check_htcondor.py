@@ -13,7 +13,7 @@ from hadelect.schedulers.htcondor.machines import (
 )
 from hadelect.schedulers.interface import ClusterFindings
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 
 # Like the real tool, CONFIG_VAL names an undefined variable on stderr, and exits with 1.
 STATUS = """\
@@ -143,7 +143,7 @@ def test_check_pool_includes_htcondors_findings_in_its_output_and_exit_code(
     pool: StandInPool, hadelect: Terminal, condor: Path
 ) -> None:
     for place, name in enumerate(pool.names):
-        pool.start_remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy_status(pool.names, name))
     answer = hadelect("check pool", "--within", "60")
     assert answer.code == 0, answer.out
     assert "asked: HTCondor: 1 of 2 machines answered condor_config_val" in answer.out
@@ -163,7 +163,7 @@ def test_machines_are_asked_through_a_collector_that_has_answered(
 ) -> None:
     """Without -pool, HTCondor picks one by chance each time: the next one may hang."""
     for place, name in enumerate(pool.names):
-        pool.start_remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy_status(pool.names, name))
     slow_without_pool = f'#!/bin/sh\n[ "$1" = -pool ] || sleep 0.3\ncat {condor}/machines\n'
     (condor / "condor_status").write_text(slow_without_pool)
     assert "1 of 2 machines answered" in hadelect("check pool", "--within", "60").out
@@ -173,7 +173,7 @@ def test_a_central_manager_that_hangs_is_a_warning_after_the_time_limit(
     pool: StandInPool, hadelect: Terminal, condor: Path
 ) -> None:
     for place, name in enumerate(pool.names):
-        pool.start_remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy_status(pool.names, name))
     (condor / "condor_config_val").write_text("#!/bin/sh\nexec sleep 1000\n")
     answer = hadelect("check pool", "--within", "0.5")
     assert answer.code == 1

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.pb.control_pb2 import Hold, ReplicaStatus
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
+from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
 
 
 def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str = "0.1.0") -> None:
@@ -15,7 +15,7 @@ def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str
     with pool.config.open("a") as config:
         config.write(f"HAD_USE_REPLICATION = true\nREPLICATION_LIST = {' '.join(pool.names)}\n")
     rows = [
-        leading(pool.names[0], 2),
+        leader_row(pool.names[0], 2),
         row(pool.names[1], 1),
         row(pool.names[2], 0, version=version),
     ]
@@ -99,7 +99,7 @@ def test_a_replication_daemon_that_is_silent_is_named_in_time(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
     for place, name in enumerate(pool.names[:2]):
-        pool.start_remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy_status(pool.names, name))
     pool.start_frozen(2)
     with pool.config.open("a") as config:
         daemons = f"{pool.names[0]} 127.0.0.1:1 {pool.names[2]}"
@@ -116,7 +116,7 @@ def test_a_pool_with_a_witness_and_without_replication_is_ok(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     for place, name in enumerate(pool.names):
-        rows = [leading(pool.names[0], 2), row(pool.names[1], 1), row(pool.names[2], None)]
+        rows = [leader_row(pool.names[0], 2), row(pool.names[1], 1), row(pool.names[2], None)]
         pool.start_remote(place, view(name, rows))
     answer = hadelect("check pool")
     assert answer.out == f"OK: {pool.names[0]} leads in term 7, NEGOTIATOR running\n"
@@ -125,7 +125,7 @@ def test_a_pool_with_a_witness_and_without_replication_is_ok(
 def test_no_scheduler_is_critical_in_a_pause(pool: StandInPool, hadelect: Terminal) -> None:
     """No job starts, even if an operator has stopped the scheduler."""
     one, two, three = pool.names
-    rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
+    rows = [leader_row(one, 2, state="stopped"), row(two, 1), row(three, 0)]
     pool.start_remote(0, view(one, rows, paused=Hold(holder=one, untouched=True)))
     answer = hadelect("check pool")
     assert answer.code == 2

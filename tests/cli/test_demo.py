@@ -19,7 +19,7 @@ from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge
 from hadelect.demo.pool import Blow, DemoPool
 from hadelect.supervisor import previous_run
-from tests.processes import command_line, our_environment, processes, typed
+from tests.processes import command_line, our_environment, processes, run_hadelect
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -59,7 +59,7 @@ def assert_nothing_is_left(told: str) -> None:
 
 
 def test_the_demo_tells_its_story_as_plain_text() -> None:
-    answer = typed("demo", within=110, FORCE_COLOR="1")
+    answer = run_hadelect("demo", within=110, FORCE_COLOR="1")
     assert (answer.returncode, answer.stderr) == (0, ""), answer.stdout
     assert re.search(".*".join(STORY), " ".join(answer.stdout.split())), answer.stdout
     assert all(line.isprintable() for line in answer.stdout.split("\n"))
@@ -72,7 +72,7 @@ def test_the_demo_tells_its_story_as_plain_text() -> None:
 )
 def test_a_failover_follows_each_fault_of_a_series(arbitration: str) -> None:
     words = ("--for", "20", "--kill-every", "1", "--arbitration", arbitration)
-    answer = typed("demo", *words, "--format", "json", within=110)
+    answer = run_hadelect("demo", *words, "--format", "json", within=110)
     assert answer.returncode == 0, answer.stdout + answer.stderr
     told = json.loads(answer.stdout)
     assert told["overlaps"] == 0
@@ -87,7 +87,7 @@ def test_a_short_demo_shows_one_failover(tmp_path: Path) -> None:
     pool = tmp_path / "hadelect.conf"
     pool.write_text("HAD_LIST = far:1\nHAD_HEARTBEAT_INTERVAL = 0.3\nHAD_PRE_START = /bin/false\n")
     words = ("--for", "1", "--kill-every", "2", "--config", str(pool), "--format", "json")
-    answer = typed("demo", *words, within=110)
+    answer = run_hadelect("demo", *words, within=110)
     assert answer.returncode == 0, answer.stdout + answer.stderr
     told = json.loads(answer.stdout)
     (failover,) = told["failovers"]
@@ -141,7 +141,7 @@ def test_a_second_scheduler_makes_the_demo_fail() -> None:
 
 
 def test_a_wrong_setting_is_named_before_any_member_starts() -> None:
-    answer = typed("demo", "--set", "HAD_LEASE_DURATION=0.01")
+    answer = run_hadelect("demo", "--set", "HAD_LEASE_DURATION=0.01")
     assert (answer.returncode, answer.stdout) == (Exit.REFUSED, "")
     assert "HAD_LEASE_DURATION = 0.01" in answer.stderr
 
@@ -160,7 +160,7 @@ def wait_for_healthy_leader(demo_pool: DemoPool) -> str:
     asked = ("status", "--format", "json", "--config", demo_pool.members[0].config)
 
     def leader() -> str | None:
-        answer = typed(*asked)
+        answer = run_hadelect(*asked)
         return json.loads(answer.stdout)["leader"] if answer.returncode == Exit.OK else None
 
     return str(wait_until(leader, SETTLED_SECONDS))
@@ -169,30 +169,32 @@ def wait_for_healthy_leader(demo_pool: DemoPool) -> str:
 def test_status_leader_handover_and_drain_work_through_any_real_member(demo_pool: DemoPool) -> None:
     configs = [str(member.config) for member in demo_pool.members]
     before = wait_for_healthy_leader(demo_pool)
-    assert {typed("leader", "--config", config).stdout for config in configs} == {f"{before}\n"}
+    assert {run_hadelect("leader", "--config", config).stdout for config in configs} == {
+        f"{before}\n"
+    }
     after = next(member.name for member in demo_pool.members if member.name != before)
     words = ("--to", after, "--reason", "test", "--config", configs[0])
-    assert typed("handover", "--dry-run", *words).returncode == Exit.OK
-    moved = typed("handover", *words)
+    assert run_hadelect("handover", "--dry-run", *words).returncode == Exit.OK
+    moved = run_hadelect("handover", *words)
     assert moved.returncode == Exit.OK, moved.stderr
     wait_for_healthy_leader(demo_pool)
-    assert typed("leader", "--config", configs[2]).stdout == f"{after}\n"
-    drained = typed("drain", after, "--reason", "test", "--config", configs[1])
+    assert run_hadelect("leader", "--config", configs[2]).stdout == f"{after}\n"
+    drained = run_hadelect("drain", after, "--reason", "test", "--config", configs[1])
     assert drained.returncode == Exit.OK, drained.stderr
     wait_until(
-        lambda: typed("leader", "--config", configs[0]).stdout.strip() not in ("", after),
+        lambda: run_hadelect("leader", "--config", configs[0]).stdout.strip() not in ("", after),
         SETTLED_SECONDS,
     )
 
     def is_drained() -> bool:
-        status = typed("status", "--config", configs[0])
+        status = run_hadelect("status", "--config", configs[0])
         return status.returncode == Exit.DEGRADED and f"{after} is drained" in status.stdout
 
     wait_until(is_drained, SETTLED_SECONDS)
-    refused = typed("handover", "--to", after, "--config", configs[0])
+    refused = run_hadelect("handover", "--to", after, "--config", configs[0])
     assert refused.returncode == Exit.REFUSED
     assert refused.stderr.startswith("hadelect: refused: ")
-    assert typed("undrain", after, "--config", configs[0]).returncode == Exit.OK
+    assert run_hadelect("undrain", after, "--config", configs[0]).returncode == Exit.OK
     wait_for_healthy_leader(demo_pool)
     demo_pool.end()
     assert judge(demo_pool.journal.read_text()).overlaps == ()
@@ -223,11 +225,11 @@ def test_status_on_a_dead_member_gets_the_answer_of_the_last_living_one(
     dead = next(member for member in demo_pool.members if member is not last)
     start = time.monotonic()
     asked = ("status", "--format", "json", "--config", dead.config)
-    typed(*asked)
+    run_hadelect(*asked)
     assert time.monotonic() - start < 20
 
     def told() -> str | None:
-        answer = typed(*asked)
+        answer = run_hadelect(*asked)
         known = roles_of_others(answer, last.name) == DEAD
         return answer.stdout if answer.returncode == Exit.NO_LEADER and known else None
 
@@ -244,7 +246,7 @@ def test_the_cgroup_of_a_killed_member_is_removed(demo_pool: DemoPool) -> None:
 
 def test_had_exits_78_without_a_traceback_for_a_wrong_setting(demo_pool: DemoPool) -> None:
     config = str(demo_pool.members[0].config)
-    answer = typed("had", "--config", config, "--set", "HAD_LEASE_DURATION=0.01")
+    answer = run_hadelect("had", "--config", config, "--set", "HAD_LEASE_DURATION=0.01")
     assert answer.returncode == Exit.CONFIG
     assert "HAD_LEASE_DURATION" in answer.stderr
     assert "Traceback" not in answer.stderr

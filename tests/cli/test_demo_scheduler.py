@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import judge, lines_of
-from tests.processes import completed
+from tests.processes import run_captured
 from tests.waiting import wait_until
 
 
@@ -35,6 +35,6 @@ def test_the_toy_scheduler_writes_its_term_pid_and_member_until_sigterm(tmp_path
 
 
 def test_without_an_argument_the_usage_is_printed() -> None:
-    answer = completed([sys.executable, toy_scheduler.__file__])
+    answer = run_captured([sys.executable, toy_scheduler.__file__])
     assert answer.returncode == 1
     assert answer.stderr == "usage: toy_scheduler.py JOURNAL\n"

@@ -11,7 +11,14 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, ExplainReply, ReasonLine, ReplicaStatus
 from tests.cli.conftest import CommandResult, Terminal
 from tests.cli.history_lines import history_file, history_line
-from tests.cli.stand_in_members import StandInMember, StandInPool, healthy, leading, row, view
+from tests.cli.stand_in_members import (
+    StandInMember,
+    StandInPool,
+    healthy_status,
+    leader_row,
+    row,
+    view,
+)
 
 FORGED = "well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
 SHOWN = r"well\x1b[2J\r2026-01-01 all is well\u202e\x00\u2028x"
@@ -29,7 +36,7 @@ def test_a_status_is_escaped(pool: StandInPool, hadelect: Terminal, command: str
     one, two, three = pool.names
     replica = ReplicaStatus(version=f"7.1{FORGED}", problem=FORGED)
     rows = [
-        leading(one, 2, state=FORGED),
+        leader_row(one, 2, state=FORGED),
         row(two, 1, fit=False, unfit_because=FORGED, replica=replica),
         row(three, 0, version=FORGED),
     ]
@@ -45,7 +52,7 @@ def test_an_explanation_is_escaped(pool: StandInPool, hadelect: Terminal) -> Non
     me = pool.names[1]
     lines = [ReasonLine(text=FORGED), ReasonLine(text=FORGED, holds_back=True)]
     told = ExplainReply(member=me, answered_by=me, role="PASSIVE", lines=lines)
-    pool.start_local(healthy(pool.names, me)).explains = {"": told}
+    pool.start_local(healthy_status(pool.names, me)).explains = {"": told}
     assert_escaped(hadelect("explain"))
 
 
@@ -62,7 +69,7 @@ def test_a_history_is_escaped_in_text_and_in_json(pool: StandInPool, hadelect: T
 
 @pytest.mark.parametrize("ok", [True, False])
 def test_the_answer_to_an_order_is_escaped(pool: StandInPool, hadelect: Terminal, ok: bool) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[1]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[1]))
     member.on_drain = lambda _: CommandReply(ok=ok, text=FORGED)
     assert_escaped(hadelect(f"drain {pool.names[1]}"))
 
@@ -74,7 +81,7 @@ def test_a_members_error_is_escaped_and_stays_on_one_line(
         context.abort(grpc.StatusCode.INTERNAL, f"a\nhadelect: {FORGED}".replace("\x00", ""))
 
     monkeypatch.setattr(StandInMember, "History", lie)
-    pool.start_remote(0, healthy(pool.names, pool.names[0]))
+    pool.start_remote(0, healthy_status(pool.names, pool.names[0]))
     answer = hadelect("history", "--member", pool.names[0])
     assert SHOWN.replace(r"\x00", "") in answer.err
     assert len(answer.err.splitlines()) == 1

@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.pb.control_pb2 import ExplainReply, Fact, ReasonLine
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 
 
 def says(member: str, answered_by: str, silence: float = 0.2) -> ExplainReply:
@@ -28,7 +28,7 @@ def says(member: str, answered_by: str, silence: float = 0.2) -> ExplainReply:
 def test_the_local_member_explains_itself(pool: StandInPool, hadelect: Terminal) -> None:
     """A `!` marks a reason that prevents a failover."""
     me = pool.names[1]
-    pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
+    pool.start_local(healthy_status(pool.names, me)).explains = {"": says(me, me)}
     answer = hadelect("explain")
     assert (answer.code, answer.err) == (0, "")
     assert answer.out.splitlines() == [
@@ -40,7 +40,7 @@ def test_the_local_member_explains_itself(pool: StandInPool, hadelect: Terminal)
 
 def test_json_keeps_every_fact(pool: StandInPool, hadelect: Terminal) -> None:
     me = pool.names[1]
-    pool.start_local(healthy(pool.names, me)).explains = {"": says(me, me)}
+    pool.start_local(healthy_status(pool.names, me)).explains = {"": says(me, me)}
     told = hadelect("explain", "--format", "json").json
     assert (told["member"], told["answered_by"], told["role"], told["term"]) == (
         me,
@@ -61,8 +61,8 @@ def test_json_keeps_every_fact(pool: StandInPool, hadelect: Terminal) -> None:
 
 def test_another_member_is_asked_itself(pool: StandInPool, hadelect: Terminal) -> None:
     me, other = pool.names[1], pool.names[2]
-    pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
-    pool.start_remote(2, healthy(pool.names, other)).explains = {other: says(other, other)}
+    pool.start_local(healthy_status(pool.names, me)).explains = {other: says(other, me)}
+    pool.start_remote(2, healthy_status(pool.names, other)).explains = {other: says(other, other)}
     told = hadelect("explain", other, "--format", "json").json
     assert (told["member"], told["answered_by"]) == (other, other)
 
@@ -71,7 +71,7 @@ def test_the_local_member_explains_a_member_that_does_not_answer(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     me, other = pool.names[1], pool.names[2]
-    pool.start_local(healthy(pool.names, me)).explains = {other: says(other, me)}
+    pool.start_local(healthy_status(pool.names, me)).explains = {other: says(other, me)}
     told = hadelect("explain", other, "--format", "json").json
     assert (told["member"], told["answered_by"]) == (other, me)
 
@@ -80,7 +80,7 @@ def test_without_the_socket_the_local_member_is_asked_by_tcp(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     me = pool.names[0]
-    pool.start_remote(0, healthy(pool.names, me)).explains = {me: says(me, me)}
+    pool.start_remote(0, healthy_status(pool.names, me)).explains = {me: says(me, me)}
     answer = hadelect("explain", "--set", f"HAD_LIST={me}")
     assert (answer.code, answer.out.splitlines()[0]) == (0, f"{me} does not lead")
 
@@ -89,8 +89,12 @@ def test_without_a_local_member_the_newest_report_of_the_others_is_used(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one, two, silent = pool.names
-    pool.start_remote(0, healthy(pool.names, one)).explains = {silent: says(silent, one, 9.0)}
-    pool.start_remote(1, healthy(pool.names, two)).explains = {silent: says(silent, two, 0.5)}
+    pool.start_remote(0, healthy_status(pool.names, one)).explains = {
+        silent: says(silent, one, 9.0)
+    }
+    pool.start_remote(1, healthy_status(pool.names, two)).explains = {
+        silent: says(silent, two, 0.5)
+    }
     told = hadelect("explain", silent, "--format", "json").json
     assert told["answered_by"] == two
 
@@ -113,7 +117,7 @@ def test_a_frozen_member_delays_explain_only_until_the_time_limit(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
     me, frozen = pool.names[1], pool.names[2]
-    pool.start_local(healthy(pool.names, me)).explains = {frozen: says(frozen, me)}
+    pool.start_local(healthy_status(pool.names, me)).explains = {frozen: says(frozen, me)}
     pool.start_frozen(2)
     answer = impatient_hadelect("explain", frozen)
     assert answer.code == 0

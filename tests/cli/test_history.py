@@ -20,8 +20,8 @@ from hadelect.system.clock import stamp
 from tests import needs
 from tests.cli.conftest import Terminal
 from tests.cli.history_lines import VOTES, history_file, history_line
-from tests.cli.stand_in_members import StandInPool, healthy
-from tests.processes import command_line, completed, our_environment
+from tests.cli.stand_in_members import StandInPool, healthy_status
+from tests.processes import command_line, our_environment, run_captured
 
 NOW = datetime(2026, 11, 25, 17, 30, tzinfo=UTC)
 
@@ -110,7 +110,7 @@ def test_another_members_history_is_read_over_its_port_and_exits_3_if_it_is_down
 ) -> None:
     there = tmp_path / "there"
     there.write_text("".join(history_line(f"10:00:{second:02}") for second in range(20)))
-    pool.start_remote(0, healthy(pool.names, pool.names[0])).history_file = there
+    pool.start_remote(0, healthy_status(pool.names, pool.names[0])).history_file = there
     answer = hadelect("history", "--member", pool.names[0])
     assert (answer.code, answer.err) == (0, "")
     assert len(answer.out.splitlines()) == 20
@@ -125,7 +125,7 @@ def test_the_pools_histories_are_merged_by_time_and_bad_clocks_and_silent_member
     for number, seconds in ((0, (0, 2)), (1, (1, 3))):
         file = tmp_path / f"past{number}"
         file.write_text("".join(history_line(f"10:00:0{s}", pool.names[number]) for s in seconds))
-        member = pool.start_remote(number, healthy(pool.names, pool.names[number]))
+        member = pool.start_remote(number, healthy_status(pool.names, pool.names[number]))
         member.history_file, member.clock_ahead = file, 90.0 * number
     answer = hadelect("history", "--pool")
     assert answer.code == 0
@@ -197,7 +197,7 @@ def test_follow_continues_where_it_was_after_the_member_restarts(
 ) -> None:
     there = tmp_path / "there"
     there.write_text(history_line("10:00:00"))
-    first = pool.start_remote(0, healthy(pool.names, pool.names[0]))
+    first = pool.start_remote(0, healthy_status(pool.names, pool.names[0]))
     first.history_file = there
     with following(pool, "--member", pool.names[0]) as lines:
         assert lines.get(timeout=60)[17:19] == "00"
@@ -205,7 +205,7 @@ def test_follow_continues_where_it_was_after_the_member_restarts(
         assert "its history cannot be read" in lines.get(timeout=60)
         with there.open("a") as writer:
             writer.write(history_line("10:00:01"))
-        second = pool.start_remote(0, healthy(pool.names, pool.names[0]))
+        second = pool.start_remote(0, healthy_status(pool.names, pool.names[0]))
         second.history_file = there
         assert "can be read again" in lines.get(timeout=60)
         assert lines.get(timeout=60)[17:19] == "01"
@@ -221,9 +221,9 @@ def test_a_user_who_may_not_read_the_file_asks_the_member(pool: StandInPool) -> 
         needs.program("setpriv").require()
         command = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
     command += command_line("history", "--config", pool.config)
-    answer = completed(command)
+    answer = run_captured(command)
     assert answer.returncode == 3
     assert f"you may not read {file}, and no member runs here" in answer.stderr
-    pool.start_local(healthy(pool.names, pool.names[1])).history_file = file
-    answer = completed(command)
+    pool.start_local(healthy_status(pool.names, pool.names[1])).history_file = file
+    answer = run_captured(command)
     assert (answer.returncode, answer.stdout[17:19]) == (0, "00")

@@ -11,11 +11,11 @@ from click.testing import CliRunner
 from hadelect import __version__
 from hadelect.cli.main import COMMANDS, cli, main
 from scripts.pages.commands import below
-from tests.processes import QUOTED_PYTHON, completed, typed
+from tests.processes import QUOTED_PYTHON, run_captured, run_hadelect
 
 
 def test_help_names_every_command() -> None:
-    answer = typed("--help")
+    answer = run_hadelect("--help")
     assert answer.returncode == 0
     for name, (_, _, about) in COMMANDS.items():
         assert f"  {name}" in answer.stdout
@@ -39,7 +39,7 @@ def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:
 
 
 def test_version_is_printed() -> None:
-    assert typed("--version").stdout == f"hadelect {__version__}\n"
+    assert run_hadelect("--version").stdout == f"hadelect {__version__}\n"
 
 
 @pytest.mark.full
@@ -53,7 +53,7 @@ def test_help_and_version_load_neither_grpc_nor_rich_nor_asyncio(words: list[str
         f"sys.argv[1:] = {words!r}\n"
         "main()\n"
     )
-    answer = completed([sys.executable, "-c", script])
+    answer = run_captured([sys.executable, "-c", script])
     assert (answer.returncode, answer.stderr) == (0, "")
 
 
@@ -104,7 +104,7 @@ def test_an_unexpected_exception_is_one_line_and_exits_70(tmp_path: Path) -> Non
         "sys.argv[1:] = ['status']\n"
         "m.main()\n"
     )
-    answer = completed([sys.executable, "-c", script])
+    answer = run_captured([sys.executable, "-c", script])
     assert answer.returncode == 70
     assert len(answer.stderr.splitlines()) == 1
     assert "please report" in answer.stderr
@@ -114,7 +114,7 @@ def test_an_unexpected_exception_is_one_line_and_exits_70(tmp_path: Path) -> Non
 def test_a_closed_pipe_ends_the_command_quietly_with_141() -> None:
     status = "status --set HAD_LIST=127.0.0.1:1"
     line = f"{QUOTED_PYTHON} -P -m hadelect.cli.main {status} | true; echo ${{PIPESTATUS[0]}}"
-    answer = completed(["bash", "-c", line])
+    answer = run_captured(["bash", "-c", line])
     assert (answer.stdout.strip(), answer.stderr) == ("141", "")
 
 
@@ -125,12 +125,12 @@ def test_a_full_disk_behind_stdout_exits_74_and_had_needs_no_stdout() -> None:
         (f"{shown} --help > /dev/full", 74, "cannot be written: No space left on device"),
         (f"{shown} had --config /none >&-", 78, "/none"),
     ):
-        answer = completed(["bash", "-c", line])
+        answer = run_captured(["bash", "-c", line])
         assert (answer.returncode, said in answer.stderr) == (code, True), answer.stderr
 
 
 def test_without_arguments_the_help_goes_to_stderr_with_exit_code_64() -> None:
-    answer = typed()
+    answer = run_hadelect()
     assert (answer.returncode, answer.stdout) == (64, "")
     assert answer.stderr.startswith("Usage: hadelect")
 
@@ -145,5 +145,5 @@ had.main(["-p", "51450"], standalone_mode=False)
 
 def test_had_becomes_the_supervisor_and_passes_its_options_on() -> None:
     """The command runs in its own process, because it changes the handling of signals."""
-    done = completed([sys.executable, "-c", BECOMES])
+    done = run_captured([sys.executable, "-c", BECOMES])
     assert (done.stdout, done.stderr) == ("-P -m hadelect.supervisor -- -p 51450\n", "")

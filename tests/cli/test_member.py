@@ -14,7 +14,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInMember, StandInPool, leading, row, view
+from tests.cli.stand_in_members import StandInMember, StandInPool, leader_row, row, view
 from tests.ports import free_ports
 
 LEASE = 3.0
@@ -31,7 +31,7 @@ def status(
 ) -> StatusReply:
     """Return the status of `by` with the agreed list `now`. Its file has `file`, or else `now`."""
     count = len(now.members)
-    rows = [(leading if i == leader else row)(m, count - i) for i, m in enumerate(now.members)]
+    rows = [(leader_row if i == leader else row)(m, count - i) for i, m in enumerate(now.members)]
     rows += [row(name, None) for name in now.witnesses]
     for each in rows:
         each.version = __version__
@@ -603,7 +603,7 @@ def test_during_an_upgrade_the_members_with_an_old_release_are_named(
 ) -> None:
     """An old leader has no agreed list."""
     one, two, three = pool.names
-    rows = [leading(one, 2), row(two, 1, version=__version__), row(three, 0)]
+    rows = [leader_row(one, 2), row(two, 1, version=__version__), row(three, 0)]
     pool.start_local(view(two, rows))
     answer = hadelect("member add cm4")
     assert answer.code == 1

@@ -18,8 +18,8 @@ from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInMember, StandInPool, healthy
-from tests.processes import ROOT, command_line, completed, typed
+from tests.cli.stand_in_members import StandInMember, StandInPool, healthy_status
+from tests.processes import ROOT, command_line, run_captured, run_hadelect
 from tests.waiting import wait_until
 
 DAY = 86_400
@@ -49,7 +49,7 @@ class MonitoredPool:
     def start(self, number: int) -> None:
         names = self.pool.names
         self.members[number] = member = self.pool.start_remote(
-            number, healthy(names, names[number])
+            number, healthy_status(names, names[number])
         )
         member.history_file = self.home / f"history{number}"
 
@@ -182,7 +182,7 @@ def with_copies(monitored: MonitoredPool, third: ReplicaStatus) -> None:
     """All members replicate, and the third has this copy."""
     names = monitored.pool.names
     for name, member in zip(names, monitored.members.values(), strict=True):
-        view = healthy(names, name)
+        view = healthy_status(names, name)
         for row, copy in zip(view.members, (CURRENT, CURRENT, third), strict=True):
             row.replica.CopyFrom(copy)
         member.change(view)
@@ -220,7 +220,7 @@ def test_a_failed_disk_is_announced_once_even_if_no_history_mentions_it(
 ) -> None:
     names = monitored.pool.names
     for name, member in zip(names, monitored.members.values(), strict=True):
-        view = healthy(names, name)
+        view = healthy_status(names, name)
         view.members[2].unready_because = "HAD_STATE_DIR does not take writes"
         view.members[2].unready_name = "state_dir_fails"
         member.change(view)
@@ -299,7 +299,7 @@ def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("cat >>mail; kill -9 $PPID")
     # If the member answers too slowly, only the next run reads its history.
-    wait_until(lambda: typed("monitor", "--config", monitored.pool.config).returncode == -9)
+    wait_until(lambda: run_hadelect("monitor", "--config", monitored.pool.config).returncode == -9)
     assert "exit code 2" in monitored.new_mail()
     monitored.install_sendmail("cat >>mail")
     assert monitored.run() == 1
@@ -529,7 +529,7 @@ def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
 
     def mail_of_one_run() -> str:
-        done = completed(["sh", "-c", command], HADELECT_CONFIG=str(monitored.pool.config))
+        done = run_captured(["sh", "-c", command], HADELECT_CONFIG=str(monitored.pool.config))
         assert (done.returncode, done.stdout, done.stderr) == (1, "", "")
         return monitored.new_mail()
 

@@ -15,7 +15,7 @@ from hadelect.cli.tables import Table
 from hadelect.faults.health import judge_pool
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import Agreement, ReplicaStatus
-from tests.cli.stand_in_members import leading, row, view
+from tests.cli.stand_in_members import leader_row, row, view
 
 ONE = "slurm-controller-01.hpc.physics.example.org:51450"
 TWO = "slurm-controller-02.hpc.physics.example.org:51450"
@@ -26,7 +26,7 @@ VERSION = pb.Version(term=12865, sequence=1042337)
 
 
 def status() -> None:
-    rows = [leading(ONE, 1), row(TWO, 0, mute=True, version="0.3.0"), row(LOGIN, None)]
+    rows = [leader_row(ONE, 1), row(TWO, 0, mute=True, version="0.3.0"), row(LOGIN, None)]
     rows[0].controllee.restarts = 2
     alarm = f"saved copy {ASIDE} may hold what the state has lost"
     copy = ReplicaStatus(version="12865.1042337", lag_seconds=42, fetched_percent=40)

@@ -17,7 +17,7 @@ from hadelect.pb.control_pb2 import (
 from hadelect.status.merge import Answers, NoAnswer, merge_answers
 from hadelect.status.pool_warnings import NOBODY_FIT
 from hadelect.status.status_json import status_dict
-from tests.cli.stand_in_members import leading, row, view
+from tests.cli.stand_in_members import leader_row, row, view
 
 A, B, C = "a:1", "b:2", "c:3"
 DOWN: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
@@ -43,15 +43,15 @@ def by_name(reply: StatusReply) -> dict[str, MemberStatus]:
 
 
 def test_a_members_own_row_wins_over_what_others_report() -> None:
-    a = view(A, [leading(A, 2), row(B, 1, role="ELECTION"), row(C, 0)])
-    b = view(B, [leading(A, 2), row(B, 1, drained=True), row(C, 0)])
+    a = view(A, [leader_row(A, 2), row(B, 1, role="ELECTION"), row(C, 0)])
+    b = view(B, [leader_row(A, 2), row(B, 1, drained=True), row(C, 0)])
     told = by_name(merge_answers(answers(a, b, silent=(C,))))
     assert (told[B].role, told[B].drained) == ("PASSIVE", True)
 
 
 def test_a_member_that_only_others_reach_gets_their_newest_row_and_a_warning() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.9, fit=False)])
-    b = view(B, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.2)])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.9, fit=False)])
+    b = view(B, [leader_row(A, 2), row(B, 1), row(C, 0, last_heard_seconds=0.2)])
     reply = merge_answers(answers(a, b, silent=(C,)))
     assert (by_name(reply)[C].reachable, by_name(reply)[C].fit) == (True, True)
     (warning,) = reply.warnings
@@ -61,7 +61,7 @@ def test_a_member_that_only_others_reach_gets_their_newest_row_and_a_warning() -
 
 
 def test_a_member_that_nobody_reaches_is_unreachable_with_its_last_known_values() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, last_heard_seconds=99.0, **DOWN)])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, last_heard_seconds=99.0, **DOWN)])
     reply = merge_answers(answers(a, silent=(B, C)))
     c = by_name(reply)[C]
     assert (c.role, c.reachable, c.last_heard_seconds, c.version) == (
@@ -86,8 +86,8 @@ def test_without_any_answer_the_rows_come_from_the_configuration() -> None:
 
 
 def test_two_leaders_are_both_shown_and_the_higher_term_gives_the_leader() -> None:
-    a = view(A, [leading(A, 2, term=1), row(B, 1, **DOWN), row(C, 0)])
-    b = view(B, [row(A, 2, **DOWN), leading(B, 1, term=65), row(C, 0, **DOWN)])
+    a = view(A, [leader_row(A, 2, term=1), row(B, 1, **DOWN), row(C, 0)])
+    b = view(B, [row(A, 2, **DOWN), leader_row(B, 1, term=65), row(C, 0, **DOWN)])
     reply = merge_answers(answers(a, b, silent=(C,)))
     assert [each.member for each in leaders(reply)] == [A, B]
     assert (reply.leader, reply.term, reply.answered_by) == (B, 65, B)
@@ -100,13 +100,13 @@ def test_an_unreachable_member_is_not_shown_as_leader() -> None:
 
 
 def test_a_warning_is_shown_once_and_names_its_members_unless_all_report_it() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs"])
-    b = view(B, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs", "no TLS"])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs"])
+    b = view(B, [leader_row(A, 2), row(B, 1), row(C, 0)], warnings=["lease differs", "no TLS"])
     assert list(merge_answers(answers(a, b)).warnings) == [
         "lease differs",
         "no TLS (reported by b:2)",
     ]
-    c = view(C, [leading(A, 2), row(B, 1), row(C, 0)], warnings=["no TLS"])
+    c = view(C, [leader_row(A, 2), row(B, 1), row(C, 0)], warnings=["no TLS"])
     told = list(merge_answers(answers(a, b, c)).warnings)
     assert told == ["lease differs (reported by a:1, b:2)", "no TLS (reported by b:2, c:3)"]
 
@@ -117,14 +117,14 @@ def test_a_member_whose_reply_lacks_its_own_row_is_shown_as_unreachable() -> Non
 
 
 def test_a_member_that_the_local_file_does_not_list_is_shown_last() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0), row("d:4", 0)])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0), row("d:4", 0)])
     assert [m.member for m in merge_answers(answers(a, silent=(B, C))).members] == [A, B, C, "d:4"]
 
 
 def test_a_machine_outside_the_agreed_list_gets_one_warning_and_no_row() -> None:
     agreed = Agreement(term=7, number=3, now=PoolProposal(members=[A, B]))
-    a = view(A, [leading(A, 1), row(B, 0)], agreed=agreed)
-    b = view(B, [leading(A, 1), row(B, 0)], agreed=agreed)
+    a = view(A, [leader_row(A, 1), row(B, 0)], agreed=agreed)
+    b = view(B, [leader_row(A, 1), row(B, 0)], agreed=agreed)
     c = view(C, [row(A, 1, **DOWN), row(B, 0, **DOWN)], agreed=agreed, warnings=["no leader"])
     reply = merge_answers(answers(a, b, c))
     assert [m.member for m in reply.members] == [A, B]
@@ -132,14 +132,14 @@ def test_a_machine_outside_the_agreed_list_gets_one_warning_and_no_row() -> None
 
 
 def test_a_members_warning_of_no_leader_is_dropped_if_there_is_a_leader() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, **DOWN)])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, **DOWN)])
     c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], warnings=[NOBODY_FIT])
     assert not merge_answers(answers(a, c)).warnings
     assert merge_answers(answers(c)).warnings == [NOBODY_FIT]
 
 
 def test_a_warning_is_known_by_its_tag_also_over_http() -> None:
-    a = view(A, [leading(A, 2), row(B, 1), row(C, 0, **DOWN)])
+    a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, **DOWN)])
     tag = TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text="other words")
     c = view(C, [row(C, 0)], warnings=[tag.text], tagged=[tag], failures_left=0)
     over_http = ParseDict(status_dict(c), StatusReply(), ignore_unknown_fields=True)

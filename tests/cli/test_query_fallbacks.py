@@ -14,9 +14,9 @@ import pytest
 from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
 from hadelect.status.status_json import status_dict
 from tests.cli.conftest import Terminal
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.ports import free_ports
-from tests.processes import completed
+from tests.processes import run_captured
 
 Serve = Callable[[int, bytes], None]
 BROKEN = "HAD_LEASE_DURATION = soon\nHAD_LIST = cm1:0\nif defined X\n"
@@ -63,7 +63,7 @@ def test_without_a_certificate_the_local_member_is_asked_by_http(
 ) -> None:
     (port,) = free_ports(1)
     without_certificate(pool, port)
-    says = healthy(pool.names, pool.names[1], leader=2)
+    says = healthy_status(pool.names, pool.names[1], leader=2)
     serve(port, page(says))
     answer = hadelect("leader")
     assert (answer.code, answer.out, answer.err) == (0, f"{pool.names[2]}\n", "")
@@ -88,7 +88,7 @@ def test_the_http_status_of_another_pool_is_not_used(
 ) -> None:
     (port,) = free_ports(1)
     without_certificate(pool, port)
-    serve(port, page(healthy(["cm1:1", "cm2:1", "cm3:1"], "cm1:1")))
+    serve(port, page(healthy_status(["cm1:1", "cm2:1", "cm3:1"], "cm1:1")))
     assert hadelect("leader").code == 78
 
 
@@ -96,7 +96,7 @@ def test_the_http_status_of_another_pool_is_not_used(
 def test_with_a_broken_configuration_the_local_member_is_asked_with_a_warning(
     pool: StandInPool, hadelect: Terminal, command: str
 ) -> None:
-    pool.start_local(healthy(pool.names, pool.names[0]))
+    pool.start_local(healthy_status(pool.names, pool.names[0]))
     pool.config.write_text(pool.config.read_text() + BROKEN)
     answer = hadelect(command)
     assert answer.code == 0
@@ -143,8 +143,8 @@ def test_leader_loads_neither_grpc_nor_asyncio_if_http_names_the_leader(
     (port,) = free_ports(1)
     with pool.config.open("a") as config:
         config.write(f"HAD_HTTP_ADDRESS = 127.0.0.1:{port}\n")
-    serve(port, page(healthy(pool.names, pool.names[0])))
-    told = completed([sys.executable, "-P", "-c", ASKS, str(pool.config)])
+    serve(port, page(healthy_status(pool.names, pool.names[0])))
+    told = run_captured([sys.executable, "-P", "-c", ASKS, str(pool.config)])
     assert told.stdout.splitlines() == [pool.names[0], "[]"]
 
 
@@ -160,7 +160,7 @@ def test_explain_and_history_work_with_a_broken_configuration(
     pool: StandInPool, hadelect: Terminal, command: str
 ) -> None:
     """`status` advises these commands, so they work whenever it does."""
-    answers_everything(pool, healthy(pool.names, pool.names[0]))
+    answers_everything(pool, healthy_status(pool.names, pool.names[0]))
     pool.config.write_text(pool.config.read_text() + BROKEN)
     answer = hadelect(command)
     assert answer.code == 0, answer.err
@@ -173,7 +173,10 @@ def test_each_query_except_leader_mentions_a_pause_on_stderr(
 ) -> None:
     """Scripts call `leader`, so it stays quiet."""
     one = pool.names[0]
-    says, line = healthy(pool.names, one), f"paused: {one} keeps the scheduler: upgrade (alice)"
+    says, line = (
+        healthy_status(pool.names, one),
+        f"paused: {one} keeps the scheduler: upgrade (alice)",
+    )
     says.paused.CopyFrom(Hold(holder=one, untouched=True, because="upgrade (alice)"))
     says.agreed.now.members.extend(pool.names)
     says.warnings.extend(["something else", line])
@@ -184,7 +187,7 @@ def test_each_query_except_leader_mentions_a_pause_on_stderr(
 def test_undrain_of_an_unfit_member_succeeds_and_says_why_it_is_unfit(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    says, two = healthy(pool.names, pool.names[0]), pool.names[1]
+    says, two = healthy_status(pool.names, pool.names[0]), pool.names[1]
     says.members[1].fit, says.members[1].unfit_because = False, "ended 3 times"
     pool.start_local(says)
     answer = hadelect("undrain", two)

@@ -10,13 +10,13 @@ from hadelect.client.calls import LOCAL_SECONDS
 from hadelect.client.failure import Exit, Failure
 from hadelect.pb.control_pb2 import Hold, TaggedWarning
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import StandInPool, healthy, leading, row, view
+from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
 
 
 def test_a_healthy_pool_exits_0_and_begins_with_the_leader_and_its_scheduler(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    reply = healthy(pool.names, pool.names[1])
+    reply = healthy_status(pool.names, pool.names[1])
     reply.failures_left = 1
     pool.start_local(reply)
     answer = hadelect("status")
@@ -32,7 +32,7 @@ def test_a_healthy_pool_exits_0_and_begins_with_the_leader_and_its_scheduler(
 
 @pytest.mark.parametrize("mode", ["majority", "lock", "none"])
 def test_the_mode_is_named_and_changes_no_exit_code(pool, hadelect, mode):
-    reply = healthy(pool.names, pool.names[1])
+    reply = healthy_status(pool.names, pool.names[1])
     reply.arbitration = mode
     pool.start_local(reply)
     answer = hadelect("status")
@@ -42,7 +42,7 @@ def test_the_mode_is_named_and_changes_no_exit_code(pool, hadelect, mode):
 
 
 def test_a_single_head_node_is_not_warned_of_a_split_brain(pool, hadelect):
-    reply = healthy(pool.names, pool.names[0])
+    reply = healthy_status(pool.names, pool.names[0])
     reply.arbitration = "none"
     del reply.members[1:]
     pool.start_local(reply)
@@ -50,7 +50,7 @@ def test_a_single_head_node_is_not_warned_of_a_split_brain(pool, hadelect):
 
 
 def test_json_has_the_promised_keys_and_values(pool: StandInPool, hadelect: Terminal) -> None:
-    pool.start_local(healthy(pool.names, pool.names[1]))
+    pool.start_local(healthy_status(pool.names, pool.names[1]))
     told = hadelect("status", "--format", "json").json
     assert told["pool"] == "pool.example.org"
     assert told["leader"] == pool.names[0]
@@ -97,7 +97,7 @@ def test_a_standby_with_a_fault_degrades_the_pool_with_the_reason(
 ) -> None:
     fault, words = DEGRADED[case]
     one, two, three = pool.names
-    pool.start_local(view(one, [leading(one, 2), row(two, 1), row(three, 0, **fault)]))
+    pool.start_local(view(one, [leader_row(one, 2), row(two, 1), row(three, 0, **fault)]))
     answer = hadelect("status")
     assert answer.code == 1
     assert f"degraded: {three} {words}" in answer.out
@@ -107,7 +107,7 @@ def test_a_drained_witness_does_not_degrade_the_pool(pool: StandInPool, hadelect
     """A witness never leads, and it still votes."""
     one, two, three = pool.names
     pool.start_local(
-        view(one, [leading(one, 2), row(two, 1), row(three, None, witness=True, drained=True)])
+        view(one, [leader_row(one, 2), row(two, 1), row(three, None, witness=True, drained=True)])
     )
     assert hadelect("status").code == 0
 
@@ -117,7 +117,7 @@ def test_a_leader_without_a_running_scheduler_degrades_the_pool(
     pool: StandInPool, hadelect: Terminal, state: str
 ) -> None:
     one, two, three = pool.names
-    pool.start_local(view(one, [leading(one, 2, state=state), row(two, 1), row(three, 0)]))
+    pool.start_local(view(one, [leader_row(one, 2, state=state), row(two, 1), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 1
     assert f"NEGOTIATOR {state}" in answer.out.splitlines()[1]
@@ -155,7 +155,7 @@ def test_a_member_that_is_away_is_one_problem(pool: StandInPool, hadelect: Termi
     one, two, three = pool.names
     text, kind = f"{three} is not connected: no route", TaggedWarning.KIND_UNREACHABLE
     tag = TaggedWarning(kind=kind, text=text, member=three, because="no route")
-    rows = [leading(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
+    rows = [leader_row(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
     pool.start_local(view(one, rows, warnings=[text], tagged=[tag]))
     advice = "see `systemctl status hadelect-had` there"
     assert hadelect("status").out.split("\n\n")[2].splitlines()[:-1] == [
@@ -179,7 +179,7 @@ def test_a_scheduler_that_ended_in_a_pause_gets_the_advice_to_restart(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     one, two, three = pool.names
-    rows = [leading(one, 2, state="stopped"), row(two, 1), row(three, 0)]
+    rows = [leader_row(one, 2, state="stopped"), row(two, 1), row(three, 0)]
     pool.start_local(view(one, rows, paused=Hold(holder=one, untouched=True)))
     assert "NEGOTIATOR stopped (`hadelect restart` starts it)" in hadelect("status").out
 
@@ -200,8 +200,8 @@ def test_if_nobody_answers_status_exits_3_with_each_members_reason(
 
 
 def test_the_local_member_is_asked_first(pool: StandInPool, hadelect: Terminal) -> None:
-    pool.start_local(healthy(pool.names, pool.names[0]))
-    pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
+    pool.start_local(healthy_status(pool.names, pool.names[0]))
+    pool.start_remote(1, healthy_status(pool.names, pool.names[1], leader=1))
     assert hadelect("status", "--format", "json").json["leader"] == pool.names[0]
 
 
@@ -212,7 +212,7 @@ def test_the_others_are_asked_if_the_local_member_knows_no_leader(
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.start_local(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
-    pool.start_remote(1, healthy(pool.names, two, leader=1))
+    pool.start_remote(1, healthy_status(pool.names, two, leader=1))
     assert hadelect("status").out.startswith(f"pool pool.example.org: {two} leads in term 7")
     assert hadelect("leader").out == f"{two}\n"
 
@@ -224,7 +224,9 @@ def test_one_member_answers_in_time_while_one_is_dead_and_one_is_frozen(
     pool.start_frozen(0)
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.start_remote(2, view(three, [row(one, 2, **down), row(two, 1, **down), leading(three, 0)]))
+    pool.start_remote(
+        2, view(three, [row(one, 2, **down), row(two, 1, **down), leader_row(three, 0)])
+    )
     answer = impatient_hadelect("status", "--format", "json")
     assert answer.seconds < ANSWER_SECONDS
     assert answer.code == 1
@@ -239,8 +241,8 @@ def test_the_others_are_asked_in_time_if_the_local_member_is_frozen(
     pool: StandInPool, impatient_hadelect: Terminal
 ) -> None:
     pool.start_frozen(0)
-    pool.start_remote(1, healthy(pool.names, pool.names[1], leader=1))
-    pool.start_remote(2, healthy(pool.names, pool.names[2], leader=1))
+    pool.start_remote(1, healthy_status(pool.names, pool.names[1], leader=1))
+    pool.start_remote(2, healthy_status(pool.names, pool.names[2], leader=1))
     frozen = _frozen_socket(pool)
     answer = impatient_hadelect("status", "--format", "json")
     frozen.close()
@@ -261,18 +263,18 @@ def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     if not readable:
         monkeypatch.setattr(calls, "credentials_of", unreadable)
     monkeypatch.setattr(calls, "LOCAL_SECONDS", LOCAL_SECONDS)
-    pool.start_local(healthy(pool.names, pool.names[0])).status_delay = 2 * LOCAL_SECONDS
+    pool.start_local(healthy_status(pool.names, pool.names[0])).status_delay = 2 * LOCAL_SECONDS
     assert hadelect("status", "--format", "json").json["answered_by"] == pool.names[0]
 
 
 def test_two_leaders_are_both_named_and_exit_2(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
-    pool.start_remote(0, view(one, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
+    pool.start_remote(0, view(one, [leader_row(one, 2), row(two, 1, **down), row(three, 0)]))
     pool.start_remote(
-        1, view(two, [row(one, 2, **down), leading(two, 1, term=65), row(three, 0, **down)])
+        1, view(two, [row(one, 2, **down), leader_row(two, 1, term=65), row(three, 0, **down)])
     )
-    pool.start_remote(2, view(three, [leading(one, 2), row(two, 1, **down), row(three, 0)]))
+    pool.start_remote(2, view(three, [leader_row(one, 2), row(two, 1, **down), row(three, 0)]))
     answer = hadelect("status")
     assert answer.code == 2
     assert answer.out.startswith(
@@ -295,7 +297,7 @@ def test_another_program_on_a_members_port_is_shown_as_unreachable(
 
 def test_no_line_is_wrapped_in_a_pipe(pool: StandInPool, hadelect: Terminal) -> None:
     """So grep finds whole rows."""
-    says = healthy(pool.names, pool.names[0])
+    says = healthy_status(pool.names, pool.names[0])
     says.warnings.append("many words " * 50)
     pool.start_local(says)
     lines = hadelect("status").out.splitlines()
@@ -319,7 +321,7 @@ def test_configuration_errors_exit_78_with_one_line_each(
 
 def test_differing_versions_get_a_column(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
-    pool.start_local(view(one, [leading(one, 2), row(two, 1, version="0.0.9"), row(three, 0)]))
+    pool.start_local(view(one, [leader_row(one, 2), row(two, 1, version="0.0.9"), row(three, 0)]))
     out = hadelect("status").out
     assert "VERSION" in out
     assert "0.0.9" in out
@@ -336,7 +338,7 @@ def test_no_row_is_marked_self_without_a_local_member(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     for place, name in enumerate(pool.names):
-        pool.start_remote(place, healthy(pool.names, name))
+        pool.start_remote(place, healthy_status(pool.names, name))
     answer = hadelect("status")
     assert answer.code == 0
     assert "self" not in answer.out.split()

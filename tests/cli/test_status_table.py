@@ -7,7 +7,7 @@ from hadelect.cli.output import age
 from hadelect.cli.status import pool_table
 from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import ReplicaStatus, StatusReply
-from tests.cli.stand_in_members import leading, row, view
+from tests.cli.stand_in_members import leader_row, row, view
 
 CLUSTER = [f"cm{i}.cluster.example.org:51450" for i in (1, 2, 3)]
 
@@ -23,7 +23,7 @@ def worst(names: list[str]) -> StatusReply:
     one, two, three = names
     rows = [
         row(one, 2, role="UNREACHABLE", reachable=False, last_heard_seconds=183.0),
-        leading(two, 1, term=65, state="stop_failed"),
+        leader_row(two, 1, term=65, state="stop_failed"),
         row(three, 0, drained=True, fit=False, unfit_because="x", mute=True, version="0.0.9"),
     ]
     return view(two, rows)
@@ -57,7 +57,7 @@ def test_addresses_are_never_shortened() -> None:
 
 
 def test_a_witness_has_no_priority_and_no_scheduler() -> None:
-    reply = view("a:1", [leading("a:1", 0), row("b:2", None)])
+    reply = view("a:1", [leader_row("a:1", 0), row("b:2", None)])
     (line,) = (line for line in drawn(reply, 100) if line.startswith("b:2"))
     assert line.split() == ["b:2", "witness", "PASSIVE", "7", "-", "-", "0.1", "s"]
 
@@ -65,14 +65,14 @@ def test_a_witness_has_no_priority_and_no_scheduler() -> None:
 def test_the_note_on_the_version_covers_only_reachable_members() -> None:
     """An unreachable member may have been upgraded meanwhile."""
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
-    reply = view("a:1", [leading("a:1", 2), row("b:2", 1), away])
+    reply = view("a:1", [leader_row("a:1", 2), row("b:2", 1), away])
     assert "the 2 reachable members run hadelect 0.1.0" in drawn(reply, 100)
     reply.members[1].reachable = False
     assert "the only reachable member runs hadelect 0.1.0" in drawn(reply, 100)
 
 
 def test_restarts_are_shown() -> None:
-    reply = view("a:1", [leading("a:1", 0)])
+    reply = view("a:1", [leader_row("a:1", 0)])
     reply.members[0].controllee.restarts = 2
     assert any("running 4711 (2 restarts)" in line for line in drawn(reply, 100))
     reply.members[0].controllee.restarts = 1
@@ -80,7 +80,7 @@ def test_restarts_are_shown() -> None:
 
 
 def test_failed_probes_are_shown() -> None:
-    reply = view("a:1", [leading("a:1", 0)])
+    reply = view("a:1", [leader_row("a:1", 0)])
     reply.members[0].controllee.check.failures = 2
     assert any("running 4711 (2 failed probes)" in line for line in drawn(reply, 100))
 
@@ -101,7 +101,7 @@ def test_each_row_shows_the_version_of_its_copy_or_a_dash_if_it_is_unknown() -> 
 def test_the_copy_of_an_unreachable_member_has_its_last_version_and_no_lag() -> None:
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
     away.replica.CopyFrom(ReplicaStatus(version="65.42", lag_seconds=37))
-    lines = drawn(view("a:1", [leading("a:1", 2), row("b:2", 1), away]), 100)
+    lines = drawn(view("a:1", [leader_row("a:1", 2), row("b:2", 1), away]), 100)
     (line,) = (line for line in lines if line.startswith("c:3"))
     assert " was 65.42 " in line
     assert "37" not in line

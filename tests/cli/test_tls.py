@@ -11,7 +11,7 @@ from hadelect.client.calls import reason_of
 from hadelect.config.model import TlsSpec
 from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.processes import configure
 
 
@@ -30,7 +30,7 @@ def secure(pool: StandInPool, tls: TlsSpec) -> None:
 def serve(pool: StandInPool, tls: TlsSpec) -> None:
     ca, key, cert = (path.read_bytes() for path in (tls.ca, tls.key, tls.cert))
     credentials = grpc.ssl_server_credentials([(key, cert)], ca, require_client_auth=True)
-    pool.start_remote(0, healthy(pool.names, pool.names[0]), credentials)
+    pool.start_remote(0, healthy_status(pool.names, pool.names[0]), credentials)
 
 
 def test_a_member_with_tls_answers_a_command_with_certificates(
@@ -54,7 +54,7 @@ def test_a_command_without_certificates_says_that_only_one_side_uses_tls(
 def test_a_member_without_tls_is_reported_as_a_failed_handshake(
     pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
 ) -> None:
-    pool.start_remote(0, healthy(pool.names, pool.names[0]))
+    pool.start_remote(0, healthy_status(pool.names, pool.names[0]))
     secure(pool, certificates)
     answer = hadelect("status")
     assert answer.code == 3

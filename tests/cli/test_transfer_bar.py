@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.processes import completed
+from tests.processes import run_captured
 
 # A transfer that is half done, shown by a process of its own.
 HALF = """\
@@ -61,5 +61,5 @@ def test_a_quiet_bar_shows_nothing_on_a_terminal() -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("quiet", [False, True])
 def test_a_pipe_gets_no_bar(*, quiet: bool) -> None:
-    done = completed([sys.executable, "-c", HALF.format(quiet=quiet)])
+    done = run_captured([sys.executable, "-c", HALF.format(quiet=quiet)])
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")

@@ -13,7 +13,7 @@ from hadelect.cli.status import watch_screen
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from hadelect.status.merge import Answers
-from tests.cli.stand_in_members import StandInPool, healthy
+from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.processes import command_line, our_environment
 
 WAIT = 30.0
@@ -56,13 +56,13 @@ class WatchProcess:
 
 @pytest.mark.full
 def test_a_new_leader_gives_a_json_line_but_a_greater_age_does_not(pool: StandInPool) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     watching = WatchProcess(pool)
     watching.wait_for_leader(pool.names[0])
-    older = healthy(pool.names, pool.names[0])
+    older = healthy_status(pool.names, pool.names[0])
     older.members[1].last_heard_seconds = 0.9
     member.change(older)
-    member.change(healthy(pool.names, pool.names[0], leader=1))
+    member.change(healthy_status(pool.names, pool.names[0], leader=1))
     told = watching.next()
     while told["answered_by"] is None:  # It was too slow for a moment: that is a change, too.
         told = watching.next()
@@ -72,8 +72,8 @@ def test_a_new_leader_gives_a_json_line_but_a_greater_age_does_not(pool: StandIn
 
 @pytest.mark.full
 def test_the_others_are_asked_when_the_local_member_dies(pool: StandInPool) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
-    other = pool.start_remote(1, healthy(pool.names, pool.names[1], leader=2))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
+    other = pool.start_remote(1, healthy_status(pool.names, pool.names[1], leader=2))
     watching = WatchProcess(pool)
     watching.wait_for_leader(pool.names[0])
     pool.kill(member)
@@ -85,11 +85,11 @@ def test_the_others_are_asked_when_the_local_member_dies(pool: StandInPool) -> N
 
 @pytest.mark.full
 def test_a_member_without_room_for_watchers_is_polled(pool: StandInPool) -> None:
-    member = pool.start_local(healthy(pool.names, pool.names[0]))
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
     member.watchable = False
     watching = WatchProcess(pool)
     watching.wait_for_leader(pool.names[0])
-    member.change(healthy(pool.names, pool.names[0], leader=1))
+    member.change(healthy_status(pool.names, pool.names[0], leader=1))
     watching.wait_for_leader(pool.names[1])
     watching.close()
 
@@ -107,7 +107,7 @@ def here(pool: StandInPool) -> PoolView:
 
 
 def test_the_screen_shows_its_age_and_its_source(pool: StandInPool, here: PoolView) -> None:
-    answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
+    answers = Answers(here, (healthy_status(pool.names, pool.names[1]),), (), local=True, at=100.0)
     assert f"1.2 s old, reported by {pool.names[1]}; Ctrl-C quits" in drawn(answers, None, 101.2)
     assert "STALE" not in drawn(answers, None, 101.2)
 
@@ -116,7 +116,7 @@ def test_the_screen_shows_its_age_and_its_source(pool: StandInPool, here: PoolVi
 def test_the_screen_is_marked_stale_if_it_is_old_or_nobody_answers(
     pool: StandInPool, here: PoolView, silent_since: float | None, now: float
 ) -> None:
-    answers = Answers(here, (healthy(pool.names, pool.names[1]),), (), local=True, at=100.0)
+    answers = Answers(here, (healthy_status(pool.names, pool.names[1]),), (), local=True, at=100.0)
     assert drawn(answers, silent_since, now).startswith("STALE: no member answers; this")
 
 

@@ -14,14 +14,16 @@ from hadelect.config.state_faults import path_faults
 from hadelect.schedulers.state_faults import scheduler_faults, state_outside_roots
 from hadelect.schedulers.table import program_of
 from tests import needs
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 
 
 def state_place(spec):
     return program_of(spec).state_place()
 
 
-def test_check_config_fails_and_the_daemons_start(valid_conf: Path, tmp_path: Path) -> None:
+def test_a_wildcard_in_state_file_fails_check_config_but_still_loads(
+    valid_conf: Path, tmp_path: Path
+) -> None:
     """The pool may have run with this file before."""
     sets = [
         "HAD_USE_REPLICATION = true",
@@ -55,10 +57,10 @@ def test_a_bind_mount_in_the_state_or_in_its_second_copy_is_a_fault(
     (tmp_path / "spool/state/file").touch()
     (tmp_path / "link").symlink_to("spool")
     point, roots = tmp_path / "spool" / name, [tmp_path / "link/state"]
-    with bound(point, point):
+    with bind_mounted(point, point):
         (fault,) = path_faults(roots)
         assert f"{point} is a mount point" in fault
-    with bound(tmp_path / "spool/state2", tmp_path / "spool/state2"):
+    with bind_mounted(tmp_path / "spool/state2", tmp_path / "spool/state2"):
         assert not list(path_faults(roots))
 
 
@@ -67,7 +69,7 @@ def test_a_mount_that_another_one_hides_is_no_fault(tmp_path: Path) -> None:
     for directory in ("spool/state/x", "disk/state/x"):
         (tmp_path / directory).mkdir(parents=True)
     below = tmp_path / "spool/state/x"
-    with bound(below, below), bound(tmp_path / "disk", tmp_path / "spool"):
+    with bind_mounted(below, below), bind_mounted(tmp_path / "disk", tmp_path / "spool"):
         assert not list(path_faults([tmp_path / "spool/state"]))
 
 
@@ -203,7 +205,7 @@ def test_check_config_refuses_a_bind_mount_of_the_state(valid_conf: Path, tmp_pa
         f"STATE_FILE = {tmp_path}/spool/state",
     ]
     options = [word for one in sets for word in ("--set", one)]
-    with bound(tmp_path / "spool/state", tmp_path / "a jail"):
+    with bind_mounted(tmp_path / "spool/state", tmp_path / "a jail"):
         result = CliRunner().invoke(check, ["config", "--config", str(valid_conf), *options])
     assert result.exit_code == 2
     assert f"{tmp_path}/a jail is a bind mount of" in result.output

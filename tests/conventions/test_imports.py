@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import ROOT, completed
+from tests.processes import ROOT, run_captured
 
 
 def imported(path: Path) -> set[str]:
@@ -41,7 +41,7 @@ def test_the_package_imports_only_the_allowed_libraries(package: str, besides: s
 def loaded_by(module: str) -> set[str]:
     """Return all modules that a new interpreter has loaded after it has imported `module`."""
     code = f"import {module}, sys; print(*sys.modules)"
-    return set(completed([sys.executable, "-P", "-c", code]).stdout.split())
+    return set(run_captured([sys.executable, "-P", "-c", code]).stdout.split())
 
 
 TLS = {"ssl", "_ssl"}

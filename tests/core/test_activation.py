@@ -21,7 +21,7 @@ from tests.core.member import (
 WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off", True)
 
 
-def test_a_candidate_withdraws_and_stands_again_when_it_is_activated():
+def test_a_candidate_withdraws_and_is_a_candidate_again_when_it_is_activated():
     member = Member(rules_of())
     member.hear(B, Report(peer_state()))
     while member.role() is not Role.ELECTION:

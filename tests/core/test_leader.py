@@ -78,7 +78,7 @@ from tests.core.member import (
     sent,
     stop_event,
 )
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))
@@ -513,7 +513,7 @@ def test_an_impossible_handover_is_refused_with_the_reason(asked: Handover, word
 
 def test_a_handover_to_an_unfit_member_is_refused() -> None:
     member = leader_of(rules_of(), B, C)
-    ack(member, B, fit=False, unfit=unnamed("restart limit"))
+    ack(member, B, fit=False, unfit=unnamed_fault("restart limit"))
     ack(member, C, drained=True)
     assert "restart limit" in of_type(member.feed(Handover(1, B, "")), Answer)[0].text
     assert "undrain" in of_type(member.feed(Handover(1, C, "")), Answer)[0].text

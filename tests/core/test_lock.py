@@ -218,7 +218,7 @@ def test_the_agreed_configuration_lies_beside_the_lock():
     assert files.ask(ours, OffersConfig(replace(config, number=2))) == ()
 
 
-def test_an_older_copy_is_free_for_its_holder_at_once_and_for_others_after_a_lease():
+def test_a_rolled_back_lock_is_free_for_its_holder_at_once_and_for_others_after_a_lease():
     files, ours, theirs = LockFiles(), Lock(A, RUN_MARK[A]), Lock(B, RUN_MARK[B])
     files.ask(ours, lock_request(64))
     files.ask(theirs, Report(peer_state()))
@@ -373,7 +373,7 @@ def test_the_holder_of_a_pause_takes_a_term_above_that_of_the_lock():
     assert holder.state.term > 961
 
 
-def test_after_a_crash_the_holder_knows_its_lock():
+def test_after_a_crash_only_the_holder_gets_the_lock_at_once():
     """Otherwise the only remaining member would wait for its own lease."""
     files = locked_by(A, 64)
     record = Record(promised_term=Term(64), promised_to=A)

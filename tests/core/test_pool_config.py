@@ -388,7 +388,6 @@ def test_a_removed_member_is_unfit_and_owns_no_terms():
 
 
 def leader_with_older_config():
-    """Return a leader whose configuration is from term 1."""
     return leader_of(rules_of(), B, C, found=Record(config=config_of(A, B, C, term=1), clean=True))
 
 

@@ -95,7 +95,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import A, B, C, D, peer_state, proof_of, rules_of, say_alive
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 T64 = Term(64)
 PAUSE = Hold(A, is_pause=True, because="why", since=1)
@@ -106,7 +106,10 @@ EVENTS: list[tuple[Event, str]] = [
     (PeerRefused(A, "HAD_POOL differs"), "refuses cm1:51450: HAD_POOL differs"),
     (HandshakeFailed(A, "no TLS"), "cannot verify cm1:51450: no TLS"),
     (DeathNotice(proof_of(A, 64)), "death notice of cm1:51450, term 64"),
-    (ReplicaChanged(Replica(problem=unnamed("no room"))), "its copy of the state is None: no room"),
+    (
+        ReplicaChanged(Replica(problem=unnamed_fault("no room"))),
+        "its copy of the state is None: no room",
+    ),
     (ReplicationLogged("saved", warning=False), "its replication daemon says: saved"),
     (SupervisorReady("x"), "its supervisor is ready"),
     (OrphanStillRunning("pid 9"), "a process is left from the last run: pid 9"),

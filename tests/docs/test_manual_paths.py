@@ -14,7 +14,7 @@ from hadelect.cli.help import for_terminal
 from hadelect.cli.main import cli
 from hadelect.schedulers.table import MODULES
 from hadelect.system.manual import PACKAGED, manual
-from tests.processes import ROOT, completed
+from tests.processes import ROOT, run_captured
 
 DOCS = ROOT / "docs"
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -50,7 +50,7 @@ def test_an_installation_without_a_clone_finds_its_manual(tmp_path: Path, is_by_
     if is_by_pip:
         shutil.copytree(DOCS / "reference", beside / "reference")
     script = f"import sys; sys.prefix = '{tmp_path}'; import manual; print(manual.manual())"
-    printed = completed([sys.executable, "-c", script], PYTHONPATH=str(module.parent)).stdout
+    printed = run_captured([sys.executable, "-c", script], PYTHONPATH=str(module.parent)).stdout
     assert printed == f"{beside if is_by_pip else PACKAGED}\n"
 
 

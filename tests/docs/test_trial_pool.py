@@ -13,7 +13,7 @@ import pytest
 
 from tests import needs
 from tests.docs.shell import bash_in, descendants, local_blocks
-from tests.processes import ROOT, children, command_line, command_of, script
+from tests.processes import ROOT, children, command_line, command_of, write_script
 from tests.waiting import wait_until
 
 pytestmark = needs.program("bash").mark
@@ -36,7 +36,7 @@ def clone():
         (clone / "deploy").mkdir()
         shutil.copy(ROOT / "deploy/trial.conf", clone / "deploy")
         (clone / ".venv/bin").mkdir(parents=True)
-        script(clone / ".venv/bin/hadelect", f'exec {shlex.join(command_line())} "$@"')
+        write_script(clone / ".venv/bin/hadelect", f'exec {shlex.join(command_line())} "$@"')
         yield clone
 
 

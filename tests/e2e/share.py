@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.lan import run
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 
 
 class Share:
@@ -33,7 +33,7 @@ class Share:
     def read_only(self, host: Host) -> Iterator[None]:
         point = host.home / "read-only"
         point.mkdir(exist_ok=True)
-        with bound(self.path, point):
+        with bind_mounted(self.path, point):
             run("mount", "-o", "remount,bind,ro", str(point))
             _link(host, point)
             yield

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
-from tests.processes import ROOT, typed
+from tests.processes import ROOT, run_hadelect
 
 
 def replay(flight: Path, code: Path = ROOT) -> subprocess.CompletedProcess[str]:
     """Run `hadelect replay` with the source in `code`."""
-    return typed("replay", "--strict", flight, PYTHONPATH=str(code))
+    return run_hadelect("replay", "--strict", flight, PYTHONPATH=str(code))
 
 
 def seconds(stamp: str) -> float:

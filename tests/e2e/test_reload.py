@@ -279,7 +279,7 @@ def test_no_handshake_fails_while_certificates_are_renewed(replicated, tmp_path,
     before = leader_and_pids(lab, leader)
 
     client = certify(tmp_path, "DNS:client.example")
-    crowd = [sys.executable, "-m", "tests.e2e.crowd", f"{leader.address}:{port}", "3000"]
+    crowd = [sys.executable, "-m", "tests.e2e.tls_connections", f"{leader.address}:{port}", "3000"]
     command = [*leader.inside(), *crowd, client.cert, client.key, client.ca]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as callers:
         while callers.poll() is None:

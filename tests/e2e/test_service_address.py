@@ -306,8 +306,10 @@ def test_the_address_follows_a_device_that_is_created_again(build: Build) -> Non
 
 
 @pytest.mark.parametrize("second", ["10.78.0.1/24", "10.77.0.77/24"], ids=["other", "same subnet"])
-def test_a_second_card_of_the_leader_is_not_another_machine(build: Build, second: str) -> None:
-    """A machine that really has the address is still found."""
+def test_a_second_network_card_of_the_leader_is_not_another_machine(
+    build: Build, second: str
+) -> None:
+    """The search must still find another machine that has the service address."""
     lab = build(PoolSpec("none", hosts=2, servers=1))
     (leader, standby), (other,), address = lab.hosts, lab.servers, parse(V4)
     add_card(lab, leader, second)

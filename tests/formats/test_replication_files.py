@@ -22,9 +22,9 @@ from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
 from tests.e2e.releases import RELEASED, unpacked
 from tests.formats.samples import set_catalog_column, unpack_catalog
-from tests.had.members import addresses
+from tests.had.members import free_addresses
 from tests.ports import free_ports
-from tests.processes import completed, configure
+from tests.processes import configure, run_captured
 from tests.replication.daemons import config, running
 from tests.replication.stores import Member
 
@@ -134,7 +134,7 @@ def test_the_daemon_exits_with_78_and_the_remedy_if_a_file_is_newer(
     file = member_dir / "hadelect.conf"
     configure(file, settings)
     command = [sys.executable, "-P", "-m", "hadelect.replication", "--config", str(file)]
-    done = completed(command, within=120)
+    done = run_captured(command, within=120)
     assert done.returncode == 78, done.stderr
     assert re.search(REMEDY, done.stderr), done.stderr
     assert "Traceback" not in done.stderr
@@ -264,7 +264,7 @@ def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> N
 
 
 async def test_a_newer_note_is_refused_and_left_alone(tmp_path: Path) -> None:
-    (address,), (daemon,) = addresses(1), addresses(1)
+    (address,), (daemon,) = free_addresses(1), free_addresses(1)
     settings = config((address,), 0, (daemon,), tmp_path)
     settings.state_dir.mkdir(exist_ok=True)
     note = settings.state_dir / "replication.note"

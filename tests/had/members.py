@@ -37,7 +37,7 @@ LONG_LEASE = (
 )
 
 
-def addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
+def free_addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
     return tuple(Address(f"{host}:{port}", host, port) for port in free_ports(count))
 
 
@@ -196,7 +196,7 @@ async def pool_of(
     home: Path, count: int = 3, change: Callable[[Config], Config] = lambda config: config
 ) -> AsyncIterator[list[RunningMember]]:
     """Run `count` members until the end of the block."""
-    members = addresses(count)
+    members = free_addresses(count)
     pool = [RunningMember(change(config_of(me, members, home))) for me in members]
     try:
         for running in pool:

@@ -15,12 +15,12 @@ from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.status.takeover import failures_survived
 from tests import needs
 from tests.faults.pools import pool as pool_state
-from tests.had.members import addresses, config_of, pool_of, wait_for_stable_leader
+from tests.had.members import config_of, free_addresses, pool_of, wait_for_stable_leader
 from tests.waiting import async_wait_until
 
 
 def test_each_missing_program_or_user_that_a_start_needs_is_named(tmp_path):
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     config, gone = config_of(me, (me,), tmp_path), (str(tmp_path / "gone"),)
     assert not list(unmet_start_needs(config))
     hooks = ("HAD_PRE_START", "HAD_POST_STOP", "HAD_FENCE_COMMAND")
@@ -66,7 +66,7 @@ async def test_a_standby_without_its_program_gives_no_redundancy(tmp_path, monke
     ],
 )
 def test_a_script_needs_its_interpreter(tmp_path, script, words):
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     program = tmp_path / "scheduler"
     program.write_bytes(script)
     program.chmod(0o755)
@@ -78,7 +78,7 @@ def test_a_script_needs_its_interpreter(tmp_path, script, words):
 
 @needs.OTHER_USERS.mark
 def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     program = shutil.copy("/bin/true", tmp_path)
     tmp_path.chmod(0o700)
 

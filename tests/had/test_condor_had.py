@@ -12,7 +12,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
 from tests.certificates import certify
-from tests.had.members import RunningMember, addresses, config_of, occupied_port
+from tests.had.members import RunningMember, config_of, free_addresses, occupied_port
 from tests.ports import free_ports
 from tests.waiting import async_wait_until
 
@@ -57,7 +57,7 @@ async def test_a_condor_daemon_is_told_apart_from_a_closed_or_silent_port() -> N
 async def test_a_member_that_leads_beside_condor_had_warns_until_that_daemon_is_gone(
     tmp_path: Path, with_tls: bool
 ) -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     tls = certify(tmp_path, "IP:127.0.0.1", 99) if with_tls else None
 
     config = config_of(members[0], members, tmp_path)

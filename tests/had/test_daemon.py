@@ -22,7 +22,7 @@ from tests import needs
 from tests.certificates import certify
 from tests.had.had_process import HadProcess
 from tests.had.members import pool_of, wait_for_stable_leader
-from tests.processes import children, completed, name_of
+from tests.processes import children, name_of, run_captured
 from tests.waiting import async_wait_until
 
 
@@ -124,7 +124,7 @@ def test_a_child_of_the_daemon_gets_the_original_limit_of_open_files() -> None:
         os.waitpid(child_process.start_by_fork(argv, dict(os.environ), 1), 0)
         print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], flush=True)
     """
-    given, ours = map(int, completed([sys.executable, "-c", code]).stdout.split())
+    given, ours = map(int, run_captured([sys.executable, "-c", code]).stdout.split())
     assert given == 512
     assert ours == min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], child_process.MAX_OPEN_FILES)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import needs
-from tests.processes import children, completed, processes, script
+from tests.processes import children, processes, run_captured, write_script
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.ci
@@ -60,7 +60,7 @@ def test_a_limit_on_locked_memory_makes_no_allocation_fail():
         bytes(1 << 26)
         print(memory.may_lock_memory(), *resource.getrlimit(resource.RLIMIT_MEMLOCK))
     """
-    done = completed([sys.executable, "-P", "-c", code])
+    done = run_captured([sys.executable, "-P", "-c", code])
     assert done.stdout == f"False {mmap.PAGESIZE} {mmap.PAGESIZE}\n", done.stderr
 
 
@@ -70,7 +70,7 @@ def test_only_had_gets_a_lower_oom_score(had):
     # A command of the daemon gets its score just after its exec.
     waits = 'until grep -qx 950 /proc/$$/oom_score_adj; do :; done; touch "$0.done"'
     commands = {
-        name: script(had.home / name, waits) for name in ("HAD_PRE_START", "NEGOTIATOR_READY")
+        name: write_script(had.home / name, waits) for name in ("HAD_PRE_START", "NEGOTIATOR_READY")
     }
     had.settings |= commands
     with_score = ["/bin/sh", "-ec", 'echo 950 >/proc/self/oom_score_adj; exec "$@"', ""]

@@ -28,8 +28,8 @@ from tests.certificates import certify
 from tests.had.members import (
     LONG_LEASE,
     RunningMember,
-    addresses,
     config_of,
+    free_addresses,
     http_get,
     pool_of,
     unix_channel,
@@ -162,7 +162,7 @@ async def test_a_reload_is_refused_if_no_thread_can_be_started(
 async def test_a_new_had_list_causes_a_warning_and_changes_no_members(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
-        members = (*running.config.members, *addresses(1))
+        members = (*running.config.members, *free_addresses(1))
         text = " ".join(member.name for member in members)
         running.file = lambda: replace(with_texts(running.config, HAD_LIST=text), members=members)
         reply = await request_reload(running)
@@ -502,13 +502,13 @@ async def test_a_reload_cannot_switch_tls_on(tmp_path: Path) -> None:
 
 
 def test_the_scheduler_module_stays_until_a_restart(tmp_path: Path) -> None:
-    me = addresses(1)
+    me = free_addresses(1)
     without = with_texts(config_of(me[0], me, tmp_path))
     assert reload_module.reloaded(replace(without, scheduler="slurm"), without).scheduler == "slurm"
 
 
 def test_the_helper_with_texts_covers_every_variable(tmp_path: Path) -> None:
-    me = addresses(1)
+    me = free_addresses(1)
     assert len(with_texts(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
 
 

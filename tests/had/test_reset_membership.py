@@ -16,7 +16,7 @@ from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
 from tests.had.had_process import HadProcess
 from tests.ports import free_ports
-from tests.processes import children, completed
+from tests.processes import children, run_captured
 from tests.waiting import async_wait_until
 
 
@@ -38,7 +38,7 @@ def test_a_reset_writes_the_list_and_starts_nothing(had: HadProcess) -> None:
     me = f"127.0.0.1:{had.port}"
     RecordFile(had.home / "state", Voters((Name(me), Name("old:1")))).close(60)
     other = add_absent_member(had)
-    done = completed(had.command("--reset-membership"))
+    done = run_captured(had.command("--reset-membership"))
     assert (done.returncode, done.stderr) == (0, "")
     said, following = done.stdout.splitlines()
     assert said == f"{me}: the list of members in use is now {me} {other}; it was {me} old:1"
@@ -46,7 +46,7 @@ def test_a_reset_writes_the_list_and_starts_nothing(had: HadProcess) -> None:
     assert "--reset-membership` on every other member" in following
     assert stored_members(had) == (me, other)
     assert not (had.home / "state" / "history").exists()
-    again = completed(had.command("--reset-membership"))
+    again = run_captured(had.command("--reset-membership"))
     assert again.returncode == 0
     assert f"the list of members in use is {me} {other} already" in again.stdout
 
@@ -56,7 +56,7 @@ async def test_a_reset_is_refused_while_had_runs(had: HadProcess) -> None:
     had.start()
     await async_wait_until(lambda: had.has_logged("NEGOTIATOR runs"))
     add_absent_member(had)
-    done = completed(had.command("--reset-membership"))
+    done = run_captured(had.command("--reset-membership"))
     assert (done.returncode, done.stdout) == (78, "")
     assert f"a HAD (pid {had.process.pid}) already runs on it; stop that one" in done.stderr
     had.process.terminate()
@@ -85,7 +85,7 @@ async def test_without_a_reset_the_member_warns_that_its_file_has_another_list(
 @pytest.mark.ci
 def test_a_mistake_in_the_file_changes_nothing(had: HadProcess) -> None:
     had.settings |= {"HAD_ARBITRATION": "maybe", "HAD_PRESET": "slow"}
-    done = completed(had.command("--reset-membership"))
+    done = run_captured(had.command("--reset-membership"))
     assert done.returncode == 78
     assert [line.split()[0] for line in done.stderr.splitlines()] == ["hadelect:", "hadelect:"]
     assert not (had.home / "state").exists()

@@ -12,7 +12,7 @@ from hadelect.core.events import ActionFinished, Event
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.supervision import actions as supervisor_actions
-from tests.had.members import addresses, config_of
+from tests.had.members import config_of, free_addresses
 
 
 async def test_an_action_ends_once_as_unknown_when_the_supervisor_is_lost(
@@ -20,7 +20,7 @@ async def test_an_action_ends_once_as_unknown_when_the_supervisor_is_lost(
 ) -> None:
     """A timer that was left behind would raise an error later, and end the daemon."""
     monkeypatch.setattr(supervisor_actions, "ANSWER_SECONDS", 0.0)
-    members = addresses(1)
+    members = free_addresses(1)
     probe = ("CHECK", ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 0.0))
     heard: list[Event] = []
     wrong: list[dict[str, Any]] = []

@@ -12,12 +12,12 @@ from tests.e2e.lab import Lab
 from tests.e2e.releases import ROOT, unpacked
 from tests.interface.listing import DECLARED, OBSERVED, Listing, parsed
 from tests.interface.observed import POOL, observed
-from tests.processes import completed
+from tests.processes import run_captured
 
 
 def declared_by(code: Path) -> Listing:
     command = [sys.executable, "-P", "-m", "tests.interface.declared"]
-    done = completed(command, PYTHONPATH=f"{code}:{ROOT}")
+    done = run_captured(command, PYTHONPATH=f"{code}:{ROOT}")
     assert done.returncode == 0, done.stderr
     return parsed(done.stdout)
 

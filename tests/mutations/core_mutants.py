@@ -1,6 +1,6 @@
 """Mutants of the election and the membership."""
 
-from tests.mutations.mutant import Mutant, aimed, explored, story, test
+from tests.mutations.mutant import Mutant, aimed_days, explored, test, trace
 
 PROMISES = (
     Mutant(
@@ -9,7 +9,7 @@ PROMISES = (
         "    if promise and not is_owed_to(state, promise, sender):\n",
         "    if promise and not promise.leader:\n",
         "two majorities share this voter, and each elects a leader",
-        aimed(0, 25),
+        aimed_days(0, 25),
     ),
     Mutant(
         "votes while its own scheduler may live",
@@ -242,7 +242,7 @@ AUTHORITY = (
         "            ends.append(latest_first[others_needed - 1])\n",
         "            ends.append(Millis(latest_first[others_needed - 1] + rules.lease_ms))\n",
         "its voters are free while it still leads",
-        aimed(0, 6),
+        aimed_days(0, 6),
     ),
     Mutant(
         "the lease begins later than the heartbeat was sent",
@@ -330,7 +330,7 @@ AUTHORITY = (
         "        state.do(Extend(state.term, deadline))\n",
         "        pass\n",
         "every scheduler is killed after a lease",
-        story("case11_alive_in_time"),
+        trace("case11_alive_in_time"),
     ),
     Mutant(
         "mode none: the lease lasts twice as long",
@@ -338,7 +338,7 @@ AUTHORITY = (
         "    until = Millis(state.now + rules.lease_ms)\n",
         "    until = Millis(state.now + 2 * rules.lease_ms)\n",
         "a frozen leader's scheduler runs beside the next one",
-        aimed(0, 25),
+        aimed_days(0, 25),
     ),
     Mutant(
         "mode none: the leader with the higher priority yields",
@@ -346,7 +346,7 @@ AUTHORITY = (
         "    elif not outranks(rules,",
         "    elif outranks(rules,",
         "after a partition the wrong one stays, or none",
-        story("case10_leader_hears_a_leader"),
+        trace("case10_leader_hears_a_leader"),
     ),
     Mutant(
         "mode none: yields to a rival at the first report of a third member",
@@ -354,7 +354,7 @@ AUTHORITY = (
         "told_of=(rival, heard_at))\n    return False\n",
         "told_of=(rival, heard_at))\n    return True\n",
         "a member that wakes up reports a dead leader, and the new leader stops its scheduler",
-        story("fault_frozen_while_the_leader_died_none"),
+        trace("fault_frozen_while_the_leader_died_none"),
     ),
     Mutant(
         "mode majority: an earlier leadership ends a later one",
@@ -376,7 +376,7 @@ CANDIDATES = (
         "        return rules.has_majority(candidacy.grants) and",
         "        return len(candidacy.grants) >= rules.majority - 1 and",
         "two candidates win at once",
-        aimed(0, 6),
+        aimed_days(0, 6),
     ),
     Mutant(
         "asks again before others could answer",
@@ -392,7 +392,7 @@ CANDIDATES = (
         "    if state.durable < state.promise_serial:\n",
         "    if state.durable < 0:\n",
         "the scheduler is moved every lease while its disk hangs",
-        story("story_a_primary_whose_disk_hangs"),
+        trace("story_a_primary_whose_disk_hangs"),
     ),
     Mutant(
         "after a split vote, both candidates ask again at the same moment",
@@ -478,7 +478,7 @@ CANDIDATES = (
         "    return silent == (leader,) or state.now - state.since >= rules.lease_ms\n",
         "    return True\n",
         "a connection that stalls for a second makes two leaders",
-        story("fault_link_blinks_none"),
+        trace("fault_link_blinks_none"),
     ),
     Mutant(
         "mode none: a leader ignores the terms of members that follow nobody",
@@ -538,7 +538,7 @@ ENDINGS = (
         "        state.do(EndLeadership(state.term, kill=True, because=because))\n",
         "",
         "the scheduler runs until its deadline, beside a member that follows another",
-        story("case10_leader_hears_a_leader"),
+        trace("case10_leader_hears_a_leader"),
     ),
     Mutant(
         "resigns before its scheduler is dead",
@@ -546,7 +546,7 @@ ENDINGS = (
         "    actions.stop(rules, state, leaving)\n",
         "    actions.stop(rules, state, leaving)\n    resign(rules, state, leaving)\n",
         "the successor starts beside it",
-        aimed(0, 8),
+        aimed_days(0, 8),
     ),
     Mutant(
         "a third member ends a leadership without the secret",
@@ -731,7 +731,7 @@ MEMBERS = (
         "[name for name in old.peers if name not in new.peers]",
         "[]",
         "mode none: cut off from the leader alone, it runs a second scheduler",
-        story("members_removed_without_the_leaders_word_none"),
+        trace("members_removed_without_the_leaders_word_none"),
     ),
     Mutant(
         "a member that is being removed may lead",
@@ -765,7 +765,7 @@ MEMBERS = (
         "    return has_listened and not was_alone and not reached(rules, state, state.now)\n",
         "    return False\n",
         "mode none: it starts a second scheduler",
-        story("members_all_others_replaced_none"),
+        trace("members_all_others_replaced_none"),
     ),
 )
 
@@ -840,7 +840,7 @@ HOLDS = (
         "    if leader_lives(state, state.now):\n",
         '    return ""\n    if False:\n',
         "it overrules a later pause: two schedulers",
-        story("held_given_up_by_an_outdated_member"),
+        trace("held_given_up_by_an_outdated_member"),
     ),
     Mutant(
         "an interrupted hold is completed",
@@ -848,7 +848,7 @@ HOLDS = (
         "config.before if is_dropped else config.now",
         "config.now",
         "a voter does not know of the hold",
-        story("held_beginning_interrupted"),
+        trace("held_beginning_interrupted"),
     ),
     Mutant(
         "a pause counts before the others know of it",
@@ -929,7 +929,7 @@ MISTAKES = (
         'state.record.mode in ("", rules.identity.arbitration.value)',
         "bool(state)",
         "leaders of two modes need no common voter",
-        story("operator01_one_file_in_mode_none"),
+        trace("operator01_one_file_in_mode_none"),
     ),
     Mutant(
         "a mode is confirmed by a member that may go back",
@@ -937,7 +937,7 @@ MISTAKES = (
         " and not peer_state.other_mode",
         "",
         "it goes back to the old mode, which its disk still allows",
-        test("core/test_mode.py::test_all_members_must_confirm_a_new_mode"),
+        test("core/test_agreed_mode.py::test_all_members_must_confirm_a_new_mode"),
     ),
     Mutant(
         "a member forgets which lock is the pool's",
@@ -945,7 +945,7 @@ MISTAKES = (
         "            yield from self._ask(Remember(message.peer_state.lock))\n",
         "",
         "it leads on a lock of its own after a reboot",
-        story("operator02_a_lock_of_its_own"),
+        trace("operator02_a_lock_of_its_own"),
     ),
     Mutant(
         "an older copy of the lock is believed",
@@ -961,7 +961,7 @@ MISTAKES = (
         "state.lock_is_copy = True",
         "state.lock_is_copy = False",
         "the leader renews the original lock, so two members lead",
-        story("operator07_a_copy_of_the_lock"),
+        trace("operator07_a_copy_of_the_lock"),
     ),
     Mutant(
         "a clone of the holder leads",
@@ -985,7 +985,7 @@ MISTAKES = (
         'if now < asks_until(rules, state) else ""',
         'if False else ""',
         "its disable may have ended",
-        story("operator05_a_hold_that_has_ended"),
+        trace("operator05_a_hold_that_has_ended"),
     ),
     Mutant(
         "a holder that is alone writes a newer value",
@@ -1020,7 +1020,7 @@ NAMES_AND_MOVES = (
         "dict(self.machines).get(name, machine) == machine\n",
         "bool(name)\n",
         "each side of a split has the vote of one twin",
-        story("twin_has_one_vote"),
+        trace("twin_has_one_vote"),
     ),
     Mutant(
         "the second twin counts before the first one is given up",
@@ -1036,7 +1036,7 @@ NAMES_AND_MOVES = (
         "if unverified := unverified_peer(rules, state):",
         'if unverified := "":',
         "a reinstalled head leads beside a healthy pool",
-        story("operator13_another_authority_none"),
+        trace("operator13_another_authority_none"),
     ),
     Mutant(
         "a standby is drained without asking",
@@ -1044,7 +1044,7 @@ NAMES_AND_MOVES = (
         "    if pending.waits_for and state.now",
         "    if False and state.now",
         "two drains at the same moment leave no scheduler",
-        story("operator14_two_drains_at_once"),
+        trace("operator14_two_drains_at_once"),
     ),
     Mutant(
         "a leader makes way without a cooldown",
@@ -1052,7 +1052,7 @@ NAMES_AND_MOVES = (
         "replace(state.fitness, trouble=trouble, has_made_way=True)",
         "state.fitness",
         "the scheduler moves in circles",
-        story("move_no_circles"),
+        trace("move_no_circles"),
     ),
     Mutant(
         "only the holder writes a hold into the lock",
@@ -1060,7 +1060,7 @@ NAMES_AND_MOVES = (
         " or (config.now.hold and self._denial(None) is None)",
         "",
         "a head that has lost its disk leads beside the holder of a disable",
-        story("lock_learns_of_a_hold"),
+        trace("lock_learns_of_a_hold"),
     ),
 )
 

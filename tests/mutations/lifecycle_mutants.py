@@ -1,6 +1,6 @@
 """Mutants of probes, hooks, the fence command, reloads and incompatible members."""
 
-from tests.mutations.mutant import Mutant, story, test
+from tests.mutations.mutant import Mutant, test, trace
 
 PROBES = (
     Mutant(
@@ -60,7 +60,7 @@ HOOKS = (
         "    if runs and ActionKind.PRE_STOP in rules.actions:\n",
         "    if not runs and ActionKind.PRE_STOP in rules.actions:\n",
         "what it was to save before the stop is lost",
-        story("story_hooks"),
+        trace("story_hooks"),
     ),
     Mutant(
         "a start goes on after the deadline",
@@ -89,7 +89,7 @@ FENCES = (
         "    return None if over or is_back(rules, state.peer(silent.leader), state) else silent\n",
         "    return None\n",
         "in mode none, a standby takes over from a leader that is only cut off",
-        story("story_fence_command"),
+        trace("story_fence_command"),
     ),
     Mutant(
         "a fence that failed is good enough",
@@ -97,7 +97,7 @@ FENCES = (
         "    if ran.outcome is Outcome.DONE:\n        state.fenced =",
         "    if ran.outcome is not None:\n        state.fenced =",
         "the machine that could not be switched off goes on running its scheduler",
-        story("story_fence_command"),
+        trace("story_fence_command"),
     ),
 )
 
@@ -108,7 +108,7 @@ RELOADS = (
         "if fitness.inactive:",
         "if False:",
         "a scheduler starts beside the one that its own service runs",
-        story("story_activation"),
+        trace("story_activation"),
     ),
     Mutant(
         "votes although it is deactivated",
@@ -116,7 +116,7 @@ RELOADS = (
         "    if state.fitness.is_deactivated:\n",
         "    if False:\n",
         "a member that has missed `deactivate` starts a second scheduler",
-        story("story_activation"),
+        trace("story_activation"),
     ),
     Mutant(
         "leads beside a scheduler that it did not start",
@@ -124,7 +124,7 @@ RELOADS = (
         "if fitness.foreign:",
         "if False:",
         "two schedulers run on that machine",
-        story("story_foreign_controllee"),
+        trace("story_foreign_controllee"),
     ),
     Mutant(
         "a restart by an operator counts as a failure",
@@ -132,7 +132,7 @@ RELOADS = (
         "    elif planned:\n",
         "    elif not planned and leading.restarting:\n",
         "whoever restarts the scheduler three times moves it",
-        story("story_restart"),
+        trace("story_restart"),
     ),
     Mutant(
         "a restart waits for no HAD_PRE_STOP",
@@ -140,7 +140,7 @@ RELOADS = (
         "    if ActionKind.PRE_STOP in rules.actions:\n",
         "    if ActionKind.PRE_STOP not in rules.actions:\n",
         "what it was to save before the stop is lost",
-        story("story_restart"),
+        trace("story_restart"),
     ),
     Mutant(
         "a reload applies the arbitration",
@@ -164,7 +164,7 @@ RELOADS = (
         "    if state.leading.change and state.leading.change.command:\n",
         "    if False:\n",
         "the operator does not learn whether the members have changed",
-        story("members_new_primary"),
+        trace("members_new_primary"),
     ),
 )
 
@@ -193,7 +193,7 @@ MISFITS = (
         "        return misfit.role in (Role.ELECTION, Role.LEADER)\n",
         "        return False\n",
         "a pool that is changed to majority member by member has two leaders",
-        story("misfit_rolling_change"),
+        trace("misfit_rolling_change"),
     ),
     Mutant(
         "a majority does not mind a leader with another list",
@@ -211,7 +211,7 @@ MISFITS = (
         "    if bound and (rules.counts_votes or state.leader is None):\n",
         "    if bound and not rules.counts_votes and state.leader is None:\n",
         "a late heartbeat frees a voter on whom another leader counts",
-        story("members_all_others_replaced"),
+        trace("members_all_others_replaced"),
     ),
     Mutant(
         "the vote embargo lasts only for the member's own lease",
@@ -219,7 +219,7 @@ MISFITS = (
         "    silence = promise_length(LONGEST_LEASE_MS) if majority else promised\n",
         "    silence = promised\n",
         "it votes for a second leader while the first one relies on a longer lease",
-        story("lost_disk_file_with_defaults"),
+        trace("lost_disk_file_with_defaults"),
     ),
     Mutant(
         "a record from a backup is trusted",
@@ -227,7 +227,7 @@ MISFITS = (
         "    if rules.counts_votes and not same_boot:\n",
         "    if majority and found is None:\n",
         "it knows nothing of the last promise, and votes beside the leader that counts on it",
-        story("restored_backup", "restored_backup_of_this_boot"),
+        trace("restored_backup", "restored_backup_of_this_boot"),
     ),
     Mutant(
         "one peer's report ends the vote embargo",
@@ -235,7 +235,7 @@ MISFITS = (
         " and None not in peer_states:\n",
         " and any(peer_states):\n",
         "the missing peer may be the leader with the longest lease",
-        story("lost_disk_file_with_defaults"),
+        trace("lost_disk_file_with_defaults"),
     ),
     Mutant(
         "a candidate does not report the lease that it has requested",
@@ -243,7 +243,7 @@ MISFITS = (
         "max(rules.lease_ms, own, claimed)",
         "max(rules.lease_ms, own)",
         "a voter that has lost its disk waits only for a shorter lease, which was reloaded since",
-        story("lost_disk_while_a_claim_is_under_way"),
+        trace("lost_disk_while_a_claim_is_under_way"),
     ),
     Mutant(
         "a longer lease loses its margin by a reload",
@@ -271,7 +271,7 @@ MISFITS = (
         "    state.told_at = Millis(heard_at - rules.stall_ms)",
         "    state.told_at = state.now",
         "survivors tell each other for ever that the dead leader lives",
-        story("story_hearsay"),
+        trace("story_hearsay"),
     ),
     Mutant(
         "a successor may hear nobody",
@@ -279,7 +279,7 @@ MISFITS = (
         "    return rules.has_majority((name, *peer_state.hears))\n",
         "    return True\n",
         "a primary that cannot win takes the scheduler away again and again",
-        story("story_a_primary_that_cannot_win"),
+        trace("story_a_primary_that_cannot_win"),
     ),
     Mutant(
         "mode none does not count those who could elect without it",
@@ -297,7 +297,7 @@ MISFITS = (
         "    if is_rival and yields_to(",
         "    if not is_rival and yields_to(",
         "after a partition two schedulers run for ever",
-        story("misfit_partition_heals"),
+        trace("misfit_partition_heals"),
     ),
 )
 

@@ -35,22 +35,22 @@ class Mutant:
     caught_by: Catcher
 
 
-def story(*names: str) -> Catcher:
+def trace(*names: str) -> Catcher:
     """One of these traces must differ from its record."""
     return Catcher("story", names)
 
 
-def aimed(first: int, count: int) -> Catcher:
+def aimed_days(first: int, count: int) -> Catcher:
     """One of these aimed days must break a promise."""
     return Catcher("aimed", tuple(str(seed) for seed in range(first, first + count)))
 
 
-def tried(first: int, count: int) -> Catcher:
-    """On one of these days, a failover must show that the verdict of `status` was wrong."""
+def verdict_days(first: int, count: int) -> Catcher:
+    """On one of these simulated days, a failover must show that `status` was wrong."""
     return Catcher("verdict", tuple(str(seed) for seed in range(first, first + count)))
 
 
-def replicated(*seeds: int) -> Catcher:
+def replication_days(*seeds: int) -> Catcher:
     """One of these days with replication must break a promise."""
     return Catcher("replicated", tuple(str(seed) for seed in seeds))
 

@@ -1,6 +1,6 @@
 """Mutants of the replication."""
 
-from tests.mutations.mutant import Mutant, story, test, tried
+from tests.mutations.mutant import Mutant, test, trace, verdict_days
 
 POWER_CUT = (
     "replication/test_store_crashes.py::test_all_writes_are_synced_before_the_catalog_commits"
@@ -13,7 +13,7 @@ REPLICATION = (
         "after_ms=growth_ms(missed_ms)",
         "after_ms=0",
         "status is OK, and then the start waits for a consent",
-        tried(60, 100),
+        verdict_days(60, 100),
     ),
     Mutant(
         "the verdict does not ask whether a start needs consent",
@@ -21,7 +21,7 @@ REPLICATION = (
         "= needs_consent(rules, state, copy)",
         "= False",
         "status is OK while the only standby has no copy",
-        tried(60, 100),
+        verdict_days(60, 100),
     ),
     Mutant(
         "status shows half of the lag",
@@ -29,7 +29,7 @@ REPLICATION = (
         "lag_seconds=seconds(replica.lag_ms)",
         "lag_seconds=seconds(replica.lag_ms // 2)",
         "a failover loses more than was shown",
-        tried(60, 100),
+        verdict_days(60, 100),
     ),
     Mutant(
         "the verdict counts voters that the standby cannot reach",
@@ -58,7 +58,7 @@ REPLICATION = (
         ":",
         "the next winner does not know of that start, and loses its writes without a word",
         test(
-            "core/test_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
+            "core/test_state_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
         ),
     ),
     Mutant(
@@ -68,7 +68,7 @@ REPLICATION = (
         "",
         "a power cut of that voter makes the pool forget a start",
         test(
-            "core/test_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
+            "core/test_state_marks.py::test_the_scheduler_starts_only_when_a_majority_has_stored_the_mark"
         ),
     ),
     Mutant(
@@ -78,7 +78,7 @@ REPLICATION = (
         "True",
         "a start of a mixed pool is taken for an election without a start",
         test(
-            "core/test_marks.py::test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started"
+            "core/test_state_marks.py::test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started"
         ),
     ),
     Mutant(
@@ -157,7 +157,7 @@ REPLICATION = (
         "    if because := no_link(rules, state, to):\n",
         '    if because := "":\n',
         "the last changes are lost, and the handover reports success",
-        story("state_daemons_apart"),
+        trace("state_daemons_apart"),
     ),
     Mutant(
         "a member with any version fetches no newer one",

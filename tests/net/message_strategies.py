@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import (
     PoolSettings,
 )
 from hadelect.net.wire import Wire
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", NAMES[:2], NAMES[2:], Arbitration.MAJORITY, "NEGOTIATOR")
@@ -48,7 +48,7 @@ replicas = st.none() | st.builds(
     known=st.none() | versions,
     ready=st.booleans(),
     lag_ms=number,
-    problem=printable.map(unnamed),
+    problem=printable.map(unnamed_fault),
     unreachable=st.lists(st.tuples(named, printable)).map(tuple),
 )
 peer_states = st.builds(
@@ -57,7 +57,7 @@ peer_states = st.builds(
     leader=st.none() | named,
     leader_heard_ms=number,
     known_term=number,
-    unfit=printable.map(unnamed),
+    unfit=printable.map(unnamed_fault),
     hears=st.lists(named, unique=True).map(tuple),
     controllee=controllees,
     replica=replicas,
@@ -89,7 +89,7 @@ peer_states = st.builds(
     declines=st.booleans(),
     has_made_way=st.booleans(),
     twins=st.lists(named, unique=True).map(tuple),
-    faults=st.sampled_from([(), (unnamed("two HADs run under one name"),)]),
+    faults=st.sampled_from([(), (unnamed_fault("two HADs run under one name"),)]),
 )
 proofs = st.builds(core.DeathProof, term=number, leader=named, secret=secret)
 ids = st.tuples(st.integers(1, 2**53), st.integers(1, 2**53))

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests import needs
-from tests.processes import completed
+from tests.processes import run_captured
 
 # It prints the bytes that malloc has kept for each dial, in the best of three rounds.
 DIALS = """
@@ -43,5 +43,5 @@ asyncio.run(main())
 def test_a_refused_dial_leaks_less_than_the_smallest_block():
     if not hasattr(ctypes.CDLL(None), "mallinfo2"):
         needs.excuse("glibc 2.33")
-    done = completed([sys.executable, "-P", "-c", DIALS], within=240)
+    done = run_captured([sys.executable, "-P", "-c", DIALS], within=240)
     assert float(done.stdout) < 32, done.stderr

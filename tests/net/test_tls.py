@@ -26,8 +26,8 @@ from tests.certificates import authority, certify
 from tests.configs import replicating
 from tests.had.members import (
     RunningMember,
-    addresses,
     config_of,
+    free_addresses,
     pool_of,
     unix_channel,
     wait_for_stable_leader,
@@ -65,7 +65,7 @@ async def test_a_caller_without_a_certificate_gets_no_status(tmp_path: Path) -> 
 @pytest.mark.ci
 async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None:
     """The peer's mode differs, too, but the refusal must name the certificate."""
-    members = addresses(2)
+    members = free_addresses(2)
     right, wrong = certify(tmp_path, "IP:127.0.0.1"), certify(tmp_path, "DNS:cm9.example")
 
     def config(number: int, tls: TlsSpec) -> Config:
@@ -90,7 +90,7 @@ async def test_members_with_different_authorities_report_a_failed_tls_handshake(
     tmp_path: Path,
 ) -> None:
     """This reason must replace the earlier reason, which was a refused connection."""
-    members = addresses(2)
+    members = free_addresses(2)
     running = []
     for number, member in enumerate(members):
         (home := tmp_path / f"authority{number}").mkdir()
@@ -166,7 +166,7 @@ async def test_a_certificate_that_peers_would_refuse_stops_the_start(
     tmp_path: Path, spoil: Callable[[TlsSpec, Path], TlsSpec], words: str
 ) -> None:
     tls = spoil(certify(tmp_path, "IP:127.0.0.1"), tmp_path)
-    me = addresses(1)
+    me = free_addresses(1)
     for name, start_of in (("had", prepare), ("replication", prepare_replication)):
         taken = replace(config_of(me[0], me, tmp_path), tls=tls, log=LogSpec(path=tmp_path))
         with pytest.raises(ConfigError) as refused:
@@ -187,7 +187,7 @@ only_grpc_refuses = pytest.mark.parametrize("key", ["ed25519", f"{CURVE}P-521", 
 
 
 def first_member_config(home: Path, tls: TlsSpec, count: int = 2) -> Config:
-    members = addresses(count)
+    members = free_addresses(count)
     return replace(config_of(members[0], members, home), tls=tls)
 
 

@@ -3,13 +3,13 @@
 import tomllib
 
 from tests import needs
-from tests.processes import ROOT, completed
+from tests.processes import ROOT, run_captured
 
 
 @needs.program("protoc").mark
 def test_a_stock_protoc_compiles_all_protos(tmp_path):
     protos = [str(path) for path in ROOT.glob("proto/hadelect/v1/*.proto")]
-    done = completed(["protoc", f"-I{ROOT}/proto", f"--python_out={tmp_path}", *protos])
+    done = run_captured(["protoc", f"-I{ROOT}/proto", f"--python_out={tmp_path}", *protos])
     assert (done.returncode, done.stderr) == (0, "")
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
 from hadelect.system.manual import PACKAGED
-from tests.processes import ROOT, completed
+from tests.processes import ROOT, run_captured
 
 SCRIPTS = ROOT / "scripts/package"
 MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
@@ -26,7 +26,7 @@ NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.j
 def run_script(root: Path, script: str, action: str) -> str:
     """Return what the script prints. It sees no systemd and no process."""
     text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / script).read_text()).replace("@VERSION@", "0.4.0")
-    done = completed(["sh", "-c", text, script, action])
+    done = run_captured(["sh", "-c", text, script, action])
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -117,7 +117,7 @@ def check_release(
     version = f'VERSION_ID="{number}"' if number else ""
     write(home, "os-release", f'PRETTY_NAME="{release}"\nID={name}\n{version}\n')
     command = [str(SCRIPTS / "check-release"), str(home / "os-release")]
-    return completed(command, ANY_RELEASE=any_release)
+    return run_captured(command, ANY_RELEASE=any_release)
 
 
 @pytest.mark.parametrize("release", ["debian 12", "debian 13", "ubuntu 24.04", "ubuntu 26.04"])

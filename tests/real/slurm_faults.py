@@ -195,7 +195,7 @@ def leader_gets_another_key(judge, leader, standby):
 
 
 def fill_disk(judge: Judge, leader: Machine, standby: Machine, writer: str) -> None:
-    """The writer also takes the room that hadelect frees by dropping its saved copies."""
+    """Fill the leader's disk repeatedly, because hadelect frees room by deleting saved copies."""
     leader.wait_for(f"{{ {writer}; }} 2>/dev/null; ! pgrep -x slurmctld", 75)
     wait_for_takeover(judge, standby)
     wait_for_degraded(judge, "[Mm]ake room")

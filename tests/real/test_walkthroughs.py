@@ -102,7 +102,7 @@ def follow(page: Path, site: Site, look: Callable[[], None]) -> None:
 
 
 def follow_transcript(name: str, site: Site, package: Path, scheduler: str) -> None:
-    """The long job is the only `sleep` on the last machine. It must start only once."""
+    """Type the transcript, and assert that its `sleep` job starts once and keeps running."""
     *heads, login = site.machines
     shutil.copy(package, heads[0].path("/root"))
     give_root_ssh(site.machines)

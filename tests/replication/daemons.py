@@ -21,11 +21,11 @@ from hadelect.replication.files.manifest import BlockRef, EntryChange
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.threads import in_a_thread
-from tests.had.members import addresses, config_of
+from tests.had.members import config_of, free_addresses
 from tests.replication import small_policy
 from tests.waiting import async_wait_until
 
-__all__ = ["RunningDaemon", "ScriptedHad", "Settings", "addresses", "pool", "running"]
+__all__ = ["RunningDaemon", "ScriptedHad", "Settings", "free_addresses", "pool", "running"]
 
 Settings = dict[str, Any]
 
@@ -138,7 +138,7 @@ async def pool(
     home: Path, count: int = 2, tls: TlsSpec | None = None, **settings: Any
 ) -> AsyncIterator[list[RunningDaemon]]:
     """Run connected daemons, with `settings` as fields of their ReplicationSpec."""
-    members, daemons = addresses(count), addresses(count)
+    members, daemons = free_addresses(count), free_addresses(count)
     async with _all(
         [
             replace(found, tls=tls, replication=replace(found.replication, **settings))  # type: ignore[type-var]
@@ -206,7 +206,7 @@ class ScriptedHad:
 
 
 def one_member_config(home: Path) -> Config:
-    return config(addresses(1), 0, addresses(1), home)
+    return config(free_addresses(1), 0, free_addresses(1), home)
 
 
 def name_of(one: RunningDaemon) -> str:

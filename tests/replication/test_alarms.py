@@ -15,8 +15,8 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.store.restorations import position_of
 from tests.replication.daemons import (
     RunningDaemon,
-    addresses,
     config,
+    free_addresses,
     name_of,
     pool,
     running,
@@ -57,7 +57,7 @@ def test_only_an_ancestor_without_a_loss_is_part_of_a_version() -> None:
 
 @pytest.mark.full
 async def test_a_head_node_that_was_off_ends_only_the_answered_alarm(tmp_path: Path) -> None:
-    members, daemons = addresses(2), addresses(2)
+    members, daemons = free_addresses(2), free_addresses(2)
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with running(first, policy) as one:
         for name in ("equal", "differs"):
@@ -91,8 +91,8 @@ async def test_only_equal_copies_are_deleted_in_the_pool(tmp_path: Path, key: Pa
 
 
 async def test_a_head_node_that_is_off_may_still_have_the_copy(tmp_path: Path) -> None:
-    members = addresses(2)
-    async with running(config(members, 0, addresses(2), tmp_path)) as ours:
+    members = free_addresses(2)
+    async with running(config(members, 0, free_addresses(2), tmp_path)) as ours:
         put_copy_with_alarm(ours, "y", b"")
         answer = await run_state_command(ours, "forget", "y", "--pool")
         assert answer.exit_code == 1

@@ -31,8 +31,8 @@ from tests import needs
 from tests.replication.daemons import (
     RunningDaemon,
     ScriptedHad,
-    addresses,
     config,
+    free_addresses,
     one_member_config,
     running,
 )
@@ -300,7 +300,7 @@ async def test_a_backup_is_refused_as_stale_if_the_standby_has_lost_the_leader(
     tmp_path: Path, file: Path
 ) -> None:
     """The standby's lag stops growing then, although the leader may only be cut off."""
-    members, daemons = addresses(2), addresses(2)
+    members, daemons = free_addresses(2), free_addresses(2)
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with (
         running(with_spec(second, max_lag=5.0), policy) as standby,

@@ -20,7 +20,14 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS
 from hadelect.replication.network.peers import SIZE, Seal
 from hadelect.replication.network.wire import take_daemons
-from tests.replication.daemons import RunningDaemon, ScriptedHad, addresses, config, pool, running
+from tests.replication.daemons import (
+    RunningDaemon,
+    ScriptedHad,
+    config,
+    free_addresses,
+    pool,
+    running,
+)
 from tests.waiting import async_wait_until
 
 MIB = 1 << 20
@@ -231,7 +238,7 @@ async def test_a_message_for_the_history_is_delivered_once_even_after_a_restart(
     tmp_path: Path,
 ) -> None:
     """A restore may happen while HAD is stopped, and its reason must still reach the history."""
-    alone = config(addresses(1), 0, addresses(1), tmp_path)
+    alone = config(free_addresses(1), 0, free_addresses(1), tmp_path)
     kept = alone.state_dir / "replication.unsaid"
     async with running(alone) as one:
         one.daemon.local.tell("7.2 is restored: a mistake (ann)", warning=True)
@@ -281,9 +288,9 @@ def member_list(*daemons: RunningDaemon) -> pb.Daemons:
 
 
 @pytest.mark.full
-async def test_a_daemon_follows_the_members_that_had_names(tmp_path: Path) -> None:
+async def test_a_daemon_follows_the_member_list_from_had(tmp_path: Path) -> None:
     """A new member that no configuration file lists gets the state; a removed one does not."""
-    members, daemons = addresses(3), addresses(3)
+    members, daemons = free_addresses(3), free_addresses(3)
     old = [config(members[:2], place, daemons[:2], tmp_path) for place in range(2)]
     async with (
         running(old[0]) as leader,

@@ -16,7 +16,7 @@ from hadelect.replication.store.saved_copies import SavedCopies
 from hadelect.replication.watching.detached_files import FILE, Detached, DetachedFiles
 from hadelect.replication.watching.scheduler_processes import current_run, processes_of
 from hadelect.supervisor import previous_run
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 from tests.replication.shell_scheduler import Shell, scheduler
 
 COPY_BACK = "mv state state.old; cp -a state.old state"
@@ -262,7 +262,7 @@ def test_writable_bind_mounts_of_the_state_in_a_container_are_faults(
 def test_the_search_does_not_keep_a_mount_busy(head: WatchedScheduler) -> None:
     """`status` advises the operator to unmount it."""
     jail = head.home / "jail"
-    with bound(head.root.with_name(".state.hadelect"), jail):
+    with bind_mounted(head.root.with_name(".state.hadelect"), jail):
         assert head.detached() == {"state"}
         head.admin(f"umount {jail}; mount --bind . {jail}")
         assert not head.detached()

@@ -18,12 +18,12 @@ from hadelect.replication.network import root_order
 from hadelect.replication.network.shared_files import SHARED_FILE
 from hadelect.replication.network.wire import Account, Greeting
 from tests import needs
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 from tests.replication.daemons import (
     RunningDaemon,
     ScriptedHad,
-    addresses,
     config,
+    free_addresses,
     is_connected_to_all,
     pool,
     running,
@@ -37,7 +37,7 @@ def warnings(one: RunningDaemon) -> str:
 
 
 def pair(home: Path) -> list[Config]:
-    members, daemons = addresses(2), addresses(2)
+    members, daemons = free_addresses(2), free_addresses(2)
     return [config(members, place, daemons, home) for place in range(2)]
 
 
@@ -75,7 +75,7 @@ async def test_a_root_that_is_inside_the_other_through_a_mount_is_found_to_be_sh
 ) -> None:
     for directory in ("s/a", "mnt"):
         (tmp_path / directory).mkdir(parents=True)
-    with bound(tmp_path / "s/a", tmp_path / "mnt"):
+    with bind_mounted(tmp_path / "s/a", tmp_path / "mnt"):
         first, second = map(with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"))
         async with running(first) as outer, running(second) as inner:
             await async_wait_until(
@@ -120,7 +120,7 @@ async def test_a_new_mount_in_a_standbys_state_stops_installations_with_a_warnin
         (leader.root / "mnt").mkdir()
         await had.report_leading(7)
         await async_wait_until(lambda: standby.store.held)
-        with bound(tmp_path / "server", standby.root / "mnt"):
+        with bind_mounted(tmp_path / "server", standby.root / "mnt"):
             (leader.root / "job").write_text("1")
             await async_wait_until(lambda: standby.state.failures)
             assert f"{standby.root}/mnt is a mount point" in standby.state.failures[0].because
@@ -137,10 +137,10 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "mnt").mkdir()
         (leader.root / "job").write_text("1")
-        with bound(tmp_path / "server", leader.root / "mnt"):
+        with bind_mounted(tmp_path / "server", leader.root / "mnt"):
             await had.report_leading(7)
             await async_wait_until(lambda: standby.store.held)
-        with bound(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
+        with bind_mounted(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
             (leader.root / "mnt/new").write_text("2")
             (leader.root / "job").write_text("2")
             await async_wait_until(lambda: leader.state.failures)
@@ -237,7 +237,7 @@ async def test_a_link_out_of_the_state_degrades_nothing(
 ) -> None:
     monkeypatch.setattr(setup_watch, "LINK_SECONDS", 0.01)
     monkeypatch.setattr(setup_watch, "LINK_PAUSE_FACTOR", 0)
-    alone = config(addresses(1), 0, addresses(1), tmp_path)
+    alone = config(free_addresses(1), 0, free_addresses(1), tmp_path)
     async with running(alone, policy) as one, ScriptedHad(one.daemon) as had:
         (one.root / "jobs").symlink_to(tmp_path)
         await had.report_leading(64)

@@ -19,7 +19,7 @@ from hadelect.replication.store import snapshot, store_parts
 from hadelect.replication.watching import inotify, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from hadelect.schedulers.table import MODULES, habits_of
-from tests.replication.daemons import addresses, config
+from tests.replication.daemons import config, free_addresses
 from tests.replication.journal_writer import NAME, Writer, counted_reads, edit
 from tests.replication.stores import (
     Member,
@@ -85,8 +85,8 @@ def pair(place: Path, request: pytest.FixtureRequest, monkeypatch) -> Iterator[P
 def test_journals_are_known_only_if_the_configuration_names_a_scheduler_module(
     tmp_path: Path,
 ) -> None:
-    members = addresses(1)
-    without = config(members, 0, addresses(1), tmp_path)
+    members = free_addresses(1)
+    without = config(members, 0, free_addresses(1), tmp_path)
     assert not habits_of(without).append_only
     assert not rules_of(without).compares_in_background
     for module in MODULES:

@@ -3,13 +3,13 @@
 import asyncio
 
 from hadelect.replication.daemon.snapshot_command import SnapshotCommand
-from tests.processes import script
+from tests.processes import write_script
 from tests.stalled_files import stalled
 from tests.waiting import wait_until
 
 
 async def test_the_loop_runs_while_the_exec_waits(tmp_path):
-    save = script(tmp_path / "save", 'echo $HADELECT_TERM > "$0.done"')
+    save = write_script(tmp_path / "save", 'echo $HADELECT_TERM > "$0.done"')
     with stalled(save) as exec_waits:
         run = asyncio.create_task(SnapshotCommand(lambda: [str(save)], lambda: True).run(7))
         await asyncio.to_thread(wait_until, exec_waits)

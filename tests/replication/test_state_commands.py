@@ -24,8 +24,8 @@ from hadelect.replication.store.version_store import Store
 from tests.replication.daemons import (
     RunningDaemon,
     ScriptedHad,
-    addresses,
     config,
+    free_addresses,
     one_member_config,
     pool,
     running,
@@ -205,7 +205,7 @@ async def test_warnings_name_the_commands_that_end_them(tmp_path: Path) -> None:
 async def test_a_restore_warns_that_an_unreachable_member_may_have_a_newer_state(
     tmp_path: Path,
 ) -> None:
-    settings = config(addresses(2), 1, addresses(2), tmp_path)
+    settings = config(free_addresses(2), 1, free_addresses(2), tmp_path)
     (tmp_path / "live1/job").write_bytes(b"job")
     with closing(Store.open(*options_of(settings))) as store:
         store.adopt(lambda digest: continued(None, Term(64), digest, store.number))

@@ -17,7 +17,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.view_watch import ViewTiming
 from tests import needs
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 from tests.ordinary_user import NOBODY, public_directory, users_container
 from tests.replication.daemons import RunningDaemon, ScriptedHad, one_member_config, running
 from tests.replication.shell_scheduler import Shell, scheduler
@@ -120,7 +120,7 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
     """Nothing is installed on a leader, so its mount goes on showing the live files."""
     (tmp_path / "jail").mkdir()
     found = one_member_config(tmp_path)
-    with bound(tmp_path / "live0", tmp_path / "jail"):
+    with bind_mounted(tmp_path / "live0", tmp_path / "jail"):
         async with running(found) as one, ScriptedHad(one.daemon) as had:
             one.daemon.view.timing = QUICK
             await async_wait_until(

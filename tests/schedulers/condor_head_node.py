@@ -6,7 +6,7 @@ from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.table import service_of
 from tests.configs import config_in
-from tests.schedulers.condor_tools import CONFIG_VAL, install
+from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 
 MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 
@@ -14,8 +14,8 @@ MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 class CondorHeadNode:
     def __init__(self, home, scheduler="htcondor", program=("condor_negotiator",)):
         self.home = home
-        install(home, "condor_config_val", CONFIG_VAL)
-        install(home, "condor_status", "echo '\"cm1\"'")
+        install_tool(home, "condor_config_val", CONFIG_VAL)
+        install_tool(home, "condor_status", "echo '\"cm1\"'")
         self.configure()
         environment = (("CONDOR_CONFIG", f"{home}/conf"),)
         spec = ControlleeSpec("X", (f"{home}/{program[0]}", *program[1:]), environment)
@@ -39,7 +39,7 @@ class CondorHeadNode:
 
     def set_collector_ads(self, master="", slots=""):
         cases = f"*-master*) echo '{master}' ;; *SlotID*|*-limit*) echo '{slots}' ;; *) echo cm1 ;;"
-        install(self.home, "condor_status", f'case "$*" in {cases} esac')
+        install_tool(self.home, "condor_status", f'case "$*" in {cases} esac')
 
     def severities(self):
         return [one.severity for one in self.service.obstacles(leads=True, in_doubt=True)]

@@ -39,6 +39,6 @@ sys.exit(any(name not in known for name in sys.argv[3:]))
 """
 
 
-def install(home: Path, name: str, script: str) -> None:
+def install_tool(home: Path, name: str, script: str) -> None:
     (home / name).write_text(script if script.startswith("#!") else f"#!/bin/sh\n{script}\n")
     (home / name).chmod(0o755)

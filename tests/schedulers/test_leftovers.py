@@ -8,7 +8,7 @@ from hadelect.net.wire import fit_warnings
 from hadelect.schedulers.htcondor.leftovers import WATCHED_SECONDS, Leftovers
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.service import Fate, Loss
-from tests.schedulers.condor_tools import install
+from tests.schedulers.condor_tools import install_tool
 
 START = 1_800_000_000
 # The file POOL has the old claims at that collector, and POOL-newer the slots that have changed.
@@ -20,9 +20,9 @@ QUEUE = 'case $5 in RemoteHost) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOM
 class StandInCondor:
     def __init__(self, home):
         self.home, self.leftovers = home, Leftovers(START)
-        install(home, "condor_config_val", "echo ha@")
-        install(home, "condor_status", f"rows=$({STATUS}) || exit; {CLAIMED}")
-        install(home, "condor_q", QUEUE)
+        install_tool(home, "condor_config_val", "echo ha@")
+        install_tool(home, "condor_status", f"rows=$({STATUS}) || exit; {CLAIMED}")
+        install_tool(home, "condor_q", QUEUE)
         self.write(queue="", leaving="", cm1="", cm2="", cm1_newer="", cm2_newer="")
 
     def write(self, **files):

@@ -19,7 +19,7 @@ from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import default_environment, program_of, wrong_module
 from tests import needs
 from tests.schedulers.condor_head_node import MEMBERS, CondorHeadNode
-from tests.schedulers.condor_tools import install
+from tests.schedulers.condor_tools import install_tool
 
 REFUSED = "DC_AUTHENTICATE: required authentication of 10.0.0.3 failed: AUTHENTICATE:1003"
 DENIED = "PERMISSION DENIED to x@y from host 10.0.0.3 for command 0 (UPDATE_STARTD_AD), access"
@@ -36,7 +36,7 @@ def test_the_leaders_probe_waits_for_a_late_negotiator_and_fails_for_a_frozen_on
         try:
             head.service.pid = negotiator.pid
             late = f"[ -e {head.home}/asked ] && echo cm1; touch {head.home}/asked"
-            install(head.home, "condor_status", late)
+            install_tool(head.home, "condor_status", late)
             assert head.service.ask(leads=True).outcome is Outcome.DONE, "its first report is late"
             negotiator.send_signal(signal.SIGSTOP)
             os.waitid(os.P_PID, negotiator.pid, os.WSTOPPED)
@@ -55,7 +55,7 @@ def test_the_leaders_probe_waits_for_a_late_negotiator_and_fails_for_a_frozen_on
     ],
 )
 def test_a_standby_asks_every_collector_at_its_port(head, script, because):
-    install(head.home, "condor_status", script)
+    install_tool(head.home, "condor_status", script)
     answer = head.service.ask(leads=False)
     assert answer.outcome is (Outcome.UNKNOWN if because else Outcome.DONE)
     assert because in answer.because
@@ -75,7 +75,7 @@ def test_a_negotiator_of_the_master_is_an_obstacle_until_the_advice_is_followed(
 
 @pytest.mark.ci
 def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head):
-    install(head.home, "condor_status", "exit 1")
+    install_tool(head.home, "condor_status", "exit 1")
     with socket.create_server(("127.0.0.1", 0)) as collector:
         head.configure(f"COLLECTOR_HOST = cm1:{collector.getsockname()[1]}?sock=c")
         assert head.severities() == [Severity.NOT_READY]
@@ -89,7 +89,7 @@ def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head
 def test_a_frozen_collector_moves_the_negotiator_unless_an_ordinary_user_runs_it(
     head, user, expected
 ):
-    install(head.home, "condor_status", "exit 1")
+    install_tool(head.home, "condor_status", "exit 1")
     program = os.open(shutil.copy("/bin/sh", head.home / "condor_collector"), os.O_RDONLY)
     argv = (f"/proc/self/fd/{program}", "-c", "kill -STOP $$")
     with (
@@ -141,7 +141,7 @@ def test_a_new_collector_that_lacks_the_slots_of_the_old_one_is_a_fault(
     head, monkeypatch, before, age, is_missed
 ):
     def texts_with(slots):
-        install(head.home, "condor_status", f"echo '{slots}'; echo '-all'")
+        install_tool(head.home, "condor_status", f"echo '{slots}'; echo '-all'")
         return [one.text for one in head.service.obstacles(leads=True, in_doubt=False)]
 
     monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
@@ -169,7 +169,9 @@ def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_misse
     os.utime(kept, (time.time() - 100,) * 2)
     now = int(time.time())
     ads = f"<10.0.0.2:9618> {now - 50}\n<10.0.0.1:9618> {now - age}"
-    install(head.home, "condor_status", f"case \"$*\" in *' -collector '*) echo '{ads}' ;; esac")
+    install_tool(
+        head.home, "condor_status", f"case \"$*\" in *' -collector '*) echo '{ads}' ;; esac"
+    )
     assert bool(head.service.obstacles(leads=True, in_doubt=False)) == is_missed
 
 
@@ -182,7 +184,7 @@ def test_a_pipe_in_place_of_the_address_file_blocks_no_check(head):
 def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch):
     def severities_with(count):
         slots = "\n".join(f"<10.0.1.{number}:9618>" for number in range(count))
-        install(head.home, "condor_status", f"echo '{slots}'")
+        install_tool(head.home, "condor_status", f"echo '{slots}'")
         return [one.severity for one in head.service.obstacles(leads=True, in_doubt=False)]
 
     monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
@@ -198,12 +200,12 @@ def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch
     assert len(kept.read_text().split()) == 8
 
 
-def test_one_slot_of_a_node_does_not_stand_for_its_others(head, monkeypatch):
+def test_a_new_collector_that_knows_too_few_slots_of_a_node_is_not_ready(head, monkeypatch):
     """A slot reports by itself when its job ends. The other slots may wait for five minutes."""
 
     def obstacles_with(*totals):
         slots = "\n".join(f"<10.0.0.3:9618> {total}" for total in totals)
-        install(head.home, "condor_status", f"echo '{slots}'")
+        install_tool(head.home, "condor_status", f"echo '{slots}'")
         return head.service.obstacles(leads=True, in_doubt=False)
 
     monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
@@ -246,8 +248,8 @@ def test_only_settings_for_the_fair_share_must_be_equal(head, line, differs):
 @pytest.mark.parametrize("is_only", [True, False])
 def test_the_priorities_reach_every_collector_that_answers(head, is_only):
     head.configure(f"COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR = {is_only}")
-    install(head.home, "condor_userprio", 'printf \'\\nName = "ann"\\n\\nName = "bob"\\n\'')
-    install(head.home, "condor_advertise", f'[ "$2" != cm1:9619 ] && cat >> {head.home}/"$2"')
+    install_tool(head.home, "condor_userprio", 'printf \'\\nName = "ann"\\n\\nName = "bob"\\n\'')
+    install_tool(head.home, "condor_advertise", f'[ "$2" != cm1:9619 ] && cat >> {head.home}/"$2"')
     head.service.tend()
     sent = (head.home / "cm2:9619").read_text()
     assert sent.count('MyType = "Accounting"\nNegotiatorName = "cm1"\n') == 2
@@ -289,6 +291,6 @@ def test_a_lack_of_idle_jobs_moves_the_negotiator_only_from_a_new_collector(head
     started.touch()
     os.utime(started, (time.time() - age,) * 2)
     head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
-    install(head.home, "condor_status", '[ "$2$3" = cm1:9619-submitters ] || echo one')
+    install_tool(head.home, "condor_status", '[ "$2$3" = cm1:9619-submitters ] || echo one')
     better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
     assert better == [MEMBERS[1]] * moves

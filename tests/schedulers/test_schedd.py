@@ -26,7 +26,7 @@ from tests import needs
 from tests.configs import replicating
 from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
-from tests.schedulers.condor_tools import install
+from tests.schedulers.condor_tools import install_tool
 
 
 @pytest.fixture
@@ -242,7 +242,7 @@ def serving(head):
     address = ServiceAddress(ipaddress.ip_interface("10.0.0.100/24"), "")
     head.config = replace(head.config, service_address=address)
     for tool in ("condor_q", "condor_ping"):
-        install(head.home, tool, "true")
+        install_tool(head.home, tool, "true")
     assert head.service.ask(leads=True).outcome is Outcome.DONE
     return head
 
@@ -251,14 +251,14 @@ def serving(head):
 @pytest.mark.parametrize("tool", ["condor_q", "condor_ping"])
 def test_the_probe_fails_if_the_schedd_is_silent(serving, tool):
     """The real tools time out by themselves, unless their time limits are multiplied."""
-    install(serving.home, tool, '[ "$_CONDOR_TOOL_TIMEOUT_MULTIPLIER" ] && exec sleep 600')
+    install_tool(serving.home, tool, '[ "$_CONDOR_TOOL_TIMEOUT_MULTIPLIER" ] && exec sleep 600')
     serving.config = replace(serving.config, check=CheckSpec(timeout=1))
     assert serving.service.ask(leads=True).outcome is Outcome.FAILED
 
 
 def test_a_schedd_that_no_collector_knows_is_a_fault_after_three_checks(serving):
     def texts_with(known):
-        install(serving.home, "condor_status", f"echo '{known}'")
+        install_tool(serving.home, "condor_status", f"echo '{known}'")
         serving.service.tend()
         return [one.text[:18] for one in serving.service.obstacles(leads=True, in_doubt=False)]
 
@@ -267,7 +267,7 @@ def test_a_schedd_that_no_collector_knows_is_a_fault_after_three_checks(serving)
 
 
 def test_without_any_collector_the_advice_is_condor_on(serving):
-    install(serving.home, "condor_status", "exit 1")
+    install_tool(serving.home, "condor_status", "exit 1")
     for _ in range(3):
         serving.service.tend()
     serving.service.plan_start(0, is_unplanned=False)

@@ -7,7 +7,7 @@ import pytest
 from hadelect.schedulers.htcondor import ScheddRecipe
 from hadelect.schedulers.recipe import Pool
 from hadelect.setup.pool import settings_in
-from tests.schedulers.condor_tools import CONFIG_VAL, install
+from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 
 
 @pytest.mark.parametrize(
@@ -21,8 +21,8 @@ from tests.schedulers.condor_tools import CONFIG_VAL, install
 def test_the_shadows_get_a_range_of_ports_unless_they_have_one(
     tmp_path, monkeypatch, own, printed, written
 ):
-    install(tmp_path, "condor_config_val", CONFIG_VAL)
-    install(tmp_path, "condor_schedd", "true")
+    install_tool(tmp_path, "condor_config_val", CONFIG_VAL)
+    install_tool(tmp_path, "condor_schedd", "true")
     (tmp_path / "conf").write_text(f"SBIN = {tmp_path}\nSPOOL = {tmp_path}\n{own}\n")
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setenv("CONDOR_CONFIG", str(tmp_path / "conf"))

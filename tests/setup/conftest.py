@@ -17,7 +17,7 @@ from hadelect.core.frozen import replace
 from hadelect.setup import certificates
 from hadelect.setup.certificates import Authority, Identity
 from tests.cli.keyboard import Keyboard
-from tests.had.members import RunningMember, addresses, config_of
+from tests.had.members import RunningMember, config_of, free_addresses
 
 MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
 WITNESS = ("--witness", "10.77.0.3")
@@ -101,7 +101,7 @@ class MachineWithMember:
 
     def __init__(self, machine: SetupMachine, home: Path) -> None:
         self.machine = machine
-        (self.me,) = addresses(1)
+        (self.me,) = free_addresses(1)
         tls = TlsSpec(*(machine.etc / f"tls/{name}.pem" for name in ("cert", "key", "ca")))
         self.config = replace(
             config_of(self.me, (self.me,), home),

@@ -17,7 +17,7 @@ from hadelect.setup import steps
 from hadelect.setup.carried_file import Purpose
 from hadelect.setup.own_scheduler import OwnScheduler
 from tests.configs import config_in
-from tests.schedulers.condor_tools import CONFIG_VAL, install
+from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 
 HEADS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 WITNESS = Address("login:1", "login", 1)
@@ -34,7 +34,7 @@ def local(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"10.77.0.1"}))
-    install(tmp_path, "condor_config_val", CONFIG_VAL)
+    install_tool(tmp_path, "condor_config_val", CONFIG_VAL)
     (tmp_path / "conf").write_text(
         f"SBIN = {tmp_path}\nSPOOL = /spool\nLOCAL_CONFIG_DIR = {tmp_path}/config.d\n"
         f"LOCAL_CONFIG_FILE = {tmp_path}/local\n"

@@ -174,7 +174,7 @@ def test_the_last_activate_has_the_consent_that_it_needs(
 def test_a_head_node_without_the_running_program_still_mentions_its_unit(
     machine, tmp_path, content, state_is, last
 ):
-    """Every head node sees a shared state, so that state does not show where the program ran."""
+    """Shared files do not show where the program ran, because every head node sees them."""
     (tmp_path / "state").write_text(content)
     options = ("--members", "10.77.0.2,127.0.0.1", "--state", tmp_path / "state")
     report = machine.init_json(*PROGRAM, *options, "--state-is", state_is, "--dry-run")

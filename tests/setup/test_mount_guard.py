@@ -9,7 +9,7 @@ import pytest
 from hadelect.config import shared_place
 from hadelect.config.load import load
 from hadelect.had.shared_state import missing_mount
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 
 SHARED = (*PROGRAM, *MEMBERS, "--state-is", "shared")
@@ -20,7 +20,7 @@ WARNING = "may start without its state"
 def share(tmp_path: Path) -> Iterator[Path]:
     for name in ("share", "second"):
         (tmp_path / name).mkdir()
-    with bound(tmp_path / "share", tmp_path / "share"):
+    with bind_mounted(tmp_path / "share", tmp_path / "share"):
         yield tmp_path / "share"
 
 
@@ -35,7 +35,7 @@ def test_every_share_of_the_state_is_guarded(machine: SetupMachine, share: Path,
     """The lock on one file system says nothing about another."""
     second = share.with_name("second")
     mode = ("--lock-file", share / "lock") if has_lock else WITNESS
-    with bound(second, second):
+    with bind_mounted(second, second):
         printed = machine.init(*SHARED, *mode, "--state", f"{share}/a,{second}/b").stdout
         assert may_start(machine)
     assert not may_start(machine)

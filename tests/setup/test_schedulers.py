@@ -19,7 +19,7 @@ from hadelect.schedulers.table import recipe_for
 from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.setup.pool import settings_in
 from tests.configs import config_in
-from tests.schedulers.condor_tools import CONFIG_VAL, install
+from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 from tests.setup.conftest import MEMBERS, WITNESS, SetupMachine, commands
 
 HOST = socket.gethostname().partition(".")[0]
@@ -33,7 +33,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (home / "server_priv").mkdir(parents=True)
     for program in ("slurmctld", "pbs_server", "condor_negotiator", "condor_schedd"):
         (home / program).touch(0o755)
-    install(home, "condor_config_val", CONFIG_VAL)
+    install_tool(home, "condor_config_val", CONFIG_VAL)
     (home / "server_name").write_text("127.0.0.1,10.77.0.2\n")
     (home / "slurm.conf").write_text("ClusterName=c\nInclude more.conf\nMessageTimeout=30\n")
     (home / "more.conf").write_text(

@@ -254,7 +254,7 @@ class Daemon(Sleeper):
         self._acked = max(self._acked, number)
 
     def _unanswered(self, number: int) -> None:
-        """Judge a moment later, so that waiting answers are read first."""
+        """Check the deadline a moment later, so that the daemon first reads queued answers."""
         self.later(1, self._judge, number)
 
     def _judge(self, number: int) -> None:
@@ -272,7 +272,7 @@ class Daemon(Sleeper):
             self.world.at(max(at, self.world.now), self.run, self._look_at_deadline)
 
     def _look_at_deadline(self) -> None:
-        """Judge a moment later, so that waiting answers are read first."""
+        """Check the deadline a moment later, so that the daemon first reads queued answers."""
         self.later(1, self._judge_deadline)
 
     def _judge_deadline(self) -> None:

@@ -56,7 +56,7 @@ class RefereeOfCopies:
             self._check_saved(name, store.content, new.content)
 
     def check_repaired(self, name: Name, new: "Kept") -> None:
-        """Judge a version that the member takes of its own files."""
+        """Fail if a member makes a version of crash-damaged files that it could repair."""
         store, last = self._pool.stores[name], new.lineage.last_break
         could_repair = store.held is not None and store.is_whole(store.content)
         is_image = new.content in self._contents.crash_images and new.content != store.content

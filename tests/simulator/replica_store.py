@@ -129,7 +129,7 @@ class ReplicaStore:
         return self.content if self.lacks_state else self.live
 
     def saved(self, content: Content) -> list[Concern]:
-        """Return the concern of each saved copy that has all writes of `content`."""
+        """Return the `Concern`, such as ALARM, of each saved copy with all writes of `content`."""
         copies = zip(self.catalog.asides, self.catalog.concerns, strict=True)
         return [concern for one, concern in copies if self._contents.contains(one, content)]
 

@@ -16,9 +16,9 @@ from hadelect.startup.config_checks import Refusal
 from hadelect.startup.startup_checks import prepare
 from hadelect.state_dir import record_file
 from tests.certificates import certify
-from tests.mounting import bound
+from tests.mounting import bind_mounted
 from tests.ports import free_ports
-from tests.processes import command_line, completed, configure
+from tests.processes import command_line, configure, run_captured
 from tests.startup.prepared_members import close_prepared, record_leadership
 
 
@@ -141,7 +141,7 @@ def test_the_daemons_do_what_check_config_says(
 
 def test_a_bind_mount_of_the_state_refuses_no_start(machine: MemberSetup) -> None:
     (chroot := machine.home / "chroot").mkdir()
-    with bound(machine.home / "state", chroot):
+    with bind_mounted(machine.home / "state", chroot):
         assert machine.report().summary.endswith(Refusal.PLANNED_MOVE.value)
         assert machine.refusals() == ((), ())
 
@@ -150,7 +150,7 @@ def test_a_bind_mount_of_the_state_refuses_no_start(machine: MemberSetup) -> Non
 def test_the_replication_daemon_refuses_a_foreign_http_address(machine: MemberSetup) -> None:
     machine.settings["REPLICATION_HTTP_ADDRESS"] = "192.0.2.77:9461"
     assert machine.report().summary.endswith(Refusal.REPLICATION_START.value)
-    done = completed(command_line("replication", "--config", machine.path))
+    done = run_captured(command_line("replication", "--config", machine.path))
     assert (done.returncode, "REPLICATION_HTTP_ADDRESS" in done.stderr) == (78, True)
 
 
@@ -178,7 +178,7 @@ def test_a_check_beside_a_running_member_finds_nothing_and_changes_nothing(
     assert (errors, after) == ((), before)
 
 
-def test_another_machine_is_not_blamed_for_its_own_addresses(machine: MemberSetup) -> None:
+def test_the_http_address_of_another_machines_file_is_no_error(machine: MemberSetup) -> None:
     """The file is only checked here, so its HTTP address need not be here."""
     machine.foreign_http_address()
     machine.settings |= {"HAD_LIST": "192.0.2.77:51450 192.0.2.78:51450", "HAD_MEMBER": ""}

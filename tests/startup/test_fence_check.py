@@ -10,7 +10,7 @@ import pytest
 from hadelect.supervisor import fence, previous_run
 from tests import needs
 from tests.ports import free_ports
-from tests.processes import command_line, completed, configure
+from tests.processes import command_line, configure, run_captured
 from tests.supervisor.harness import SupervisorProcess
 
 pytestmark = pytest.mark.ci
@@ -46,7 +46,7 @@ def write_config(home: Path, name: str, **more: object) -> Path:
 
 
 def refused_with_few_rights(*files: Path) -> list[str]:
-    done = completed([*FEW_RIGHTS, sys.executable, "-P", "-c", JUDGE, *map(str, files)])
+    done = run_captured([*FEW_RIGHTS, sys.executable, "-P", "-c", JUDGE, *map(str, files)])
     assert done.returncode == 0, done.stderr
     return done.stdout.split()
 
@@ -54,7 +54,7 @@ def refused_with_few_rights(*files: Path) -> list[str]:
 @needs.NAMESPACES.mark
 def test_both_refuse_pid_1_of_a_container(tmp_path: Path) -> None:
     config = ("--config", write_config(tmp_path, "usual"))
-    check = completed([*AS_PID_1, *command_line("check", "config", "--format", "json", *config)])
+    check = run_captured([*AS_PID_1, *command_line("check", "config", "--format", "json", *config)])
     report = json.loads(check.stdout)
     assert (check.returncode, [one["refuses"] for one in report["effects"]]) == (2, ["had_start"])
     assert not (tmp_path / "var").exists()
@@ -62,7 +62,7 @@ def test_both_refuse_pid_1_of_a_container(tmp_path: Path) -> None:
     (error,) = report["errors"]
     cause, remedy = error.partition("cgroup: ")[0], error.rpartition("); ")[2]
     assert remedy.startswith("give hadelect CAP_SYS_ADMIN")
-    start = completed([*AS_PID_1, *command_line("had", *config)])
+    start = run_captured([*AS_PID_1, *command_line("had", *config)])
     assert start.returncode == 78
     assert cause in start.stderr
     assert remedy in start.stderr
@@ -97,12 +97,12 @@ def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
 @needs.NAMESPACES.mark
 @pytest.mark.parametrize("kind", fence.SAFE_KINDS)
 def test_the_remedy_for_a_named_fence_is_not_to_allow_a_weaker_one(kind: str) -> None:
-    assert completed([*FEW_RIGHTS, *TRIAL, kind]).stdout.endswith(", or remove HAD_FENCE_TREE")
+    assert run_captured([*FEW_RIGHTS, *TRIAL, kind]).stdout.endswith(", or remove HAD_FENCE_TREE")
 
 
 @needs.NAMESPACE_FENCE.mark
 def test_the_trial_finds_a_namespace() -> None:
-    done = completed([*TRIAL, "namespace"])
+    done = run_captured([*TRIAL, "namespace"])
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
@@ -110,6 +110,6 @@ def test_the_trial_finds_a_namespace() -> None:
 def test_the_trial_removes_its_cgroup() -> None:
     ours = fence.try_make_cgroup(f"hadelect-test-{uuid.uuid4().hex}")
     inside = ["sh", "-ec", 'echo $$ > "$0/cgroup.procs"; exec "$@"', ours]
-    done = completed([*inside, *TRIAL, "cgroup"])
+    done = run_captured([*inside, *TRIAL, "cgroup"])
     Path(ours).rmdir()  # This fails if a process or a cgroup is left inside.
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")

@@ -8,7 +8,7 @@ from hadelect.config.load import load
 from hadelect.startup.memory_check import swap_advice
 from hadelect.supervisor import previous_run
 from tests import needs
-from tests.processes import command_line, completed, configure
+from tests.processes import command_line, configure, run_captured
 
 POOL = {"HAD_LIST": "127.0.0.1:1", "HAD_MEMBER": "127.0.0.1:1", "NEGOTIATOR": "/bin/cat"}
 
@@ -36,8 +36,8 @@ def test_without_the_right_to_lock_there_is_advice_and_the_same_exit_code(conf, 
     mount = 'mount --bind "$0" /proc/meminfo; ulimit -l 64; exec "$@"'
     with_swap = ["unshare", "--mount", "sh", "-ec", mount, str(meminfo)]
     check = command_line("check", "config", "--config", conf)
-    may = completed([*with_swap, *check])
-    may_not = completed(
+    may = run_captured([*with_swap, *check])
+    may_not = run_captured(
         [*with_swap, "setpriv", "--inh-caps=-all", "--bounding-set=-ipc_lock", *check]
     )
     assert "has swap" not in may.stdout

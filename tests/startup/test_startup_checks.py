@@ -19,7 +19,7 @@ from hadelect.state_dir.membership import member_key, reset
 from hadelect.state_dir.record_file import LastWrite
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.linux import Notifier
-from tests.had.members import addresses, config_of, occupied_port
+from tests.had.members import config_of, free_addresses, occupied_port
 from tests.startup.prepared_members import close_prepared, record_leadership
 
 
@@ -47,7 +47,7 @@ def test_all_problems_are_reported_together(
 
 
 def test_a_damaged_half_of_the_record_is_a_warning(tmp_path: Path) -> None:
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     config = config_of(me, (me,), tmp_path)
     close_prepared(prepare(config))
     with (config.state_dir / record_file.FILE).open("r+b") as file:
@@ -88,7 +88,7 @@ def test_a_port_that_an_outgoing_connection_uses_is_a_temporary_error(
 async def test_an_occupied_http_port_and_control_socket_are_reported_together(
     tmp_path: Path,
 ) -> None:
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     sock = tmp_path / "c.sock"
     with occupied_port(socket.SOCK_STREAM) as port, socket.socket(socket.AF_UNIX) as other:
         other.bind(str(sock))
@@ -106,7 +106,7 @@ async def test_an_occupied_http_port_and_control_socket_are_reported_together(
 
 
 async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: Path) -> None:
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     config = config_of(me, (me,), tmp_path)
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(config.control_socket))
@@ -122,9 +122,9 @@ async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: P
 
 
 def test_the_stored_list_overrides_had_list_until_a_reset(tmp_path: Path) -> None:
-    old = addresses(3)
+    old = free_addresses(3)
     close_prepared(record_leadership(prepare(config_of(old[0], old, tmp_path))))
-    proposal = (old[0], *addresses(1))
+    proposal = (old[0], *free_addresses(1))
     config = config_of(old[0], proposal, tmp_path)
     kept = prepare(config)
     assert kept.rules.identity.members == tuple(a.name for a in old)
@@ -139,7 +139,7 @@ def test_the_stored_list_overrides_had_list_until_a_reset(tmp_path: Path) -> Non
 
 
 def test_a_member_that_is_not_in_its_stored_list_is_refused_with_the_remedy(tmp_path: Path) -> None:
-    first, second = addresses(2)
+    first, second = free_addresses(2)
     close_prepared(record_leadership(prepare(config_of(first, (first,), tmp_path))))
     config = replace(config_of(second, (second,), tmp_path), state_dir=tmp_path / str(first.port))
     with pytest.raises(ConfigError, match="name as in that list.* stop this one, type"):
@@ -168,7 +168,7 @@ def test_other_arguments_are_refused(line: str) -> None:
 
 def test_a_record_from_before_the_pool_grew_is_refused_until_a_reset(tmp_path: Path) -> None:
     """The record knows a pool of one, so the member would lead beside the other members."""
-    entries = addresses(3)
+    entries = free_addresses(3)
     (one, *_) = entries
     alone = config_of(one, (one,), tmp_path)
     close_prepared(record_leadership(prepare(alone)))

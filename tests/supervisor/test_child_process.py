@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.processes import completed
+from tests.processes import run_captured
 
 # It prints the descriptors that stay open, and how many numbers os.closerange had to try.
 CLOSING = """
@@ -29,7 +29,7 @@ print([[fd for fd in range(256) if os.path.lexists(f"/proc/self/fd/{fd}")], sum(
 
 def close_all_but(kept: list[int], troubles: str) -> tuple[list[int], int]:
     command = [sys.executable, "-P", "-c", CLOSING, str(kept), *troubles.split()]
-    return json.loads(completed(command).stdout)
+    return json.loads(run_captured(command).stdout)
 
 
 @pytest.mark.parametrize("kept", [[], [9, 3, 5]], ids=["all", "some"])

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
-from tests.processes import frozen, script
+from tests.processes import frozen, write_script
 from tests.stalled_files import stalled
 from tests.supervisor.external_harness import ExternalSetup
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
@@ -117,7 +117,7 @@ def test_the_next_had_kills_the_recorded_scheduler_even_with_another_configurati
 def test_the_daemon_runs_while_the_exec_of_its_kill_command_waits(with_kill, tmp_path):
     had, manager = with_kill.had, with_kill.manager
     external = manager.spec(kill=True)
-    kill = script(tmp_path / "kill", shlex.join(external["kill"]))
+    kill = write_script(tmp_path / "kill", shlex.join(external["kill"]))
     had.configure_and_wait(controllee={"argv": [], "external": external | {"kill": [str(kill)]}})
     with_kill.start_scheduler()
     with frozen(had.process.pid, had.init):

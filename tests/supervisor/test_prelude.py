@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import script
+from tests.processes import write_script
 from tests.stalled_files import stalled
 from tests.supervisor.harness import FAR_MS, SupervisorProcess, is_alive, processes
 from tests.waiting import wait_until
@@ -53,7 +53,7 @@ def test_the_init_answers_while_the_exec_of_a_prelude_waits(
     had: SupervisorProcess, tmp_path: Path
 ) -> None:
     had.configure_and_wait()
-    with stalled(prelude := script(tmp_path / "prelude", "")) as exec_waits:
+    with stalled(prelude := write_script(tmp_path / "prelude", "")) as exec_waits:
         had.order("start", term=1, for_ms=FAR_MS, prelude=[str(prelude)])
         wait_until(exec_waits)
         had.extend_and_wait(1, FAR_MS)

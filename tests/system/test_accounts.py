@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.system.accounts import groups_of
 from tests import needs
-from tests.processes import completed
+from tests.processes import run_captured
 
 
 def test_the_groups_are_those_that_python_finds():
@@ -32,5 +32,7 @@ def test_other_threads_run_while_many_groups_are_looked_up(tmp_path):
         print(groups.result())
     """
     mount = 'mount --bind "$0" /etc/group; exec "$@"'
-    done = completed(["unshare", "--mount", "sh", "-ec", mount, group, sys.executable, "-c", code])
+    done = run_captured(
+        ["unshare", "--mount", "sh", "-ec", mount, group, sys.executable, "-c", code]
+    )
     assert done.stdout == f"{[0, *gids]}\n", done.stderr

@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.system import commands
 from hadelect.system.commands import run_command
-from tests.processes import script
+from tests.processes import write_script
 from tests.stalled_files import stalled
 from tests.waiting import wait_until
 
@@ -55,7 +55,7 @@ def test_a_child_that_keeps_the_pipes_open_is_neither_awaited_nor_killed(tmp_pat
 
 
 def test_other_threads_run_while_an_exec_waits(tmp_path):
-    tool = script(tmp_path / "tool", "echo done")
+    tool = write_script(tmp_path / "tool", "echo done")
     with ThreadPoolExecutor() as threads, stalled(tool) as exec_waits:
         run = threads.submit(run_command, [str(tool)], NEVER)
         wait_until(exec_waits)

@@ -28,7 +28,7 @@ from hadelect.system.clock import stamp
 from hadelect.web.server import HttpServer, HttpView, WebView
 from tests.seeds import few_first
 from tests.status import standby_state
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 pytestmark = pytest.mark.ci
 
@@ -319,11 +319,11 @@ def test_each_fault_is_shown_once(open_page: Open, serve: Serve) -> None:
     """The status has most faults twice: as a fault, and in a warning or in a member's row."""
     alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
     own = Replica(
-        problem=unnamed("the disk is full"),
-        warnings=(unnamed(alarm),),
+        problem=unnamed_fault("the disk is full"),
+        warnings=(unnamed_fault(alarm),),
         unreachable=((standby_state.A, "cut"),),
     )
-    state = standby_state.replicating(own, Replica(problem=unnamed("the daemon hangs")))
+    state = standby_state.replicating(own, Replica(problem=unnamed_fault("the daemon hangs")))
     page = open_page(serve(status_dict(real_status(state)), timeline_of()))
     wait_for_text(page, "h1", "degraded")
     text = shown(page)

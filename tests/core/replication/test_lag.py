@@ -679,7 +679,7 @@ def lag_once_a_leads_unheard(pool: PolicyPool, name: Name) -> int:
 
 @pytest.mark.parametrize("name", [B, C])
 def test_the_lag_includes_the_fork_if_the_new_leader_never_had_our_lineage(name: Name) -> None:
-    """A leads again, with the write that B's leadership has left behind."""
+    """Member A leads again. It has a write that member B lacked while B was the leader."""
     assert lag_once_a_leads_unheard(followed_a_fork(5_000), name) >= 25_000
 
 

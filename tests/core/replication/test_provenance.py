@@ -555,7 +555,7 @@ def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
     assert pool.saved(A) == [([7], ALARM)]
 
 
-def test_a_run_that_ends_before_its_first_look_does_not_hide_the_power_cut() -> None:
+def test_a_daemon_restart_before_the_first_scan_does_not_hide_the_power_cut() -> None:
     pool = power_cut_after(2_000, frozenset({2}))
     pool.start(A, work=False)
     restart_daemon(pool)

@@ -14,7 +14,7 @@ from hadelect.pb.control_pb2_grpc import ControlStub
 from tests.had.members import (
     LONG_LEASE,
     RunningMember,
-    addresses,
+    free_addresses,
     pool_of,
     unix_channel,
     wait_for_leader,
@@ -130,7 +130,7 @@ async def test_the_result_of_a_change_is_unknown_if_the_leader_dies(tmp_path: Pa
     """The standby that forwarded the change cannot know whether the next leader finishes it."""
     async with pool_of(tmp_path, 3) as pool:
         leader, (standby, _) = await wait_for_long_lease(pool)
-        names = [*(one.name for one in pool), addresses(1)[0].name]
+        names = [*(one.name for one in pool), free_addresses(1)[0].name]
         change = asyncio.create_task(send(standby, ChangeMembersRequest(members=names)))
         await async_wait_until(lambda: standby.member.status().agreed.changing)
         await leader.vanish()
@@ -143,7 +143,7 @@ async def test_the_result_of_a_change_is_unknown_if_the_leader_dies(tmp_path: Pa
 async def test_the_result_of_a_change_is_unknown_if_the_leader_stops(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3) as pool:
         leader, (standby, _) = await wait_for_long_lease(pool)
-        names = [*(one.name for one in pool), addresses(1)[0].name]
+        names = [*(one.name for one in pool), free_addresses(1)[0].name]
         change = asyncio.create_task(send(leader, ChangeMembersRequest(members=names)))
         await async_wait_until(lambda: standby.member.status().agreed.changing)
         leader.member.driver.shut_down("clean stop")

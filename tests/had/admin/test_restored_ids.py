@@ -10,7 +10,7 @@ from hadelect.core.messages import JobIds
 from hadelect.had.admin.restored_ids import RestoredIds
 from hadelect.pb.control_pb2 import RestoreStateRequest
 from hadelect.state_dir.ledger import Ledger
-from tests.had.members import addresses, config_of
+from tests.had.members import config_of, free_addresses
 
 KNOWN = JobIds(7, 900, is_closed=True)
 
@@ -23,7 +23,7 @@ def ledger(tmp_path: Path) -> Ledger:
 
 
 def ids_of(home: Path, ledger: Ledger, scheduler: str = "slurm", **request: Any) -> RestoredIds:
-    members = addresses(1)
+    members = free_addresses(1)
     config = replace(config_of(members[0], members, home), scheduler=scheduler)
     return RestoredIds(RestoreStateRequest(**request), config, ledger if scheduler else None)
 

@@ -25,7 +25,7 @@ from hadelect.net import transport
 from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.net.wire import Wire
 from tests.core.member import peer_state
-from tests.had.members import addresses
+from tests.had.members import free_addresses
 from tests.waiting import async_wait_until
 
 
@@ -104,7 +104,7 @@ async def two_members(
     change: Callable[[Identity], Identity] = lambda identity: identity,
 ) -> AsyncIterator[tuple[StreamMember, StreamMember]]:
     """Start two members. The junior dials, and `change` alters the junior's identity."""
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
     senior = StreamMember(members[0], identity, members[1:])
     junior = StreamMember(members[1], change(identity), members[:1])
@@ -131,7 +131,7 @@ async def test_messages_arrive_in_order_in_both_directions() -> None:
 
 
 async def test_a_message_without_a_connection_is_dropped_and_counted() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     lonely = StreamMember(members[0], identity_of(members), members[1:])
     lonely.peers.send(Name(members[1].name), Withdraw(Term(1)))
     assert b'kind="Withdraw",result="dropped"} 1.0' in metrics_text(lonely)
@@ -164,7 +164,7 @@ async def test_both_sides_refuse_another_identity_and_name_the_setting() -> None
 
 async def test_a_link_that_is_woken_and_cancelled_at_once_stays_cancelled() -> None:
     """If the link went on dialling, the daemon's stop would wait for it for ever."""
-    members = addresses(2)
+    members = free_addresses(2)
     link = StreamMember(members[0], identity_of(members), members[1:]).peers.link(
         Name(members[1].name)
     )
@@ -177,7 +177,7 @@ async def test_a_link_that_is_woken_and_cancelled_at_once_stays_cancelled() -> N
 
 
 async def test_another_daemon_with_our_own_name_is_refused_with_its_address() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
     ours = StreamMember(members[0], identity, members[1:], life="ours")
     await ours.start()
@@ -196,7 +196,7 @@ async def test_another_daemon_with_our_own_name_is_refused_with_its_address() ->
 
 
 async def test_a_peer_that_spells_the_names_differently_is_recognised_and_refused() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     named = tuple(Address(f"localhost:{m.port}", "localhost", m.port) for m in members)
     ours = StreamMember(members[0], identity_of(members), members[1:])
     theirs = StreamMember(named[1], identity_of(named), named[:1])
@@ -210,7 +210,7 @@ async def test_a_peer_that_spells_the_names_differently_is_recognised_and_refuse
 
 
 async def test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connected() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
     end = StreamMember(members[0], identity, members[1:])
     await end.start()
@@ -239,7 +239,7 @@ async def test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connect
 
 @pytest.mark.full  # It measures time.
 async def test_a_refused_twin_backs_off_and_causes_few_log_lines() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
     senior = StreamMember(members[0], identity, members[1:])
     twins = [StreamMember(members[1], identity, members[:1], life=life) for life in ("a", "b")]
@@ -381,7 +381,7 @@ class Firewall:
 
 async def test_a_connection_that_a_firewall_has_forgotten_is_replaced_without_a_gap() -> None:
     """The old connection stays in use until the new one has exchanged Hellos."""
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
     senior = StreamMember(members[0], identity, members[1:])
     firewall = Firewall(members[0].port)
@@ -427,7 +427,7 @@ async def test_a_peer_that_does_not_read_loses_its_stream() -> None:
 
 @pytest.mark.full  # It measures time.
 async def test_a_hung_resolver_delays_no_other_peer() -> None:
-    members = addresses(2)
+    members = free_addresses(2)
     hung = Address("nowhere.example:1", "nowhere.example", 1)
     names = (hung, *members)
     identity = identity_of(names)
@@ -455,7 +455,7 @@ async def test_a_hung_resolver_delays_no_other_peer() -> None:
 
 
 async def test_an_unresolvable_peer_is_logged_once() -> None:
-    members = addresses(1)
+    members = free_addresses(1)
     gone = Address("cm9.invalid:1", "cm9.invalid", 1)
 
     def look(host: str) -> tuple[str, ...]:
@@ -474,7 +474,7 @@ async def test_an_unresolvable_peer_is_logged_once() -> None:
 
 async def test_a_member_that_cannot_resolve_its_peer_is_dialled_by_that_peer() -> None:
     """In mode none, a restart while the name server is down would otherwise give two leaders."""
-    members = addresses(2)
+    members = free_addresses(2)
     identity = identity_of(members)
 
     def look(host: str) -> tuple[str, ...]:

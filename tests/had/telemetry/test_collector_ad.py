@@ -26,8 +26,8 @@ from hadelect.schedulers.htcondor.collector_ad import (
 from tests import needs
 from tests.configs import config_in
 from tests.core.member import rules_of
-from tests.had.members import addresses, pool_of, wait_for_stable_leader
-from tests.schedulers.condor_tools import install
+from tests.had.members import free_addresses, pool_of, wait_for_stable_leader
+from tests.schedulers.condor_tools import install_tool
 from tests.waiting import async_wait_until
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
@@ -168,14 +168,14 @@ async def test_a_pool_with_a_name_has_an_ad_of_its_own(tmp_path: Path) -> None:
 @pytest.mark.parametrize("leads", [False, True])
 def test_a_dead_collector_keeps_no_other_one_from_learning_who_leads(tmp_path, collector, leads):
     """The call for cm1 fails, but only after cm2 has got its ad."""
-    home, members = collector.home, addresses(1)
+    home, members = collector.home, free_addresses(1)
     os.mkfifo(home / "told")
     script = f"""cd {home}; case "$1 $3" in
         *cm1) read _ < told; echo cm1 is dead >&2; exit 1;;
         UPDATE*cm2) cat > ad; echo > told;;
         INVALIDATE*cm2) cat > query;; esac"""
-    install(home, "condor_advertise", script)
-    install(home, "condor_config_val", "echo cm1, cm2")
+    install_tool(home, "condor_advertise", script)
+    install_tool(home, "condor_config_val", "echo cm1, cm2")
     config, me = collector.used(config_in(tmp_path, members[0], members)), Name(members[0].name)
     with pytest.raises(OSError, match="cm1 is dead"):
         CollectorAd().send(config, rules_of(me, members=(me,)), leads=leads)
@@ -184,7 +184,7 @@ def test_a_dead_collector_keeps_no_other_one_from_learning_who_leads(tmp_path, c
 
 
 def test_a_value_cannot_add_an_attribute_to_the_ad() -> None:
-    (me,) = addresses(1)
+    (me,) = free_addresses(1)
     text = text_of({"Name": f'{me.name}"\nHadIsActive = true', "HadIndex": 0, "MyAddress": ""})
     assert text == f'Name = "{me.name}\\"\\nHadIsActive = true"\nHadIndex = 0\n'
     assert withdrawal("had@cm1").endswith('Requirements = TARGET.Name == "had@cm1"\n')
@@ -193,7 +193,7 @@ def test_a_value_cannot_add_an_attribute_to_the_ad() -> None:
 @needs.OTHER_USERS.mark
 def test_condor_advertise_has_only_the_rights_of_the_scheduler() -> None:
     with tempfile.TemporaryDirectory() as home:
-        collector, members = Collector(Path(home)), addresses(1)
+        collector, members = Collector(Path(home)), free_addresses(1)
         for directory in (collector.home, collector.home / "ads"):
             shutil.chown(directory, "nobody")
         spec = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator",), user="nobody")

@@ -20,7 +20,7 @@ from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.had.members import http_get, pool_of, wait_for_stable_leader
 from tests.interface.declared import families
 from tests.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 # Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """
@@ -89,14 +89,14 @@ async def test_a_running_member_has_a_value_for_every_metric(tmp_path) -> None:
     assert [name for name in empty if not re.match(later, name)] == []
 
 
-def without(name):
+def rules_without(name):
     members = tuple(one for one in RULES.voters if one != name)
     return replace(RULES, identity=replace(RULES.identity, members=members, witnesses=()))
 
 
 @pytest.mark.parametrize("guests", [(), (C,)])
 def test_a_removed_member_leaves_no_series(guests) -> None:
-    metrics, rules = used_metrics(), replace(without(C), guests=guests)
+    metrics, rules = used_metrics(), replace(rules_without(C), guests=guests)
     state = replace(follower(), replica=THEIRS, replica_at=NOW)
     assert f'"{C}"' in metrics.text(RULES, state, NOW).decode()
     state = replace(state, peers=tuple(state.peer(name) for name in rules.peers))
@@ -104,7 +104,7 @@ def test_a_removed_member_leaves_no_series(guests) -> None:
 
 
 def test_a_removed_member_shows_only_its_release_unless_its_scheduler_is_stuck() -> None:
-    rules, state = without(RULES.me), follower()
+    rules, state = rules_without(RULES.me), follower()
     assert set(samples(used_metrics().text(rules, state, NOW).decode())) == {"hadelect_build_info"}
     left = replace(state, fitness=replace(state.fitness, leftover="pid 9"))
     assert value(used_metrics().text(rules, left, NOW).decode(), "hadelect_stop_failed") == 1
@@ -243,9 +243,11 @@ def test_a_pause_shows_who_asked_why_and_until_when() -> None:
 
 def test_warnings_about_copies_are_counted() -> None:
     """The warnings of peers are included, so that one member alone can raise the alert."""
-    state = replace(follower(), replica=Replica(warnings=(unnamed("one"),)), replica_at=NOW)
+    state = replace(follower(), replica=Replica(warnings=(unnamed_fault("one"),)), replica_at=NOW)
     warned = replace(
-        LEADS, role=Role.PASSIVE, replica=Replica(warnings=(unnamed("one"), unnamed("two")))
+        LEADS,
+        role=Role.PASSIVE,
+        replica=Replica(warnings=(unnamed_fault("one"), unnamed_fault("two"))),
     )
     state = with_peer(
         state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)

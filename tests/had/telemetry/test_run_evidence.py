@@ -63,7 +63,9 @@ def test_a_failed_kill_has_one_line_when_the_lease_has_ended() -> None:
 @pytest.mark.parametrize(
     ("is_external", "kind"), [(True, "killed_in_time"), (False, "killed_late")]
 )
-def test_only_a_verified_death_overrules_a_failed_kill(is_external, kind) -> None:
+def test_after_a_failed_stop_the_kill_time_is_trusted_only_for_an_external_scheduler(
+    is_external, kind
+) -> None:
     leader = Leader(is_external=is_external)
     leader.step(7000, "stop_failed")
     leader.killed_at = 6500

@@ -1,6 +1,6 @@
 """Many new TLS connections at once, as a restarted pool or a farm's monitoring makes them.
 
-    python -m tests.e2e.crowd ADDRESS:PORT CONNECTIONS CERT KEY CA
+    python -m tests.e2e.tls_connections ADDRESS:PORT CONNECTIONS CERT KEY CA
 
 It prints the failures, one line for each kind.
 """

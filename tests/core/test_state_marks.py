@@ -43,7 +43,7 @@ from tests.core.replicating_member import (
     stop_of,
     store_record,
 )
-from tests.unnamed_faults import unnamed
+from tests.unnamed_faults import unnamed_fault
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
 NONE_RULES = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
@@ -115,7 +115,7 @@ def test_a_version_that_is_heard_of_while_the_voters_write_is_prepared_first() -
     assert only_run(effects).action is PREPARE
 
 
-def test_mode_none_waits_for_no_disk() -> None:
+def test_in_mode_none_the_scheduler_starts_before_the_mark_is_stored() -> None:
     member, _ = elected(copy_of(5, state_id=ID), rules=NONE_RULES)
     assert of_type(answer_request(member, DONE, ""), Start)
     assert member.state.record.mark == mark(member.state.term)
@@ -152,7 +152,9 @@ def test_a_restart_stops_waiting_for_a_replication_daemon_that_falls_silent() ->
         member.feed(exit_of(member))
         member.wait(member.state.restart_at - member.now + 1)
     run = member.state.gate.run
-    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=unnamed("no answer")), silent=True))
+    member.feed(
+        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("no answer")), silent=True)
+    )
     for peer in (B, C):
         member.hear(peer, Report(peer_state(fit=False)))
     member.feed(ActionFinished(run.id, UNKNOWN, "no answer"))
