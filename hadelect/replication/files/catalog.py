@@ -206,6 +206,10 @@ class Catalog:
     def close(self) -> None:
         self.db.close()
 
+    def expect_writes(self) -> None:
+        """Give SQLite a cache of 16 MB instead of 2 MB, so that large transactions fit."""
+        self.db.execute("PRAGMA cache_size=-16000")
+
     def expect_many_versions(self) -> None:
         """Let SQLite's write-ahead log grow to 16 MB instead of 4 MB, to make checkpoints rarer."""
         self.db.execute("PRAGMA wal_autocheckpoint=4000")
@@ -216,7 +220,6 @@ class Catalog:
             _check_stored(self.db, self.path, roots)
         for pragma in ("journal_mode=WAL", "synchronous=FULL", "temp_store=FILE"):
             self.db.execute(f"PRAGMA {pragma}")
-        self.db.execute("PRAGMA cache_size=-16000")  # 16 MB
         if not is_made:
             with self.transaction():
                 for statement in _SCHEMA.split(";"):

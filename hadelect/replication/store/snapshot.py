@@ -739,6 +739,7 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     except _BlockChanged:
         parts.abandon(shadow.number)
         return None
+    parts.block_cache.close()  # With many files, the next step needs its memory.
     with parts.catalog.transaction():
         parts.finish(shadow, (0, 1), JobFiles(order.habits).has)
         shadow.doubt(missed or ())

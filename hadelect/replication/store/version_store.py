@@ -146,6 +146,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         prepared_restore.remove_drafts(directory)  # The catalog may need their room.
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
         held.callback(catalog.close)
+        catalog.expect_writes()
         if options.habits.append_only or options.habits.job_directories:
             catalog.expect_many_versions()
         trees = [held.enter_context(closing(Root(root))) for root in roots]
