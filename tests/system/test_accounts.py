@@ -24,7 +24,8 @@ def test_other_threads_run_while_many_groups_are_looked_up(tmp_path):
     code = """if True:
         import concurrent.futures, pathlib, pwd
         from hadelect.system.accounts import groups_of
-        from tests import processes, stalled_files
+        from tests import stalled_files
+        from tests.waiting import wait_until
         threads = concurrent.futures.ThreadPoolExecutor()
         with stalled_files.stalled(pathlib.Path("/etc/group")) as somebody_waits:
             groups = threads.submit(groups_of, pwd.getpwuid(0))
