@@ -25,7 +25,7 @@ SUPERVISOR = (
     ("supervisor.init", "Init", "_stop", "init stops"),
 )
 DAEMON = (
-    ("net.ports", "Datagrams", "datagram_received", "datagram"),
+    ("had.network.datagrams", "Datagrams", "datagram_received", "datagram"),
     ("state_dir.record_file", "RecordFile", "persist", "persist"),
     ("state_dir.record_file", "RecordFile", "_write", "write"),
     ("had.driver", "Driver", "_written_elsewhere", "written"),
