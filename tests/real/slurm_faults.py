@@ -260,6 +260,7 @@ def handover_during_a_backup_of_the_database(judge, leader, standby):
         for command in ("handover", f"drain {leader}", "restart"):
             assert "slurmdbd hangs" in leader.sh(f"hadelect {command}", code=1)
         wait_for_degraded(judge, "slurmdbd hangs")
+        wait_for_degraded(judge, f"{standby}.*would wait for the accounting")
         assert judge.cluster.controllers.leader() is leader
     wait_until_accounted(judge, judge.jobs[first:])
 
