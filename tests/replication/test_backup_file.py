@@ -71,6 +71,16 @@ def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
                 read(damaged)
 
 
+@pytest.mark.parametrize("kind", [tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE])
+def test_a_manifest_that_is_no_plain_file_is_refused(kind):
+    with tarfile.open(SAMPLE) as sample:
+        header = sample.next()
+    header.type = kind
+    file = io.BytesIO(header.tobuf() + SAMPLE.read_bytes()[header.offset_data :])
+    with pytest.raises(InvalidFromPeer):
+        Backup(file.read)
+
+
 def test_only_zeros_may_follow_the_end():
     data = backup_of(ITEMS)
     assert read(data + bytes(10_000)) == read(data)

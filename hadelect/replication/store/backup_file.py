@@ -199,7 +199,7 @@ class Backup:
         with _malformed_as(FOREIGN):
             self._tar = tarfile.TarFile(fileobj=stream, encoding="utf-8")
             first = self._tar.next()
-        if first is None or first.name != MANIFEST:
+        if first is None or first.name != MANIFEST or not first.isreg():
             raise InvalidFromPeer(FOREIGN)
         self.manifest = _manifest_in(self._input.padded(first.size))
 
