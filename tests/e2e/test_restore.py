@@ -17,7 +17,7 @@ from tests.e2e.administrator import (
     wait_for_status_text,
     wait_for_warning,
 )
-from tests.e2e.host import Host, environment
+from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, Replicated, delete_content, scripts_in, write_scripts
@@ -278,6 +278,29 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
     saved = [file for copy in pool.saved(leader) for file in copy.files.glob("last")]
     assert max(int(file.read_text()) for file in saved) >= last
     pool.wait_for_current_copies()
+
+
+@pytest.mark.both_modes
+def test_a_start_that_is_under_way_does_not_reach_the_damaged_files(keyed, tmp_path, mode):
+    hook, waits = tmp_path / "hook", tmp_path / "waits"
+    hook.touch()
+    pool = keyed(mode, HAD_PRE_START=f"/bin/sh {hook}")
+    leader, restore = after_rm_rf(pool)
+    hook.write_text(f"touch {waits}; while [ -e {waits} ]; do sleep 0.1; done\n")
+    starts = len(pool.ledger.starts())
+    leader.kill(Part.CONTROLLEE)
+    wait_until(waits.exists, START_TIMEOUT, leader.tail)
+    hook.unlink()
+    hook.touch()
+    with subprocess.Popen(leader.command(*restore, "--yes"), env=environment()) as command:
+        try:
+            wait_for_status_text(leader, "a restore of the state")
+        finally:
+            waits.unlink()
+    assert command.returncode == 0
+    pool.wait_for_scripts(SCRIPTS)
+    pool.wait_for_more_jobs()
+    assert len(pool.ledger.starts()) == starts + 1
 
 
 def test_with_daemons_of_an_old_release_a_restore_needs_a_stopped_scheduler(

@@ -178,8 +178,9 @@ class Restorer:
             return RestoreResult(False, text, needs_consent=True)
         async with contextlib.AsyncExitStack() as until_started:
             try:
-                await self._wait(may_stop, f"{self._scheduler} has not finished its start or stop")
+                # The note comes first, so that a start under way cannot reach the damaged files.
                 noted = await self._keep_others_out(order)
+                await self._wait(may_stop, f"{self._scheduler} has not finished its start or stop")
                 if self._serves():
                     await until_started.enter_async_context(self._prepared(copy.name))
                 await self._stop(order)
