@@ -8,6 +8,7 @@ import resource
 import stat
 import time
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,7 @@ from hadelect.replication.files.manifest import (
     InvalidFromPeer,
     header_hash,
 )
+from hadelect.replication.store.named_copy import items_of
 from hadelect.replication.watching import watches
 from tests import needs
 from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
@@ -224,6 +226,23 @@ def test_a_deep_tree_is_copied_up_to_the_path_limit_with_a_warning_for_the_rest(
         standby.queue.write_bytes(b"2")
         copy(standby, leader, 2)
     assert have_same_files(leader, standby)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("cause", ["too large", "shorten"])
+def test_a_restore_saves_what_no_version_has_and_that_copy_is_refused_at_once(pair, cause):
+    leader, _ = pair
+    version = leader.snap().version
+    if cause == "too large":
+        with (leader.spool / "sparse").open("wb") as file:
+            file.truncate(2 << 40)
+    else:
+        nest(leader.spool, MAX_PATH // 2 + 1)
+    leader.snap()
+    leader.store.restore(version, leader.lineage_of(2), unsaved=True)
+    assert not any(copy.alarms for copy in leader.store.just_saved)
+    with pytest.raises(StoreError, match=cause):
+        list(islice(items_of(leader.store, leader.store.just_saved[0]), MAX_PATH))
 
 
 def test_an_error_names_the_full_path(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -299,6 +299,7 @@ class Root:
 # Names are listed and compared one directory at a time. So a scan needs memory only for the names
 # of one directory, and for the rows of the directories that are still to be entered.
 
+TOO_LONG = f"its path has more than {MAX_PATH} bytes; shorten it"
 NOT_PERMITTED = "the replication daemon may not read it; change its mode or owner"
 
 
@@ -439,7 +440,7 @@ class TreeScan:
             self.skipped.append(path)
             found = None
         elif too_long(path):
-            self.unreadable[path] = f"its path has more than {MAX_PATH} bytes; shorten it"
+            self.unreadable[path] = TOO_LONG
             found = None
         elif kind is EntryKind.FILE and found.st_nlink > 1:
             self.linked.append(path)

@@ -22,8 +22,8 @@ from hadelect.core.replication.room import Amount
 from hadelect.core.replication.versions import Version
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE
-from hadelect.replication.files.disk import GoneError, store_errors
-from hadelect.replication.files.file_tree import Root, Tree
+from hadelect.replication.files.disk import GoneError, StoreError, store_errors
+from hadelect.replication.files.file_tree import TOO_LONG, Root, Tree, too_long
 from hadelect.replication.files.manifest import (
     BLOCK,
     BUCKETS,
@@ -47,6 +47,7 @@ from hadelect.replication.store.saved_copies import (
     SavedCopy,
     entries_in,
 )
+from hadelect.replication.store.snapshot import why_too_large
 from hadelect.replication.store.version_store import Store
 
 # The bytes of content in one item. The last piece of a file may be shorter.
@@ -114,17 +115,27 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
         return
     with store_errors(source.path), store.copies.trees_of(source.path) as trees:
         for entry, _ in entries_in(trees):
+            if too_long(entry.path):
+                raise _fits_no_version(trees[entry.root], entry, TOO_LONG)
             if entry.kind is EntryKind.FILE:
                 yield from _file(trees[entry.root], entry)
             else:
                 yield entry
 
 
+def _fits_no_version(tree: Tree, entry: EntryChange, why: str) -> StoreError:
+    name = disk.printable(tree.full_path(entry.path))
+    return StoreError(f"{name} cannot be restored ({why}): move it out of the saved copy")
+
+
 def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
     with tree.path_in_errors(entry.path):
         fd = tree.open(entry.path, disk.READ)
     try:
-        size = os.fstat(fd).st_size
+        found = os.fstat(fd)
+        if why := why_too_large(found):
+            raise _fits_no_version(tree, entry, why)
+        size = found.st_size
         yield replace(entry, size=size)
         for at in range(0, size, PIECE):
             length = min(PIECE, size - at)

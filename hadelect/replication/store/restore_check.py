@@ -95,7 +95,7 @@ class RestoreCheck:
             if not lacking(found):
                 return
             if missing := lacking(self._room.without(found, self._room.temporary())):
-                held = Amount(self._held().size)
+                held = self._held()
                 also = f". The leader also needs {held} to save the present state" if held else ""
                 raise NoRoomToSaveError(
                     f"{missing} more must be free on the disk of {path} to load the copy: make"

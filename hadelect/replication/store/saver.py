@@ -122,10 +122,13 @@ class Saver:
         if live is not None:
             self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
 
-    def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
+    def before_restore(
+        self, source: VersionRow | SavedCopy, *, dirty: bool, left_out: bool
+    ) -> None:
         """Make a saved copy of the held version, before the restore of `source` replaces it.
 
-        `dirty` means that the live files differ from the held version. Then they are saved too.
+        `dirty` means that the live files differ from the held version. `left_out` means that they
+        have entries which no version can contain. In both cases, the live files are saved too.
         `source` is protected from being deleted to make room for these copies.
         """
         if isinstance(source, SavedCopy):
@@ -134,7 +137,10 @@ class Saver:
             self._room.spared_versions.add(source.id)
         held, how = self._held(), saving.before_break(BreakCause.RESTORED)
         is_saved = held is not None and self.version(held, how)
-        if dirty:
+        if left_out:
+            self.compared = late_writes.fingerprints_of_changes(self._parts)
+            self.copy_live(how)
+        elif dirty:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
     def on_request(self, version: VersionRow, because: str, series: Series | None) -> SavedCopy:

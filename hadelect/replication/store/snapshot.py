@@ -103,6 +103,11 @@ MAX_HOLES = 1 << 40
 LEAST_JOURNAL = 3 * BLOCK  # A journal of fewer bytes has no middle that could be skipped.
 
 
+def why_too_large(file: os.stat_result) -> str:
+    is_too_large = file.st_size > min(MAX_SIZE, file.st_blocks * 512 + MAX_HOLES)
+    return f"its size of {file.st_size} bytes is too large" if is_too_large else ""
+
+
 class Collector:
     """Reads changed files into the pending version."""
 
@@ -244,8 +249,8 @@ class Collector:
             stat = _stat_before_growth(found, os.fstat(fd))
             if kind_of(stat) is not EntryKind.FILE:
                 return True
-            if stat.st_size > min(MAX_SIZE, stat.st_blocks * 512 + MAX_HOLES):
-                return self._leave_out(found, f"its size of {stat.st_size} bytes is too large")
+            if why := why_too_large(stat):
+                return self._leave_out(found, why)
             ours = self.first_round_is_over and row is not None and row.born == self.pending.number
             if ours and row and row.size < stat.st_size and self._was_only_appended(fd, stat, row):
                 self.growing.add((found.root, found.path))

@@ -903,7 +903,8 @@ class Store:
             self._parts.room.for_restore(),
         ):
             prepared_restore.remove_drafts(self._directory)
-            self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
+            dirty = self.look(exact=True).dirty
+            self._saver.before_restore(wanted, dirty=dirty, left_out=bool(self.not_copied))
             return restore(self._parts, wanted, name)
 
     def _restore_as_prepared(
