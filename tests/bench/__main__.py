@@ -57,7 +57,7 @@ class Effort:
     growth: float = 20.0  # Idle seconds at each size.
     rounds: int = 30  # Failovers at each size, and under watchers.
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
-    jobs: Sequence[int] = (10_000, 100_000)  # Of the parts jobs and slurmctld.
+    jobs: Sequence[int] = (10_000, 100_000)  # For the parts `jobs` and `slurmctld`.
     state: bench_replication.Amount = bench_replication.Amount()
     queue: bench_queue.Amount = bench_queue.Amount()
     burst: bench_burst.Amount = bench_burst.Amount()
@@ -189,7 +189,7 @@ PARTS: tuple[Part, ...] = (
     floor,
     calm,
 )
-# The floor is part of the contest. Each of the others takes up to half an hour.
+# The part `failover` also measures the floor. The other three take up to half an hour each.
 ONLY_IF_ASKED = (floor, calm, jobs, slurmctld)
 
 

@@ -107,7 +107,7 @@ def _attach(sniffer: socket.socket, deaf_to: bytes, port: int) -> None:
         (0x15, 7, 0, address),
         (0x20, 0, 0, 30),
         (0x15, 5, 0, address),
-        (0xB1, 0, 0, 14),  # The length of its header; after it the ports.
+        (0xB1, 0, 0, 14),  # Load the length of the IP header, which the ports follow.
         (0x48, 0, 0, 14),
         (0x15, 2, 0, port),
         (0x48, 0, 0, 16),

@@ -29,7 +29,7 @@ from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab
 
 STAMPS = Path(__file__).with_name("stamps")
-# What gets which signal.
+# For each blow, the process and the signal that it gets.
 BLOWS = {
     "daemon": (Part.DAEMON, signal.SIGKILL),
     "supervisor": (Part.SUPERVISOR, signal.SIGKILL),
@@ -57,7 +57,7 @@ STAGES = (
 
 @dataclass(slots=True)
 class Side:
-    """One version: its lab and what its trials gave, in ms since the blow."""
+    """The lab of one version, and the times of its trials in ms."""
 
     lab: Lab
     root: Path

@@ -20,7 +20,7 @@ from tests.replication.slurm_writer import SlurmWriter, directory_of
 from tests.waiting import wait_until
 
 SAVE_SECONDS = 5
-SHARES = 4  # The costs of the first and of the last such share of the jobs are compared.
+SHARES = 4  # The burst has this many parts. The costs of the first and the last are compared.
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,14 +17,14 @@ SIZES = (3, 5, 7, 9)
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """What a pool of so many members cost; one value per member or trial."""
+    """The costs of a pool of one size, with one value for each member or trial."""
 
     members: int
     leader_cpu: tuple[float, ...]  # Per cent of one core.
     standby_cpu: tuple[float, ...]
     leader_packets: tuple[float, ...]  # Per second, in and out.
     standby_packets: tuple[float, ...]
-    failover: tuple[float, ...]  # Leader's daemon killed -> new exec, ms.
+    failover: tuple[float, ...]  # The ms from the kill of the leader's daemon to the next exec.
     overlap: tuple[float, ...]
 
 

@@ -22,7 +22,7 @@ class Usage:
     cpu_seconds: float
     pss_mb: float
     rss_mb: float
-    alone_mb: float  # What its PSS would be if no other member shared its pages (at most).
+    alone_mb: float  # The upper limit of the PSS if no other member shared the pages.
     packets: int  # In and out.
 
 

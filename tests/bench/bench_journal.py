@@ -73,7 +73,7 @@ def _cost_rows(short: Cost, long: Cost) -> Iterator[Row]:
 
 
 def _cost(size: int, lines: int) -> Cost:
-    """For CPU and bytes each line waits for the one before, so that each is a version."""
+    """While CPU and bytes are measured, lines are copied one by one, so each makes a version."""
     with _pool(size, files=0, interval=3600) as heads, _journal(heads[0]) as fd:
         _stream(fd, heads[1], _for_lines(WARM_UP_LINES))
         before = [(cpu_ms(host), _read_kb(host)) for host in heads]
@@ -141,7 +141,7 @@ def _fill(state: Path, size: int, files: int) -> None:
 
 
 def _read_kb(host: Host) -> float:
-    """Return all that its replication daemon has read, also from its catalog and from /proc."""
+    """Return the kB that the replication daemon has read, including its catalog and /proc."""
     assert host.replication is not None
     found = re.search(r"rchar: (\d+)", Path(f"/proc/{host.replication.pid}/io").read_text())
     assert found is not None

@@ -18,14 +18,15 @@ from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import replication_settings
 from tests.waiting import wait_until
 
-GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}  # CPU, as a multiple of that at FEW.
+# The CPU time for one change, as a multiple of the time with FEW jobs.
+GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}
 FEW = 1000  # The jobs in the short queue.
-AT_ONCE = 2500  # The standby may catch up after this many jobs.
+AT_ONCE = 2500  # The bench waits for the standby after each batch of this many jobs.
 IN_MEMORY = {100_000: "/dev/shm"}  # To make a million files would take a slow disk half an hour.
 JUDGED = 10_000  # The stream and the moves are measured with this many jobs.
 JOBS_A_SECOND = 9
 JOB_STATE_BYTES = 1000  # For each job. Slurm writes this file anew when it stops.
-STOP_SECONDS = 1  # The least that slurmctld takes for that.
+STOP_SECONDS = 1  # The shortest time that slurmctld needs to stop.
 FIRST_UID = 64_000  # No account has these uids.
 IDLE_SHARE = 0.03  # Of a core.
 
@@ -137,7 +138,7 @@ def _submit_and_wait(leader: Host, standby: Host, number: int) -> None:
 def _cpu_of_change(leader: Host, standby: Host, number: int) -> float:
     before = cpu_ms(standby)
     _submit_and_wait(leader, standby, number)
-    time.sleep(0.2)  # Its second copy catches up.
+    time.sleep(0.2)  # Let the standby update its second copy.
     return cpu_ms(standby) - before
 
 

@@ -155,10 +155,10 @@ def _large(path: Path, size: int) -> None:
 
 
 class ReservedMemory:
-    """Memory for a copy of so many MiB, given back when it begins.
+    """Memory that is reserved for a copy of `size` MiB, and freed just before that copy begins.
 
-    A guest gives free memory back to its host within seconds; to get it again costs more than the
-    copy. So it is held, in large pages, until the instant in which a measured copy needs it.
+    A virtual machine returns free memory to its host within seconds. Getting that memory back would
+    take longer than the copy itself.
     """
 
     def __init__(self, size: int) -> None:
@@ -199,7 +199,7 @@ def _append(leader: Host, standby: Host, found: Found) -> None:
     written = time.monotonic()
     _wait_for_size(state_of(standby) / "large", path.stat().st_size)
     found.appended.append((time.monotonic() - written) * 1e3 - SETTLE_MS)
-    time.sleep(1.5)  # Its HAD hears every second what its daemon counted.
+    time.sleep(1.5)  # HAD gets the replication daemon's counters once a second.
     after = standby.metric("hadelect_replica_bytes_total", direction="in")
     found.sent.append((after - before) / MIB)
 
@@ -281,12 +281,12 @@ def peak_mb(host: Host) -> float:
     return int(peak[1]) / 1000
 
 
-# --- beside it ------------------------------------------------------------------------------------
+# --- other tools, for comparison ------------------------------------------------------------------
 
 
 @contextmanager
 def rsync_daemon(host: Host) -> Iterator[str]:
-    """Give the address of the host's spool."""
+    """Run an rsync daemon on the host, and yield the URL of the host's spool."""
     settings = host.home / "rsyncd.conf"
     settings.write_text(
         f"use chroot = no\nuid = 0\ngid = 0\n[spool]\npath = {host.home / 'spool'}\n"

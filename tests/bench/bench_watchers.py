@@ -25,14 +25,16 @@ from tests.e2e.lab import Lab, PoolSpec
 CROWD = Path(__file__).with_name("crowd.py")
 MEMBERS = 3
 HEARTBEAT_MS = 500.0
-AFTERMATH = 1.6  # Three Alives.
+AFTERMATH = 1.6  # The seconds in which a leader sends three Alives.
 IN_TIME = Goal(median=20, p99=20)
 
 
 @dataclass(slots=True)
 class Told:
-    crash: list[float] = field(default_factory=list)  # Blow -> the last watcher told, ms.
-    spread: list[float] = field(default_factory=list)  # First -> last watcher told, ms.
+    # The ms from the crash until the last watcher knows the new leader.
+    crash: list[float] = field(default_factory=list)
+    # The ms between the replies to the first and to the last watcher.
+    spread: list[float] = field(default_factory=list)
     busy: list[float] = field(default_factory=list)  # How late Alives left meanwhile, ms.
     calm: list[float] = field(default_factory=list)  # The same while nothing happened.
     lags: list[float] = field(default_factory=list)  # Times the loop was > 25 ms late.
@@ -119,7 +121,7 @@ def _between(alives: list[Alive], start: int, end: int) -> list[Alive]:
 
 
 def _expect(sitting: subprocess.Popen[str], leader: Host) -> None:
-    """From now on a reply is awaited that names this leader (StatusReply.leader, field 2)."""
+    """Make the watchers wait for a reply that names this leader (StatusReply.leader, field 2)."""
     assert sitting.stdin is not None
     name = leader.name.encode()
     sitting.stdin.write((b"\x12" + bytes([len(name)]) + name).hex() + "\n")
@@ -134,6 +136,6 @@ def _told(sitting: subprocess.Popen[str]) -> list[int]:
 
 
 def _lags(host: Host) -> float:
-    """Return how often its loop was woken more than 25 ms late."""
+    """Return how often the member's event loop woke up more than 25 ms late."""
     late = host.metric("hadelect_loop_lag_seconds_count")
     return late - host.metric("hadelect_loop_lag_seconds_bucket", le="0.025")

@@ -35,8 +35,8 @@ class Trial:
     blow: Blow
     failover: float  # From the blow to the new exec.
     gap: float  # From the end of the old scheduler to the new exec; 0 when the old one lived on.
-    overlap: float  # Two or more at once, by the kernel or by the journal, whichever saw more.
-    outlived: bool  # The overlap ended only when we thawed, mended or killed.
+    overlap: float  # The longer of the overlaps that the kernel and the journal show.
+    outlived: bool  # The overlap lasted until the bench ended it.
 
 
 def to_json(trial: Trial) -> dict[str, Any]:

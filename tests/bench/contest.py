@@ -44,7 +44,7 @@ Build = Callable[[str, Path], System]
 
 @dataclass(frozen=True, slots=True)
 class Score:
-    """What one system's trials gave."""
+    """The results of one system's trials."""
 
     system: str
     trials: tuple[Trial, ...]
@@ -97,7 +97,7 @@ def plan(system: str, trials: int, long: int) -> Plan:
 
 
 def contest(trials: int, long: int, against: Commit | None, minutes: float) -> Iterator[Score]:
-    """Play all systems side by side, and the floor. No trial begins after `minutes`."""
+    """Measure all systems and the floor in parallel. No trial begins after `minutes`."""
     chosen = systems(against)
     deadline = time.monotonic() + minutes * 60
     context = multiprocessing.get_context("spawn")

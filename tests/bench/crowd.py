@@ -1,11 +1,12 @@
-"""Many status watchers in one small process: each a connection of its own to one member.
+"""Many status watchers in one small process. Each has its own connection to the same member.
 
     crowd.py HOST PORT COUNT
 
-1. HTTP/2 by hand, no gRPC: what is measured is the member, not the client's library.
-2. Stdout says `seated` when every watcher has had its first reply. Each line on stdin is bytes,
-   in hex, to wait for in a reply; the answer is one line of JSON: for every watcher the instant
-   (CLOCK_MONOTONIC, ns) at which it first read them.
+The program speaks HTTP/2 without gRPC, so that the bench does not measure the client's library.
+
+It prints `seated` when every watcher has its first reply. Each line on stdin then gives, in hex,
+the bytes to wait for in a reply. The answer is one line of JSON with the time at which each watcher
+first read those bytes, in ns of CLOCK_MONOTONIC.
 """
 
 import json
@@ -94,7 +95,7 @@ def main() -> None:
     gather(chooser, watchers, b"")
     print("seated", flush=True)
     chooser.register(sys.stdin, selectors.EVENT_READ, None)
-    wanted = b"\xff" * 64  # Nothing yet.
+    wanted = b"\xff" * 64  # A placeholder that matches no reply.
     while True:
         for key, _ in chooser.select():
             if key.data is not None:

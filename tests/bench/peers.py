@@ -76,7 +76,7 @@ class Peers(ABC):
 
     @abstractmethod
     def ready(self, node: Node) -> bool:
-        """Return whether it leads or would take over."""
+        """Return whether the node leads or could take over."""
 
     def settle(self) -> None:
         def settled() -> bool:

@@ -33,13 +33,13 @@ class System(Protocol):
         """Return a random wait in seconds, so that the blow comes anywhere between heartbeats."""
 
     def aim(self, blow: Blow) -> Strike:
-        """Find what to hit before the clock starts."""
+        """Return the function that causes the blow. Finding its target is not in the timing."""
 
     def relieve(self) -> None:
-        """Thaw what was frozen, put the cable back."""
+        """Thaw the frozen processes, and restore the cut link."""
 
     def repair(self) -> None:
-        """Clear away what the blow left, start what is down."""
+        """Clean up after the blow, and start the nodes that are down."""
 
     def swift(self, blow: Blow) -> bool:
         """Return whether the takeover takes only milliseconds, so that others must be quiet."""

@@ -95,7 +95,7 @@ def test_columns_line_up() -> None:
         ([life(0, 10)], 0),
         ([life(0, 10), life(10, 20)], 0),
         ([life(0, 10), life(7, 20)], 3),
-        ([life(0, None), life(90, None)], 10),  # Both live: up to now.
+        ([life(0, None), life(90, None)], 10),  # Both still run, so the overlap lasts until now.
         ([life(0, 10), life(0, 10), life(0, 10)], 10),  # Three at once count once.
         ([life(0, 50), life(10, 20), life(15, 30)], 20),
         ([life(0, 100), life(10, 20), life(40, 50)], 20),

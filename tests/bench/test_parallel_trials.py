@@ -39,7 +39,7 @@ def test_an_error_releases_the_lock_and_its_descriptors(tmp_path: Path) -> None:
     with pytest.raises(RuntimeError), Quiet(tmp_path).alone():
         raise RuntimeError
     assert free(tmp_path, fcntl.LOCK_EX)
-    assert descriptors() <= before  # The collector may close others meanwhile.
+    assert descriptors() <= before  # The garbage collector may close other descriptors.
 
 
 def test_a_fast_system_waits_for_the_slowest_one(tmp_path: Path) -> None:

@@ -62,7 +62,7 @@ class ChangingPool:
         return json.loads(done.stdout)
 
     def propose(self, **values: Any) -> Change:
-        """Write and reload variables with one kind of change. The answers must fit their rows."""
+        """Write and reload variables with one kind of change, and check the answers by ROWS."""
         (change,) = {ROWS[name].change for name in values}
         self.changed |= set(values)
         self.write(**values)

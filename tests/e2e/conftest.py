@@ -24,7 +24,7 @@ def mode_of(item: pytest.Item) -> str:
 
 
 def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
-    """Return what this story has in common with itself in other modes, if it runs in `mode`."""
+    """Return a key that is equal for all modes of a story, or None unless it runs in `mode`."""
     params = dict(item.callspec.params) if hasattr(item, "callspec") else {}
     return f"{item.path} {item.originalname} {params}" if params.pop("mode", "") == mode else None
 

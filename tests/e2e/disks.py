@@ -76,7 +76,7 @@ class Disk:
             os.posix_fallocate(filler.fileno(), 0, wanted)
 
     def unmount(self) -> None:
-        """`path` is an empty directory then. Nobody may have a file of the disk open."""
+        """Leave an empty directory at `path`. No process may have a file of the disk open."""
         run("umount", str(self.path))
 
     def mount(self) -> None:
@@ -132,7 +132,7 @@ def _discard(path: Path) -> None:
             _ioctl(path, FITHAW)
         subprocess.run(["umount", "--lazy", path], capture_output=True, check=False)
     with contextlib.suppress(FileNotFoundError):
-        shutil.rmtree(path)  # With what was written there while the disk was not mounted.
+        shutil.rmtree(path)  # Files may have been written there while the disk was not mounted.
     image_of(path).unlink(missing_ok=True)
 
 

@@ -113,7 +113,7 @@ def call(stream: int, path: str, payload: bytes, *more: tuple[bytes, bytes]) -> 
 
 
 def rpc(dice: Random, stream: int, methods: tuple[str, ...], samples: tuple[bytes, ...]) -> bytes:
-    """Valid or unknown methods with damaged or random payloads, sometimes with much beside them."""
+    """Return a call with a damaged or random payload, and sometimes a huge or invalid header."""
     payload = mutated(dice, dice.choice(samples)) if dice.random() < 0.7 else dice.randbytes(40)
     more: list[tuple[bytes, bytes]] = []
     if dice.random() < 0.05:

@@ -32,7 +32,7 @@ _count = itertools.count(1)
 
 
 class LabError(Exception):
-    """The lab itself failed, not what is tested in it."""
+    """An error of the lab itself, and not of the code under test."""
 
 
 def owner() -> str:
@@ -79,9 +79,10 @@ def socket_in(
 
 
 def kill_all_in(namespace: str) -> None:
-    """SIGKILL everything in a namespace and wait until it is empty.
+    """Kill all processes in a namespace, and wait until the namespace is empty.
 
-    The youngest first: the kernel continues a stopped process group whose parent ends.
+    The youngest process is killed first, because the kernel continues a stopped process group whose
+    parent ends.
     """
     deadline = time.monotonic() + 30
     while living := list(filter(is_alive, pids_in(namespace))):
@@ -138,7 +139,7 @@ class Lan:
         ip(self.bridge, f"link set v{number} nomaster")
 
     def mend(self, number: int) -> None:
-        """Put the cable back."""
+        """Undo `cut`."""
         ip(self.bridge, f"link set v{number} master br0")
 
     def block(self, source: int, target: int) -> None:

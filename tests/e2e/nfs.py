@@ -1,7 +1,7 @@
 """An NFS server on one host of the lab, and the hosts that mount what it exports.
 
-Server and clients are processes of their hosts, in user space: a cut takes them apart, and a
-host that loses power loses its client, too.
+The server and the clients run in user space on their hosts. So a cut link separates them, and a
+power cut of a host also kills its client.
 """
 
 import ctypes.util

@@ -41,7 +41,7 @@ nfs.nfs_readdir.restype = POINTER(Entry)
 
 
 class Export(Operations):
-    """FUSE's requests, one after the other."""
+    """Answers FUSE's requests, one at a time."""
 
     def __init__(self, server: str, export: str) -> None:
         self._place = server.encode(), export.encode()

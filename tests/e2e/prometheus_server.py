@@ -15,7 +15,8 @@ from tests import needs
 from tests.e2e.host import Host, socket_to
 
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
-UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"  # By `make test-all`.
+# `make test-all` unpacks Prometheus here.
+UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"
 PORT = 9090
 
 
@@ -36,7 +37,7 @@ class Prometheus:
             connection.request("GET", f"/api/v1/{path}?{urllib.parse.urlencode(query)}")
             answer = connection.getresponse()
             if answer.status != http.HTTPStatus.OK:
-                raise OSError(f"it answers {answer.status}")  # It is starting.
+                raise OSError(f"it answers {answer.status}")  # Prometheus is still starting.
             return json.loads(answer.read())["data"]
 
     def value(self, expression: str) -> float | None:
@@ -54,7 +55,7 @@ class Prometheus:
         return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
 
     def fired(self) -> set[str]:
-        """Return all alerts that have ever fired, but the one about a busy test machine."""
+        """Return the alerts that have fired, except the one that a busy test machine causes."""
         query = 'last_over_time(ALERTS{alertstate="firing"}[1h])'
         found = self.ask("query", query=query)["result"]
         return {one["metric"]["alertname"] for one in found} - {"HadelectLoopStalled"}

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests import needs
 
 ROOT = Path(__file__).parents[2]
-RELEASED = "438c4c2"  # The release whose files and streams are understood for good.
+RELEASED = "438c4c2"  # The oldest release whose files and streams must stay readable.
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 WITHOUT_STAND_IN = "cf9464f"  # The last one whose leader needs HAD to be stopped first.
 WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0. It also cannot read format 2 of job-ids.json.

@@ -19,7 +19,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 PERIOD = 0.005
-JOB_PERIOD = 0.3  # Each job is a version on every head node, which is most of a story's cost.
+# Each job makes a version on every head node. These versions cause most of a story's cost.
+JOB_PERIOD = 0.3
 BOMBER, BOMBS = 51450, 60  # An unused uid, and its limit of processes.
 SLOW_STOP = 0.7  # Longer than the margin of the fast preset, shorter than its lease.
 HUGE = 1 << 30  # Bytes.
@@ -42,7 +43,7 @@ def plain() -> None:
 
 
 def changes_uid() -> None:
-    """Becomes nobody for good: the kernel clears a parent-death signal at this point."""
+    """Becomes the user nobody, which makes the kernel clear the parent-death signal."""
     nobody = pwd.getpwnam("nobody")
     os.setgroups([])
     os.setgid(nobody.pw_gid)
@@ -50,7 +51,7 @@ def changes_uid() -> None:
 
 
 def double_forks() -> None:
-    """Its grandchild works, the first process waits: killing the first leaves the grandchild."""
+    """Works in a grandchild, which survives if only the first process is killed."""
     if os.fork():
         os.wait()
         os._exit(0)
@@ -59,7 +60,7 @@ def double_forks() -> None:
 
 
 def daemonises() -> None:
-    """As daemon(3): a session of its own, the first process exits 0."""
+    """Works in a new session, as after daemon(3). The first process exits with 0."""
     if os.fork():
         os._exit(0)
     os.setsid()
@@ -110,9 +111,9 @@ def writes_to_a_disk() -> None:
 
 
 def keeps_jobs() -> None:
-    """Takes a job every JOB_PERIOD into the files in $STATE, and tells each in $LEDGER afterwards.
+    """Adds a job to the files in $STATE every JOB_PERIOD, and then records the job in $LEDGER.
 
-    A line there: `ns word number term member`; the word is `began` or `job`.
+    A line of the ledger is `ns word number term member`, with a word such as `began` or `job`.
     """
     ledger = os.open(os.environ["LEDGER"], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
     tail = f"{os.environ['HADELECT_TERM']} {os.environ['HADELECT_MEMBER']}\n"

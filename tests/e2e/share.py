@@ -25,7 +25,7 @@ class Share:
         _link(host, instead or self.path)
 
     def unmount(self, host: Host) -> None:
-        """The bare mount point is left."""
+        """Leave the host with a mount point on which nothing is mounted."""
         (host.home / "bare").mkdir(exist_ok=True)
         _link(host, host.home / "bare")
 

@@ -86,9 +86,8 @@ def test_the_page_shows_pauses_moves_and_faults_without_a_reload(
         wait_for_text("h1", f"No answer from {third.address}")
         picture("stale")
         lab.start(third)
-        wait_for_text(
-            "h1", f"{lab.wait_for_leader(first, third).address} leads"
-        )  # The lease may have run out.
+        # Ask who leads, because the lease may have run out.
+        wait_for_text("h1", f"{lab.wait_for_leader(first, third).address} leads")
         third.end()
         page.get_by_role("link", name=first.address).click()
         page.wait_for_url(f"http://{first.address}:9460/")

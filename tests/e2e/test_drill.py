@@ -107,7 +107,7 @@ def test_a_drill_stops_at_a_broken_standby_and_moves_the_scheduler_back(
     build: Build, fault: str
 ) -> None:
     lab = build(PoolSpec("majority"))
-    disk = lab.disk()  # A place that every user reaches.
+    disk = lab.disk()  # Every user can access this disk.
     for host in lab.hosts:
         home = disk.path / str(host.number)
         (home / "state").mkdir(parents=True)
@@ -205,7 +205,7 @@ def test_the_scheduler_returns_when_the_drill_dies(build: Build, end: str, prima
 
 
 def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> dict:
-    """The third host drills, and is disturbed while the second one runs the scheduler."""
+    """Run a drill from the third host, and call `disturb` while the second host is checked."""
     command = lab[2].command("drill", "--yes", "--stay", str(stay), "--format", "json")
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, text=True, env=environment(), **pipes) as running:

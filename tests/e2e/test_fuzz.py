@@ -202,7 +202,7 @@ def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], N
     assert b"Traceback" not in target.log.read_bytes()
 
 
-@pytest.mark.timeout(900)  # It is long when others use the cores.
+@pytest.mark.timeout(900)  # The test is slow on a busy machine.
 @proves("fuzz")
 @pytest.mark.release
 def test_junk_at_hads_ports_causes_no_leak_and_no_failover(build: Build, mode: str) -> None:

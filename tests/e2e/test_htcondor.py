@@ -85,7 +85,6 @@ class CentralManager(Host):
         mark.touch() if whether else mark.unlink(missing_ok=True)
 
     def reconfig(self) -> None:
-        """`condor_reconfig`."""
         pid = (self.home / "condor" / "master.pid").read_text()
         subprocess.run(["kill", "-HUP", pid], check=True, env=environment())
 

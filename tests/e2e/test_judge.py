@@ -77,7 +77,7 @@ def test_two_schedulers_at_once_are_an_overlap_even_with_the_same_term_and_membe
             assert_no_overlap(journal)
         except AssertionError as error:
             return str(error)
-        return ""  # The first has not written again yet.
+        return ""  # The first scheduler has not written its next line yet.
 
     assert "two schedulers at once" in wait_until(
         objection, START_TIMEOUT, lambda: "no overlap is seen"
@@ -97,7 +97,7 @@ def test_a_falling_term_fails_the_check(journal: Journal, begin: Begin) -> None:
         assert_terms_rise(journal, "none")  # It is the same member.
 
 
-# The stories that use these manners test them.
+# These manners are tested only by the stories that use them.
 ODD = {"fails", "fork_bomb", "huge", "keeps_jobs", "maps_a_file", "writes_to_a_disk"}
 
 

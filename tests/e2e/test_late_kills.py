@@ -197,7 +197,7 @@ def test_a_power_cut_raises_no_alarm(build: Build, mode: str) -> None:
 
 
 def test_a_paused_machine_stays_reported_when_its_clock_is_corrected(build: Build) -> None:
-    """The old leader returns as a paused machine does: killed in time, and its clock is behind."""
+    """To imitate a paused machine, the old leader returns from a cut with its clock set back."""
     lab = build(PoolSpec(preset=""))
     old, clock = lab[0], lab[0].home / "clock"
     set_clock(clock, 0)

@@ -149,7 +149,7 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
 
 @proves("other_list", mode="majority")
 def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
-    """After --reset-membership, its list names only itself. It listens before it would lead."""
+    """The standby's list names only itself, but it listens for a leader before it would lead."""
     lab, members = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
     standby = lab.peers(leader)[-1]
@@ -167,7 +167,7 @@ def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
 
 @proves("members_changed", mode="majority")
 def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> None:
-    """It has no program, even if the pool takes it for a member."""
+    """The machine has no scheduler to run, even if the pool lists it as a head node."""
     lab, members = start_pool(build, among=2, hosts=3)
     leader, new = lab.wait_for_leader(*members), lab.hosts[2]
     configure_members(lab, new, *members, HAD_WITNESS_LIST=new.name)
@@ -217,7 +217,7 @@ def test_hosts_that_were_added_only_in_the_files_give_way_to_the_old_member(
     lab, (first,) = start_pool(build, among=1, hosts=3, mode=mode)
     first.end()
     lab.assert_no_overlap()
-    lab.journal.clear()  # The new ones cannot know its term, and begin below it.
+    lab.journal.clear()  # The new hosts do not know the old member's term, and begin below it.
     for host in lab.hosts:
         configure_members(lab, host, *lab.hosts)
     lab.start(*lab.hosts[1:])
@@ -354,7 +354,8 @@ def test_a_member_with_an_empty_disk_and_an_outdated_file_rejoins_by_itself(buil
     lab, members = start_pool(build, among=2, hosts=3)
     first, second, third = lab.hosts
     leader = lab.wait_for_leader(*members)
-    configure_members(lab, third, third, second, first, HAD_LEASE_DURATION=9)  # Another order.
+    # The new member's file lists the members in another order.
+    configure_members(lab, third, third, second, first, HAD_LEASE_DURATION=9)
     third.start()
     member(leader, "add", third.name)
     wait_for_agreement(lab, *lab.hosts)

@@ -206,7 +206,8 @@ def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(buil
     host = lab.hosts[1]
     settings = lab.settings(host)
     script = host.home / "scheduler"
-    script.write_text(  # By hand it stays a shell; hadelect's own becomes the lab's scheduler.
+    # The script runs the lab's scheduler only if hadelect starts it. Otherwise it stays a shell.
+    script.write_text(
         f'#!/bin/sh\n[ "$HADELECT_TERM" ] && exec {settings["NEGOTIATOR"]} "$@"\nkill -STOP $$\n'
     )
     script.chmod(0o755)

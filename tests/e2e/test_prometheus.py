@@ -129,7 +129,8 @@ def test_each_situation_fires_exactly_its_alerts(build: Build, tmp_path: Path) -
         drained.start()
         wait_for(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "the drained member")
         assert {name: one.fired() for name, one in seen.items()} == FIRED
-        assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1  # Pending.
+        # This alert is pending, but has not fired yet.
+        assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1
         assert seen["outage"].description("HadelectUsersNotServed") == (
             "`hadelect --pool-name queue status` names the cause."
             " See `hadelect --pool-name queue help too_few_members`."

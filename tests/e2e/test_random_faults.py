@@ -167,9 +167,8 @@ def test_lost_and_restored_disks_with_changing_leases_cause_no_overlap(build: Bu
         one_fault(day, faults)
     print("\n".join(day.told), f"\n{len(lab.journal.runs())} schedulers ran")
     lab.wait_for_leader(within=lab.spec.settle_timeout + 2 * 15)
-    assert_no_overlap(
-        lab.journal
-    )  # Terms may fall: all who knew the last one may have lost their disks.
+    # Terms may fall, because all members that knew the last term may have lost their disks.
+    assert_no_overlap(lab.journal)
 
 
 def change_hold(day: Day, host: Host) -> None:

@@ -141,7 +141,7 @@ def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
 
 
 def failed_restore(pool: Replicas) -> tuple[Host, str]:
-    """Another process has the scheduler's lock, which shows only once the scheduler has ended."""
+    """Make a restore fail after the scheduler's stop, by holding the scheduler's lock."""
     leader, restore = after_rm_rf(pool)
     with (leader.home / "state/state.lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)

@@ -61,7 +61,7 @@ def neighbour(client: Host, address: str) -> int:
 
 
 def send_one_packet(client: Host, address: str) -> None:
-    """Put the address into the client's neighbour table, which only announcements change then."""
+    """Put the address into the client's neighbour table. Only announcements update that entry."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with lan.socket_in(client.namespace, socket.SOCK_DGRAM, family) as link:
         link.sendto(b"", (address.partition("/")[0], 9))
@@ -380,12 +380,12 @@ def test_the_address_moves_to_the_second_card_when_the_first_loses_its_link(buil
 
 
 def test_an_address_that_becomes_fixed_on_the_leader_is_only_a_warning(build: Build) -> None:
-    """SlurmctldPrimaryOnProg adds it like this. The leader stays ready, so nothing moves."""
+    """A site's SlurmctldPrimaryOnProg may add the address in this way. Nothing must move."""
     lab = start_pool(build)
     leader, before = lab.switch_to_long_lease(), lab.newest_run()
     ip(leader, "address", "add", V4, "dev", "eth0")
     wait_for_status_text(leader, "fixed address")
-    # This warning takes two more looks. A leader in trouble would have moved by then.
+    # The next warning needs two more checks. An unfit leader would have handed over by then.
     ip(lab.servers[0], "address", "add", V4, "dev", "eth0")
     wait_for_status_text(leader, "more than one machine answers")
     assert (lab.wait_for_leader(), lab.newest_run().term) == (leader, before.term)
@@ -406,7 +406,7 @@ def check_config(host: Host, names: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
-    """The daemon starts and leads, as `check config` says. That member is off."""
+    """The address's owner is off. The other member starts and leads, as `check config` says."""
     more = (("HAD_LIST", "10.77.0.1:51450, cm2:51450"), ("HAD_SERVICE_ADDRESS", "10.77.0.2/24"))
     lab = build(PoolSpec("none", hosts=2, more=more))
     first, names = lab[0], "10.77.0.2 cm2"

@@ -57,7 +57,7 @@ def test_a_failover_a_handover_and_a_cold_start_lose_no_job_and_reuse_no_id(pool
     assert min(after_the_cut) == max(jobs) + 1
     jobs |= {*after_the_cut}
 
-    # slurmctld has not saved the last ones by itself yet: the handover does.
+    # slurmctld has not saved the last jobs yet. The handover makes it save them.
     while cm2.next_job() > max(jobs):
         jobs |= {*pool.submit(1, *HELD)}
     moved = cm2.cli(
@@ -174,7 +174,7 @@ def test_a_purge_a_handover_and_a_shutdown_in_a_pause_raise_no_alarm(pool: Slurm
 
 
 def test_a_standby_with_a_cold_start_gets_no_handover(pool: SlurmLab) -> None:
-    """Only its HAD is reloaded. A forced move shows why: `slurmctld -c` discards every job."""
+    """Only the standby gets `slurmctld -c`. A forced move shows that this discards every job."""
     pool.boot()
     leader = pool.wait_for_leader()
     standby = next(head for head in pool.heads if head is not leader)

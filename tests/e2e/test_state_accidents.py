@@ -33,7 +33,7 @@ def moved_away(state: Path) -> None:
 
 
 def replaced_by_a_file(state: Path) -> None:
-    moved_away(state)  # At once: a standby would repair a slow deletion meanwhile.
+    moved_away(state)  # A rename is atomic. A standby would repair a slow deletion meanwhile.
     (state / "scripts").write_text("a mistake\n")
 
 

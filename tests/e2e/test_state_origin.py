@@ -263,7 +263,7 @@ def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Repli
 @proves("state_split", mode="none")
 @pytest.mark.parametrize("trouble", ["is not executable", "has no interpreter"])
 def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: str) -> None:
-    """It was cut off, and the others went on. Its files must not replace what they wrote."""
+    """That leader was cut off. Its files must not replace what the others wrote meanwhile."""
     pool = keyed("none")
     lab, (first, second, third) = pool.lab, pool.lab.hosts
     program, works = first.home / "program", f'#!/bin/sh\nexec {QUOTED_PYTHON} "$@"\n'

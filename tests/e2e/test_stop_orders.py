@@ -77,7 +77,7 @@ class StoppablePool:
         assert all(map(replicates, self.heads))
 
     def hold_the_last_copy(self, leader: Host, standby: Host) -> None:
-        """Stop the leader's HAD. Its last copy cannot end: the standby's daemon is frozen."""
+        """Stop the leader's HAD, and block its last copy by freezing the standby's daemon."""
         assert standby.replication is not None
         standby.replication.send_signal(signal.SIGSTOP)
         leader.signal(signal.SIGTERM, Part.SUPERVISOR)
@@ -97,13 +97,13 @@ def replicates(host: Host) -> bool:
 
 
 def stand_ins(host: Host) -> list[int]:
-    """Return the pids of the replication daemons that its HAD has started."""
+    """Return the pids of the replication daemons that the host's HAD has started."""
     wanted = {"hadelect.replication", "--member"}
     return [pid for pid in lan.pids_in(host.namespace) if wanted <= set(command_of(pid))]
 
 
 def stop(host: Host, *units: str) -> None:
-    """As `systemctl stop`: one signal after the other, and then it waits for all."""
+    """Signal the daemons in order, and then wait for all of them, as `systemctl stop` does."""
     services = [service for unit in units if (service := getattr(host, unit)) is not None]
     for service in services:
         service.terminate()
@@ -212,7 +212,7 @@ def test_nothing_is_lost_if_the_successors_daemon_restarts_during_the_last_copy(
     assert standby.replication is not None
     standby.replication.kill()
     standby.replication.wait(STOP_TIMEOUT)
-    # The leader waits only 6 s more. So the other stories must not take this daemon's processor.
+    # The leader waits only 6 s more, so start the daemon with a real-time priority.
     standby.start_replication("chrt", "--rr", "1")
     wait_for_end(leader)
     leader.power_off()
@@ -235,9 +235,8 @@ def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) ->
     def status() -> str:
         return standby.cli("status").stdout
 
-    wait_until(
-        lambda: warning in status(), 30 + STOP_TIMEOUT, status
-    )  # It waits 30 s for the old leader.
+    # The successor waits 30 s for the old leader.
+    wait_until(lambda: warning in status(), 30 + STOP_TIMEOUT, status)
     assert standby.cli("status").returncode == 1
     if then == "it returns after a crash":
         standby.replication.kill()

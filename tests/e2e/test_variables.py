@@ -42,7 +42,8 @@ def test_reload_says_not_confirmed_if_replication_is_frozen_refuses_or_is_down(p
     assert outcomes(answer) == {"HAD_RESTART_LIMIT": "applied", "REPLICATION_KEEP": "not confirmed"}
 
     pool.write(REPLICATION_KEEP=6, REPLICATION_LOG=host.home / "socket")
-    (host.home / "socket").symlink_to(host.home / "state/control.sock")  # It cannot be opened.
+    # A socket cannot be opened as a log file, so the replication daemon refuses the reload.
+    (host.home / "socket").symlink_to(host.home / "state/control.sock")
     assert "not confirmed: REPLICATION_KEEP" in run_hadelect(host, "reload", code=1)
     wait_for_status_text(host, "replication daemon: reload refused")
     pool.write(REPLICATION_LOG="", REPLICATION_HTTP_ADDRESS=":9461")

@@ -132,7 +132,8 @@ def test_make_demo_and_make_test_pass(given, home, container):
     run("chown", "-R", f"{given.user}:{given.user}", source, wheels)
     options = [
         *("--rm", f"--name={container}", "--network=none", "--runtime=runc"),
-        *("--ulimit=nofile=1024:4096", "--ulimit=nproc=4096"),  # Podman's may exceed our own.
+        # Podman's default limits may exceed the limits of this process.
+        *("--ulimit=nofile=1024:4096", "--ulimit=nproc=4096"),
         *(f"--user={given.user}:{given.user}", f"--workdir={given.directory}", *given.options),
         *(f"--volume={source}:{given.directory}", f"--volume={wheels}:/wheels:ro"),
         *("--env=PIP_NO_INDEX=1", "--env=PIP_FIND_LINKS=/wheels", "--env=CI=true"),

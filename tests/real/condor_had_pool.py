@@ -70,12 +70,13 @@ class CondorHadPool:
     def __init__(self, site: Site) -> None:
         *self.managers, self.submit = self.machines = site.machines
         self.negotiators = Schedulers(self.managers, "condor_negotiator")
-        self.matches: list[tuple[float, Machine]] = []  # When a negotiator logged some.
+        # When and where a negotiator logged matches.
+        self.matches: list[tuple[float, Machine]] = []
         self._read = dict.fromkeys(self.managers, 0)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """The tokens are made before our file is there, as in a pool that existed before."""
+        """Start the pool. As in an existing pool, the tokens are older than our configuration."""
         ours = (CHECKOUT / "deploy/htcondor/50-central-managers.config").read_text()
         ours = ours.replace("example.org", DOMAIN)
         open_ports(self.machines)

@@ -36,7 +36,7 @@ def later_package(stable_root: Path) -> Path:
 
 @pytest.fixture(scope="session")
 def quiet(pytestconfig):
-    """Lets a story that prints short times wait until the HTCondor pool is gone."""
+    """A lock that makes a story wait for the end of the HTCondor pool before it measures times."""
     return Quiet(pytestconfig.cache.mkdir("real"))
 
 

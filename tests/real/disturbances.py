@@ -23,10 +23,11 @@ from pathlib import Path
 from tests.real.machines import Machine
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
-# `make test-real PART=disturbances WITHOUT=1` shows that the cluster itself bears them.
+# With WITHOUT=1, the stories show that a cluster without hadelect survives the disturbances.
 HAS_HADELECT = not os.environ.get("HADELECT_WITHOUT")
 SECONDS = float(os.environ.get("HADELECT_DISTURBED") or 300)
-# A measure may come only when the scheduler answers again, so the users go on for this long.
+# The users go on for this long after a disturbance, because hadelect may react only when the
+# scheduler answers again.
 AFTERMATH_SECONDS = 45
 SILENT_SECONDS, LAST_JOBS_SECONDS = 90, 240
 RUNS = "/shared/runs"

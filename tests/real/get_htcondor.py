@@ -25,7 +25,7 @@ CHOOSE_SCHEDD = (
 )
 EVENTS = "events.log"  # In each user's directory, for all jobs.
 
-# None of this is for hadelect's sake. A container may not do the first three.
+# hadelect needs none of these settings. The first three turn off what a container may not do.
 CONTAINER = """
 ENABLE_KERNEL_TUNING = false
 DISCARD_SESSION_KEYRING_ON_STARTUP = false
@@ -116,7 +116,7 @@ class Negotiator(Batch):
 
     def __init__(self, site: Site) -> None:
         super().__init__(site, "condor_negotiator")
-        self.numbers = itertools.count(10**6)  # Apart from those of the other judge.
+        self.numbers = itertools.count(10**6)  # The job names must differ from the schedd's.
 
     def add_central_manager(self) -> None:
         """Add cm2 by the manual's steps, and assert that a running job survives them."""

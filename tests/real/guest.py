@@ -90,7 +90,7 @@ class Guest(Machine):
         self.wait_until_up()
 
     def _start(self, *command: str) -> int:
-        """Start the command with a high priority, or the emulator could not keep a lease."""
+        """Start the command with a high priority, which the emulator needs to renew a lease."""
         with (self.home / "output").open("a") as output:
             process = self._processes[command[0]] = subprocess.Popen(
                 [*self._enter, "nice", "-n", "-10", *command],
@@ -101,7 +101,7 @@ class Guest(Machine):
                 bufsize=0,
                 start_new_session=True,
             )
-        with contextlib.suppress(FileNotFoundError):  # Where this exists, `nice` is not enough.
+        with contextlib.suppress(FileNotFoundError):  # With autogroups, `nice` is not enough.
             Path(f"/proc/{process.pid}/autogroup").write_text("-10")
         return process.pid
 

@@ -258,7 +258,7 @@ def collector_of_the_standby_is_restarted(users):
 
 @ROUNDS.during("waits")
 def collector_of_the_leader_is_down(users):
-    """It comes back empty. No negotiator can match there then, so a move would be right."""
+    """The collector returns only after the verdict, because an empty one would justify a move."""
     leader = users.leader
     leader.sh("condor_off -collector")
     users.after_verdict.callback(leader.sh, "condor_on -collector")
@@ -268,7 +268,7 @@ def collector_of_the_leader_is_down(users):
 
 @ROUNDS.during("waits")
 def slow_submission(users):
-    """The schedd answers nobody during a submission. This one gets little time, and never ends."""
+    """Keep one `condor_submit` from finishing. The schedd answers nobody during a submission."""
     script = """
         printf '%s\\n' executable=/bin/true hold=true 'queue 19000' > slow.sub
         trap 'kill -KILL $!' EXIT; condor_submit slow.sub & sleep 0.5

@@ -108,7 +108,7 @@ class CondorJudge(Judge):
         super().__init__(schedd, runs_jobs=True)
         self.matches, self.dags = Judge(negotiator), Dags(schedd)
         schedd.judge = self
-        self.without_match = 0.0  # The longest time between two of its jobs, in the last fault.
+        self.without_match = 0.0  # The longest time between two matched jobs in the last fault.
 
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
@@ -188,9 +188,8 @@ def power_loss_of_both(judge, leader, standby):
     power_cut([leader, standby])
     leader.boot()
     standby.boot()
-    judge.matches.follow_advice_until_ok(
-        may_lose=False
-    )  # Its advice must not wait for the schedd's verdict.
+    # Follow the advice for the negotiator now, before the schedd's judge gives its verdict.
+    judge.matches.follow_advice_until_ok(may_lose=False)
 
 
 @fault(may_lose=True, within=FAILOVER_SECONDS)

@@ -91,7 +91,7 @@ class Judge:
         """Without `runs_jobs` all jobs are held, so that a story can compare the queue."""
         self.cluster, self._login, self._runs_jobs = cluster, cluster.login, runs_jobs
         self.jobs: list[Job] = []
-        self.errors: list[str] = []  # What the submissions said that failed.
+        self.errors: list[str] = []  # The messages of the failed submissions.
         self.orders = Orders(cluster)
         self._gives_orders = runs_jobs and isinstance(cluster, BatchWithOrders)
         self._typed_at: dict[str, float] = {}
@@ -102,7 +102,8 @@ class Judge:
         self._gaps: list[Gap] = []
         self._exits = Exits(cluster.heads, cluster.controllers.program)
         self._seen: Machine | None = None
-        self._none: list[float] = []  # The first and the last look since then that found none.
+        # When we first and last found no scheduler, since one ran on `_seen`.
+        self._none: list[float] = []
 
     @contextlib.contextmanager
     def watching(self, *, submits: bool = True) -> Iterator[None]:
@@ -144,7 +145,8 @@ class Judge:
         controllers, now = self.cluster.controllers, time.time()
         controllers.look()
         running = controllers.running()
-        # Read second, because the kernel notes an exit before the process disappears.
+        # Read the exits after the processes, because the kernel notes an exit before the process
+        # disappears.
         for machine in [one for one in self._exits.since_last_call() if one is not self._seen]:
             self._see(machine, now)
         if running:
@@ -159,7 +161,10 @@ class Judge:
         self._seen, self._none = machine, []
 
     def _read_status(self, use: Callable[[], object]) -> None:
-        """The waiting user's command may be pausing between two attempts, so try a new one."""
+        """Note if `status` is OK while users are not served.
+
+        Try a new command first, because the waiting command may be pausing between two attempts.
+        """
         if time.time() - self._served_at > SILENT_SECONDS and self._status().returncode == 0:
             ok_at, stamp = time.time(), time.strftime("%X")
             use()
@@ -199,10 +204,11 @@ class Judge:
     def check_promises(self) -> list[Job]:
         """Fail the story if a promise is broken. Return the jobs that were lost, and named."""
         self.cluster.controllers.assert_no_overlap()
+        # Clear the list, so that the next story does not fail for the same times.
         times, self._wrongly_ok_at = (
             self._wrongly_ok_at,
             [],
-        )  # The next story shall not fail for these.
+        )
         assert not times, f"`status` was OK while nobody was served: {times}"
         self._check_moves()
         self._check_orders()

@@ -64,7 +64,7 @@ class Queue(ABC):
         return ()
 
     def ended_unheard(self) -> set[str]:
-        """Return the jobs that run again, because the scheduler died while they told their end."""
+        """Return the jobs that run again, because the scheduler died as their end was reported."""
         return set()
 
     def repair(self) -> None:  # noqa: B027 - A scheduler may need nothing.

@@ -15,7 +15,7 @@ CHECKOUT = Path(__file__).parents[2]
 DIRECTORIES = ("hadelect", "proto", "deploy", "scripts", "docs")
 SHIPPED = (*DIRECTORIES, "*.md", "LICENSE", "Makefile", "pyproject.toml")
 
-# The root file system is never written. This has the host's network, and starts no service.
+# Runs a command in a copy of the root file system, with the host's network and without services.
 IN_A_COPY = """
 cd "$1"
 mount -t overlay overlay -o "lowerdir=$2,upperdir=upper,workdir=work" root

@@ -113,9 +113,9 @@ class SlurmCluster(Batch):
             self.login.sh(f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'")
 
     def queue(self) -> dict[str, int]:
-        """The ids of the held jobs, by name.
+        """Return the ids of the held jobs, by name.
 
-        A released one waits again if slurmctld dies before its next save, and then runs again.
+        Released jobs are left out, because they wait again if slurmctld dies before its next save.
         """
         rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
         return {name: int(number) for name, number in rows if name not in self._released}

@@ -152,7 +152,7 @@ def connections_stay_idle(users):
 
 @during("neighbours")
 def a_users_process_is_called_slurmctld(users):
-    """It is stopped by a signal on the leader, and runs on the standby."""
+    """The user's process is frozen on the leader, and runs on the standby."""
     start = "cp /bin/sleep /tmp/slurmctld; /tmp/slurmctld infinity &"
     with (
         in_background(users.leader, f"{start} sleep 1; kill -STOP $!; sleep infinity", "bob"),

@@ -167,7 +167,8 @@ def stopped_by_a_signal(judge, leader, standby):
 @fault(may_lose=True, within=300)
 def deadlock(judge, leader, standby):
     """A debugger takes the write locks of Slurm's association manager, and never returns them."""
-    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox slurmctld)) -gt 10")  # It has answered.
+    # Let slurmctld run long enough to have answered a query.
+    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox slurmctld)) -gt 10")
     (pid,) = leader.pids_of("slurmctld")
     run("gdb", "--batch", "--pid", pid, "-ex", "call (void) assoc_mgr_lock({2, 2, 2, 2, 2, 2, 2})")
     wait_until(lambda: pid not in leader.pids_of("slurmctld"), 300, lambda: "it is not restarted")
@@ -342,7 +343,8 @@ def standby_would_be_a_backup(judge, leader, standby):
 def wrong_owner_of_the_state(judge, leader, standby):
     """`sbatch` fails, and slurmctld ends when it starts its next job. The queue must survive."""
     (pid,) = leader.pids_of("slurmctld")
-    waits = "sbatch --begin=now+5 -o /dev/null --wrap true"  # The judge's jobs may all have begun.
+    # Add a job that starts later, because the judge's jobs may all have started.
+    waits = "sbatch --begin=now+5 -o /dev/null --wrap true"
     leader.sh(f"{waits}; chown root: {STATE}/hash.*")
     wait_until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
     judge.wait_until_served()

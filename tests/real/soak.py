@@ -15,8 +15,8 @@ from tests.real.outages import outage, process_identity
 
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
 SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
-TESTED = 1 / 3  # After this share of the faults, the verdict of `status` is put to the test.
-OUTAGE_EVERY = 3  # A short network outage comes before one of so many faults.
+TESTED = 1 / 3  # This share of the faults is followed by a power cut as soon as `status` is OK.
+OUTAGE_EVERY = 3  # One in this many faults follows a short network outage.
 
 
 def short_outage(judge, dice):

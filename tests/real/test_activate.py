@@ -137,7 +137,7 @@ def test_the_units_around_the_scheduler_are_named_before_anything_stops(cluster)
 
 
 def test_nothing_may_want_a_unit_that_cannot_be_masked(cluster):
-    """The reboot of this machine in a later story would start a second slurmctld."""
+    """Otherwise, the reboot of this machine in a later story would start a second slurmctld."""
     second = cluster.heads[1]
     second.write(f"{LOCAL}/portal.service", f"[Unit]\nWants=slurmctld.service\n{SLEEPS}")
     second.sh(
@@ -188,7 +188,7 @@ def test_a_cut_over_that_fails_puts_the_old_scheduler_back(cluster):
     first.sh("rm /etc/hadelect/config.d/veto.conf; systemctl is-enabled slurmctld")
     first.sh("systemctl is-active slurmctld; ! systemctl is-enabled hadelect-had")
     cluster.wait_for_answer()
-    cluster.submit(3)  # The next cut-over must take these, and not the copy of the first one.
+    cluster.submit(3)  # The next cut-over must copy these jobs, and not reuse the earlier copy.
 
 
 def test_the_cut_over_warns_of_sessions_and_keeps_the_old_units_settings(cluster):

@@ -207,7 +207,7 @@ def test_limit_catches_the_compute_node_up(cluster, package):
 
 
 def test_a_finished_site_stays_as_it_is(cluster, package):
-    """An edit of the site's own restarts no slurmd."""
+    """The role restarts no slurmd after the site has edited slurm.conf itself."""
     on_all(cluster.machines, "echo '# A remark.' >> /etc/slurm/slurm.conf")
     with assert_unchanged(cluster.machines):
         assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0

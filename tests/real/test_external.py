@@ -18,7 +18,7 @@ from tests.real.manual import DEPLOY, wait_for_status_ok
 from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, STATE, SlurmCluster
 
 PAGE = "external.md"
-LOST_SECONDS = 11  # Between two saves of a busy slurmctld, and the lag on a busy machine.
+LOST_SECONDS = 11  # The time between two saves of a busy slurmctld, plus the lag on a busy machine.
 
 
 def documented(command: str) -> str:

@@ -281,7 +281,8 @@ def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
 
 def test_an_ordinary_schedd_on_a_head_node_raises_no_alarm(judge, cluster):
     (standby,) = cluster.controllers.standbys()
-    cluster.controllers.machines = [cluster.controllers.leader()]  # Our watcher goes by the name.
+    # Watch only the leader, because the ordinary schedd has the same process name.
+    cluster.controllers.machines = [cluster.controllers.leader()]
     standby.write(f"{CONFIG}/99-z.config", "DAEMON_LIST = $(DAEMON_LIST) SCHEDD\n")
     standby.sh("condor_reconfig")
     standby.wait_for("condor_q")
@@ -295,7 +296,9 @@ def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, clust
     cluster.wait_for_working_node()
     with judge.fault([], may_lose=False):
         for head in cluster.heads:
-            head.sh("condor_reconfig")  # This is no restart, after which slots would be missed.
+            # hadelect must not mistake this for a restart, after which it would report missing
+            # slots.
+            head.sh("condor_reconfig")
         login.sh("condor_off -fast -startd")
         login.wait_for("! condor_status -af Name | grep .")
         login.sh("sleep 12; hadelect status")

@@ -25,7 +25,7 @@ INIT = (
     f" --witness login --state {STATE} --address {SERVICE_ADDRESS}/24"
 )
 UNIT = "/sys/fs/cgroup/system.slice/hadelect-had.service"
-# The kernel is asked for all pages of a cgroup. It reports an error, because it gets fewer.
+# Asks the kernel to reclaim all pages of a cgroup. An error is expected, because some pages stay.
 SHORTAGE = """
 sync
 for round in 1 2 3; do

@@ -38,7 +38,7 @@ class ScheddQueue(Queue):
         return set(self.witness.sh(self.schedd.alice(query)).split()[::2])
 
     def harm(self) -> Sequence[str]:
-        """A reported loss makes the administrator warn the users."""
+        """Return the newly reported losses, because each makes the administrator warn the users."""
         new = self.schedd.reported_losses() - self._losses
         self._losses |= new
         return sorted(new)

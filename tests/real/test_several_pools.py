@@ -14,7 +14,7 @@ from tests.real.packages import CHECKOUT
 
 PAGE = "several-pools.md"
 PROGRAM = "/usr/local/sbin/queued"
-# It notes each start in its state, with the pool that a command of its own would act on.
+# The program notes each start in its state, with the pool that its `hadelect` commands would use.
 SCRIPT = """#!/bin/sh
 echo "${HADELECT_POOL_NAME:-none} on $(hostname)" >> "$1/starts"
 while :; do sleep 1; done
@@ -32,7 +32,7 @@ rm -rf /etc/systemd/system/hadelect-had.service.d
 @dataclass(frozen=True)
 class ProgramPool:
     hadelect: str
-    instance: str  # What ends the names of its units.
+    instance: str  # The suffix of the names of the pool's units.
     state: str
     address: str
 

@@ -66,7 +66,7 @@ def test_a_state_file_that_is_not_slurms_is_refused(cluster: SlurmCluster) -> No
 def judged_story(
     cluster: SlurmCluster, name: str, *, may_lose_seconds: float
 ) -> Iterator[tuple[Machine, Judge]]:
-    """Gives the leader, and the judge that submits jobs all the while."""
+    """Yield the leader, and the judge that submits jobs meanwhile."""
     with assert_jobs_survive(cluster, name, may_lose_seconds=may_lose_seconds) as judge:
         yield cluster.controllers.leader(), judge
         judge.wait_until_served()
@@ -99,7 +99,7 @@ def test_a_drill_returns_to_the_leader_and_fails_no_sbatch(cluster: SlurmCluster
     ids=["missing program", "broken configuration", "unreadable state", "missing plugin"],
 )
 def test_the_drill_finds_a_broken_standby(cluster: SlurmCluster, fault: str, repair: str) -> None:
-    """The fault comes during the question, because no drill begins once HAD has noticed it."""
+    """Break the standby while the drill asks "Begin?", because a known fault prevents a drill."""
     (standby,) = cluster.controllers.standbys()
     answer = "timeout 120 sh -c 'until rm /root/go 2>/dev/null; do sleep 0.1; done; echo y'"
     drill = f"{answer} | script -qec 'hadelect drill >/root/drill 2>&1' /dev/null"

@@ -17,7 +17,7 @@ from tests.real.watch import repeated
 from tests.waiting import wait_until
 
 TRIALS = 3
-PAUSE_SECONDS = 0.25  # A new user comes so often, whether or not the last one has had an answer.
+PAUSE_SECONDS = 0.25  # The time between two submissions, even if the first has no answer yet.
 
 
 def trial(cluster: SlurmCluster) -> tuple[float, int]:

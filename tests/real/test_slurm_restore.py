@@ -22,7 +22,7 @@ for one in /usr /etc /run /dev /proc /sys /var/log; do mount --mkdir --bind $one
 """
 DELETE = f"rm -rf {STATE}/*"
 EMPTY = f"truncate -s 0 {STATE}/hash.*/job.*/script"
-# Without the advised --pool, so that the other head node keeps its copy.
+# This omits the advised --pool, so that the other head node keeps its copy.
 FORGET = "hadelect status | grep -o 'hadelect state forget [^` ]*' | sh || true"
 
 

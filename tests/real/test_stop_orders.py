@@ -46,7 +46,7 @@ def cluster(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sl
 
 @contextlib.contextmanager
 def assert_no_job_is_lost(cluster: SlurmCluster, name: str) -> Iterator[tuple[Machine, Judge]]:
-    """Gives the leader, and the judge that submits jobs meanwhile."""
+    """Yield the leader, and the judge that submits jobs meanwhile."""
     with assert_jobs_survive(cluster, name) as judge:
         yield cluster.controllers.leader(), judge
     for head in cluster.heads:

@@ -109,7 +109,7 @@ class TorqueCluster(BatchWithOrders):
         ).returncode
 
     def wait_for_working_node(self) -> None:
-        """The next fault need not wait for pbs_mom. A job that stays is found at a later call."""
+        """Assert that a new job runs, and that no job has been active for over GHOST_SECONDS."""
         self.assert_new_job_runs()
         now, before = time.monotonic(), self._active_since
         self._active_since = {name: before.get(name, now) for name in self._active()}

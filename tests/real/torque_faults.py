@@ -159,7 +159,8 @@ def deadlock(judge, leader, standby):
     Later pbs_server says that it is too busy, as under load. So the restart is the administrator's.
     No debugger is attached, because that would change where the sleeping threads wait.
     """
-    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox pbs_server)) -gt 20")  # It has answered.
+    # Let pbs_server run long enough to have answered a query.
+    leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox pbs_server)) -gt 20")
     pids = leader.pids_of("pbs_server")
     process = Path(f"/proc/{min(pids)}")
     offset = run("gdb", "--batch", "-ex", "output/x (long) &alljobs", process / "exe").split()[-1]

@@ -100,7 +100,7 @@ def agrees(shown: list[str], real: list[str]) -> bool:
 
 
 def with_cuts(shown: list[str], real: list[str]) -> list[str]:
-    """Return the real output with the page's cuts. A changed line next to a cut joins that cut."""
+    """Return the real output with the page's `…` lines, which also hide changes next to them."""
     matcher = difflib.SequenceMatcher(None, [*map(masked, shown)], [*map(masked, real)], False)
     lines = []
     for _, old, old_end, new, new_end in matcher.get_opcodes():

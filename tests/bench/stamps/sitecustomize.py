@@ -1,8 +1,8 @@
-"""Stamps on the way of a failover: found by Python at the start of every process that has this
-directory on its PYTHONPATH, which only tests/bench/anatomy.py gives them.
+"""Records when each stage of a failover begins.
 
-A stamp is one line `ns stage` of CLOCK_MONOTONIC, appended to `stamps` beside the member's
-configuration; a stage is stamped when its function is entered. Nothing else changes.
+tests/bench/anatomy.py puts this directory on PYTHONPATH, so each member's Python loads this file.
+When the function of a stage is called, the line `ns stage` is appended to the file `stamps` beside
+the member's configuration. The time is from CLOCK_MONOTONIC.
 """
 
 import importlib
@@ -13,7 +13,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-# module, class (or ""), function, stage; which processes. The init is a fork of the supervisor.
+# Each row has a module, a class (or ""), a function and a stage. The supervisor's rows also apply
+# to the init, which is a fork of the supervisor.
 SUPERVISOR = (
     ("supervisor.supervisor", "Supervisor", "_on_daemon_gone", "end of the daemon seen"),
     ("supervisor.fence", "NamespaceFence", "kill", "kill"),

@@ -1,4 +1,4 @@
-"""Writes to the file FILE_SPY wherever HAD's running daemon could stand still for a disk or a name.
+"""Logs to the file FILE_SPY each call of HAD's daemon that could wait for a disk or a name lookup.
 
 The event loop may use no file and no resolver. No thread may import a module, because Python keeps
 its interpreter lock while it loads a library.
