@@ -56,7 +56,7 @@ def excuse(what: str) -> NoReturn:
     """Skip the test for want of something that neither root's rights nor the Makefile can give."""
     __tracebackhide__ = True
     skip = pytest.skip.Exception(f"needs {what}")
-    skip.is_excused = True  # From --fail-on-skip.
+    skip.is_excused = True  # --fail-on-skip does not fail this test.
     raise skip
 
 

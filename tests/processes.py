@@ -81,7 +81,7 @@ def frozen(*pids: int) -> Iterator[None]:
         signal_each(pids, signal.SIGCONT)
 
 
-# --- Look ---
+# --- Inspection ---
 
 
 def stat(pid: int) -> list[str]:

@@ -10,7 +10,8 @@ import tempfile
 import pytest
 
 UNWANTED = re.compile(
-    "HADELECT_(CONFIG|POOL_NAME)|_HADELECT_.*|CONDOR_CONFIG|PBS_HOME|SLURM_.*"  # The site's own.
+    # These variables would point the tests at the site's real pool.
+    "HADELECT_(CONFIG|POOL_NAME)|_HADELECT_.*|CONDOR_CONFIG|PBS_HOME|SLURM_.*"
     "|COLUMNS|LINES|FORCE_COLOR"
     "|PYTHONDONTWRITEBYTECODE"  # Every process would compile all that it imports.
 )

@@ -9,7 +9,8 @@ from collections.abc import Callable
 from typing import TypeVar
 
 T = TypeVar("T")
-PATIENCE_S = float(os.environ.get("HADELECT_TEST_PATIENCE", "60"))  # Mutants are given less.
+# The tests of mutants set a shorter time.
+PATIENCE_S = float(os.environ.get("HADELECT_TEST_PATIENCE", "60"))
 
 
 def wait_until(
@@ -34,7 +35,7 @@ def wait_until(
 def _pause(waited: float, check_took: float) -> float:
     """Return a pause that leaves most of the processor time to the processes under test.
 
-    Its limits grow during the first two seconds, so that a short wait ends promptly.
+    The pause grows during the first two seconds, so that a short wait ends promptly.
     """
     longest = min(max(0.05, waited / 4), 0.5)
     return min(max(longest / 25, 9 * check_took), longest)

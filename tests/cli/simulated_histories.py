@@ -29,7 +29,7 @@ class TraceRun:
     overlap: float
 
     def failures(self, limits: Limits, ahead: dict[str, float] | None = None) -> list[Failure]:
-        """Return the failures. `ahead` has the errors that the clocks had during the trace."""
+        """Return the failures. `ahead` says how far each member's clock was ahead in the trace."""
         return find(self.milestones(ahead or {}), self.present, limits)
 
     def milestones(self, ahead: dict[str, float]) -> Iterator[Milestone]:
@@ -41,7 +41,6 @@ class TraceRun:
 
 
 def run_trace(name: str) -> TraceRun:
-    """Run this trace in the simulator, and collect the histories."""
     script, entries = Script(), []
     emit = Daemon.emit
 

@@ -50,7 +50,7 @@ def row(member: str, priority: int | None, **more: object) -> MemberStatus:
         controllee=ControlleeStatus(name="NEGOTIATOR", state="stopped"),
     )
     status.MergeFrom(MemberStatus(**more))  # type: ignore[arg-type]
-    for name, value in more.items():  # MergeFrom skips false and empty.
+    for name, value in more.items():  # MergeFrom skips values that are false or empty.
         if isinstance(value, bool | str | int | float):
             setattr(status, name, value)
     return status
@@ -102,7 +102,8 @@ class StandInMember(ControlServicer):
     )
     watchable: bool = True
     status_delay: float = 0.0  # In seconds.
-    explains: dict[str, ExplainReply] = field(default_factory=dict)  # By the name asked for.
+    # The key is the name of the member to explain.
+    explains: dict[str, ExplainReply] = field(default_factory=dict)
     history_file: Path | None = None
     clock_ahead: float = 0.0
     asked: list[object] = field(default_factory=list)

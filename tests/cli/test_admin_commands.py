@@ -260,7 +260,7 @@ def test_restart_sends_its_member_operator_and_options(
     assert (other.member, other.wait_seconds) == (pool.names[1], 5.0)
 
 
-# --- nobody behind the socket --------------------------------------------------------------------
+# --- no daemon listens on the socket -------------------------------------------------------------
 
 
 @pytest.mark.parametrize("words", [["handover"], ["drain", "0"], ["undrain", "0"]])

@@ -1,4 +1,4 @@
-"""`hadelect check config`: first line and exit code as monitoring plug-ins have them."""
+"""`hadelect check config` has the first line and the exit code of a monitoring plug-in."""
 
 import json
 import shutil
@@ -151,7 +151,7 @@ def test_a_peer_whose_name_does_not_resolve_gets_a_warning(valid_conf: Path) -> 
 
 
 def test_one_member_under_two_names_is_an_error(valid_conf: Path) -> None:
-    """It would count as two voters."""
+    """The member would vote twice."""
     sets = ("--set", "HAD_LIST=127.0.0.1:5001 localhost:5001")
     code, output = run("--config", str(valid_conf), *sets, "--member", "127.0.0.1:5001")
     assert code == 2

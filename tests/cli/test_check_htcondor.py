@@ -127,7 +127,7 @@ def test_addresses_are_parsed_and_matched_with_masks_and_wildcards() -> None:
 
 @pytest.fixture
 def condor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The directory with the tools, the list of machines, and one file for each that answers."""
+    """A directory with the tools, the list of machines, and a file per machine that answers."""
     home = tmp_path / "condor"
     home.mkdir()
     for name, script in (("condor_status", STATUS), ("condor_config_val", CONFIG_VAL)):
@@ -161,7 +161,7 @@ def test_check_pool_includes_htcondors_findings_in_its_output_and_exit_code(
 def test_machines_are_asked_through_a_collector_that_has_answered(
     pool: StandInPool, hadelect: Terminal, condor: Path
 ) -> None:
-    """Without -pool, HTCondor picks one by chance each time: the next one may hang."""
+    """Without -pool, HTCondor picks a random collector each time, and that collector may hang."""
     for place, name in enumerate(pool.names):
         pool.start_remote(place, healthy_status(pool.names, name))
     slow_without_pool = f'#!/bin/sh\n[ "$1" = -pool ] || sleep 0.3\ncat {condor}/machines\n'

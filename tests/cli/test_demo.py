@@ -149,7 +149,8 @@ def test_a_wrong_setting_is_named_before_any_member_starts() -> None:
 @pytest.fixture
 def demo_pool() -> Iterator[DemoPool]:
     """Three members that have settled on a leader."""
-    with DemoPool(3, "majority", ("HAD_LEASE_DURATION=6",)) as made:  # A busy leader stays.
+    # The lease is long, so that the leader does not change on a busy machine.
+    with DemoPool(3, "majority", ("HAD_LEASE_DURATION=6",)) as made:
         made.start()
         wait_for_healthy_leader(made)
         yield made
@@ -220,7 +221,8 @@ def test_status_on_a_dead_member_gets_the_answer_of_the_last_living_one(
             daemon = member.daemon()
             os.kill(member.supervisor, signal.SIGKILL)
             if daemon is not None:
-                with suppress(ProcessLookupError):  # It has seen its supervisor's end.
+                # The daemon may have exited with its supervisor.
+                with suppress(ProcessLookupError):
                     os.kill(daemon, signal.SIGKILL)
     dead = next(member for member in demo_pool.members if member is not last)
     start = time.monotonic()

@@ -29,7 +29,7 @@ def proposal(
 def status(
     by: str, now: PoolProposal, file: PoolProposal | None = None, leader: int = 0, **more: object
 ) -> StatusReply:
-    """Return the status of `by` with the agreed list `now`. Its file has `file`, or else `now`."""
+    """Return the status of `by`. The agreed list is `now`, and the configured list is `file`."""
     count = len(now.members)
     rows = [(leader_row if i == leader else row)(m, count - i) for i, m in enumerate(now.members)]
     rows += [row(name, None) for name in now.witnesses]
@@ -149,7 +149,7 @@ def test_list_says_how_each_file_differs(agreed: AgreedMembers, hadelect: Termin
 def test_list_on_a_machine_that_is_no_member_shows_a_members_answer(
     agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
-    """Such a machine hears no member."""
+    """No member talks to such a machine, so its own status shows all members as unreachable."""
     one, *others = agreed.names
     agreed.now = proposal(others)
     agreed.start_all()
@@ -443,7 +443,7 @@ def test_apply_sends_the_lists_and_the_lease_of_the_local_file(
 def test_apply_with_nothing_to_do_sends_nothing_and_exits_0(
     agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
-    """So a script may run it twice."""
+    """A script must be able to run the command twice."""
     agreed.write(agreed.now)
     answer = hadelect("member apply")
     assert (answer.code, answer.out) == (0, "the pool has these members and this lease already\n")
@@ -456,7 +456,7 @@ def test_apply_with_nothing_to_do_sends_nothing_and_exits_0(
 def test_apply_needs_a_reload_after_the_file_has_changed(
     agreed: AgreedMembers, hadelect: Terminal, count: int, lease: float
 ) -> None:
-    """Otherwise it would apply the old content, and might remove a member that the file lists."""
+    """Otherwise `apply` would use the old list, and might remove a member that the file lists."""
     one = agreed.names[0]
     agreed.files = {one: proposal(agreed.names[:2])}
     agreed.local.change(agreed.status(one))

@@ -270,7 +270,7 @@ def test_clocks_that_differ_are_a_failure_but_make_no_handover_a_split_brain(
     assert [failure["what"] for failure in answer.json["failures"]] == ["clocks"]
     apart = re.search(r"are (\S+) s apart", answer.json["summary"])
     assert apart
-    assert 3500 < float(apart[1]) < 3700  # A busy machine adds to it.
+    assert 3500 < float(apart[1]) < 3700  # A busy machine makes the measurement inexact.
 
 
 def test_a_mail_that_cannot_be_sent_exits_3_and_is_sent_by_the_next_run(
@@ -309,7 +309,7 @@ def test_a_run_that_is_killed_announces_again(monitored: MonitoredPool) -> None:
 
 
 def test_damaged_lines_are_counted(monitored: MonitoredPool) -> None:
-    """A newer release may have written them, so the other lines are still read."""
+    """A newer release may have written these lines, so the monitor still reads the other lines."""
     with (monitored.home / "history1").open("w") as file:
         file.write('{"format": 2}\n')
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
@@ -449,7 +449,7 @@ def test_the_file_stays_small_while_many_failures_cannot_be_announced(
 
 
 def test_events_are_forgotten_after_a_day_unless_they_are_still_needed() -> None:
-    """They are needed for the present state, or until a silent member's history is read."""
+    """An event stays while it affects the present state, or a silent member's history is unread."""
     now = 100.0 * DAY
     events = tuple(
         Milestone(now - age * DAY, "cm1", kind, 64)

@@ -19,7 +19,7 @@ from tests.cli.simulated_histories import run_trace
 RELEASED = Path(__file__).parents[1] / "formats/history-1"
 LIMITS = Limits(bound=3.53, missing=1800)
 
-# Maintenance, and failures that the pool answers as promised.
+# These traces have only maintenance, or failures from which the pool recovers as promised.
 HARMLESS = (
     "case03_leader_daemon_crashes",
     "case03_leader_machine_lost",
@@ -78,7 +78,7 @@ def test_a_wrong_clock_makes_no_second_scheduler_if_the_first_was_proven_dead(
 
 
 def test_a_released_history_is_read() -> None:
-    """Release 0.1.0 wrote it during a start, a reload, a handover and a drain."""
+    """Release 0.1.0 wrote this history during a start, a reload, a handover and a drain."""
     source = MemberSource("10.77.0.1:51450", now=2e9)
     entries = [json.loads(line) for line in RELEASED.read_text().splitlines()]
     events = [event for entry in entries if (event := milestone_of(entry, source))]
@@ -175,9 +175,7 @@ def test_any_events_give_failures_that_can_be_stored_and_are_announced_once(
 
 
 def present(now: float, *running: str, missing: dict[str, float] | None = None) -> Present:
-    """Return a pool in which all answer but `missing`, which has the times of their last
-    answers.
-    """
+    """Return the pool at `now`. `missing` says when each silent member has last answered."""
     gone = missing or {}
     return Present(
         now=now,
@@ -262,14 +260,15 @@ def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time
     events = [
         at(100, "cm1", Mark.RUNS),
         at(200, "cm1", Mark.LEFT, cause="shutdown"),
-        at(200.01, "cm2", Mark.LOST, cause="handover", other="cm1"),  # Then it is stopped, too.
+        # cm2 is stopped right after this event.
+        at(200.01, "cm2", Mark.LOST, cause="handover", other="cm1"),
         at(500, "cm1", Mark.STARTED),
         at(501, "cm2", Mark.STARTED),
         at(515, "cm1", Mark.LEADS, 128, cause="cold_start"),
         at(515, "cm1", Mark.RUNS, 128),
     ]
     assert not find(events, present(600, "cm1"), LIMITS)
-    assert not find(events[:5], present(510), LIMITS)  # It is starting.
+    assert not find(events[:5], present(510), LIMITS)  # The pool is still starting.
     assert kinds_and_times(find(events[:5], present(560), LIMITS)) == [
         (What.NO_SCHEDULER, 200, None)
     ]

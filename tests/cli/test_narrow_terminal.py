@@ -122,7 +122,7 @@ def printed(show: Callable[[], None], *, on_terminal: bool) -> str:
 
 
 def words_in(text: str) -> set[str]:
-    """A number and its unit are one word. A column that has moved has a colon after its name."""
+    """Return the words without trailing colons. A number and its unit are one word."""
     return {word.removesuffix(":") for word in re.findall(r"\S*\d (?:ms|s)\b\S*|\S+", text)}
 
 

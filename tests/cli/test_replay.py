@@ -20,7 +20,7 @@ def flight(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr("hadelect.had.telemetry.recorder.__version__", "1.0")
     monkeypatch.setattr("hadelect.cli.replay.__version__", "1.0")
     monkeypatch.setattr("hadelect.had.telemetry.recorder.LAST_SECONDS", 60)
-    life = RecordedCore(tmp_path / "flight")  # Its disk and its supervisor are ready.
+    life = RecordedCore(tmp_path / "flight")
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)
     life.recorder.close()

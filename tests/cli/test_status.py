@@ -208,7 +208,7 @@ def test_the_local_member_is_asked_first(pool: StandInPool, hadelect: Terminal) 
 def test_the_others_are_asked_if_the_local_member_knows_no_leader(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    """It may have just started, or may not be a member yet."""
+    """The local member may have just started, or may not have joined the pool yet."""
     one, two, three = pool.names
     down: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.start_local(view(one, [row(one, 2), row(two, 1, **down), row(three, 0, **down)]))
@@ -296,7 +296,7 @@ def test_another_program_on_a_members_port_is_shown_as_unreachable(
 
 
 def test_no_line_is_wrapped_in_a_pipe(pool: StandInPool, hadelect: Terminal) -> None:
-    """So grep finds whole rows."""
+    """A search with grep must find whole rows."""
     says = healthy_status(pool.names, pool.names[0])
     says.warnings.append("many words " * 50)
     pool.start_local(says)

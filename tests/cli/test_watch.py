@@ -64,7 +64,7 @@ def test_a_new_leader_gives_a_json_line_but_a_greater_age_does_not(pool: StandIn
     member.change(older)
     member.change(healthy_status(pool.names, pool.names[0], leader=1))
     told = watching.next()
-    while told["answered_by"] is None:  # It was too slow for a moment: that is a change, too.
+    while told["answered_by"] is None:  # A slow answer of the member gives an extra line.
         told = watching.next()
     assert told["leader"] == pool.names[1]
     watching.close()

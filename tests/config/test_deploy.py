@@ -49,7 +49,8 @@ def test_the_torque_examples_load_and_match_their_server_name(tmp_path: Path, fi
         *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
     ]
     config = load(DEPLOY / "pbs" / file, installed, {})
-    not_shared = [said for said in config.warnings if "HAD_LOCK_FILE" not in said]  # It is local.
+    # The test's lock file is on a local disk, so a warning about that file is expected.
+    not_shared = [said for said in config.warnings if "HAD_LOCK_FILE" not in said]
     assert not not_shared
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
@@ -77,7 +78,7 @@ def test_the_wrapper_of_pbs_server_turns_sigterm_into_qterm(tmp_path: Path) -> N
     [
         (["job_state.new", "job_state.old"], "job_state.new"),
         (["job_state", "job_state.new", "job_state.old"], "job_state"),
-        (["job_state.new"], None),  # The very first save: it may be half written.
+        (["job_state.new"], None),  # The file of the very first save may be half written.
     ],
 )
 def test_finish_save_completes_an_interrupted_save_of_slurmctld(

@@ -186,7 +186,7 @@ def write(directory: Path, files: dict[str, str]) -> None:
 
 @pytest.fixture(scope="module")
 def theirs(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, list[str]]:
-    """What HTCondor finds, by the path of the main file."""
+    """The values that HTCondor's parser finds. The key is the path of the main file."""
     root = tmp_path_factory.mktemp("condor")
     write(root, FILES)
     write(root, {f"{number}.conf": text for number, text in enumerate(TEXTS)})

@@ -125,7 +125,8 @@ def test_set_wins_over_the_environment_over_config_d_over_the_file(tmp_path: Pat
     (tmp_path / "config.d" / "20.conf").write_text("HAD_POOL = twenty")
     (tmp_path / "config.d" / "10.conf").write_text("HAD_POOL = ten")
     (tmp_path / "config.d" / "30.conf~").write_text("HAD_POOL = backup")
-    (tmp_path / "config.d" / ".#30.conf").symlink_to("somebody@host.7:1")  # Emacs has it open.
+    # Emacs makes such a link while it edits a file.
+    (tmp_path / "config.d" / ".#30.conf").symlink_to("somebody@host.7:1")
     assert load(names["path"], [], {}).pool == "twenty"
     environ = {"_HADELECT_had_pool": "environment", "_CONDOR_HAD_POOL": "other"}
     assert load(names["path"], [], environ).pool == "environment"
@@ -360,7 +361,7 @@ def test_the_monitors_bound_includes_the_time_limits_of_hooks_and_units() -> Non
 
 
 def test_an_empty_advertise_turns_advertising_off(loaded: Load) -> None:
-    """`hadelect demo` relies on it. Every other empty variable has its default, as in HTCondor."""
+    """`hadelect demo` needs this exception. Any other empty variable gets its default."""
     config = loaded("HAD_ADVERTISE=", "HAD_LEASE_DURATION=")
     assert (config.advertise, config.lease) == (None, 3)
     assert loaded().advertise.name == "condor_advertise"

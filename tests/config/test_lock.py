@@ -42,7 +42,7 @@ def test_htcondors_lock_variables_give_the_defaults_in_mode_lock(tmp_path: Path)
     other = read(tmp_path, *theirs, f"HA_NEGOTIATOR_LOCK_URL=file:{tmp_path}/own")
     assert other.lock_file == tmp_path / "own" / "NEGOTIATOR.lock"
     default = read(tmp_path, *theirs[:1], "HA_LOCK_HOLD_TIME=an hour", "HA_POLL_PERIOD=$ENV(")
-    assert default.lease == 3  # HTCondor takes its default then, too.
+    assert default.lease == 3  # HTCondor also replaces an invalid value with its default.
     assert read(tmp_path, *theirs, mode="none").lease == 3
 
 

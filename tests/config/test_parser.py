@@ -212,7 +212,7 @@ def test_the_name_of_an_included_file_may_use_variables() -> None:
     ("templates", "warnings"), [("host_based, strong", 0), ("strong, host_based", 0), ("strong", 1)]
 )
 def test_templates_that_allow_hosts_get_no_warning(templates: str, warnings: int) -> None:
-    """Without them, a pool that has no TLS would not start."""
+    """Without these templates, a pool that has no TLS would not start."""
     assert len(read(f"use SECURITY : {templates}").warnings) == warnings
 
 

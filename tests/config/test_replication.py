@@ -181,7 +181,7 @@ def test_a_reload_changes_the_limits_but_not_what_is_replicated(loaded: Loaded) 
 
 
 def test_a_witness_knows_how_old_a_copy_may_be(loaded: Loaded) -> None:
-    """It has no copy, but its `status` judges those of the others."""
+    """A witness has no copy, but its `status` judges the copies of the other members."""
     witness = ("HAD_WITNESS_LIST = 127.0.0.1:5004", "HAD_ARGS = -p 5004")
     config = loaded(*USE, *witness, "HAD_ARBITRATION = majority", "REPLICATION_MAX_LAG = 70")
     assert rules_of(config).max_lag_ms == 70_000

@@ -65,7 +65,7 @@ def test_a_bind_mount_in_the_state_or_in_its_second_copy_is_a_fault(
 
 
 def test_a_mount_that_another_one_hides_is_no_fault(tmp_path: Path) -> None:
-    """It is still in the table, but not below the directory that is used."""
+    """The hidden mount is still in the mount table, but no path in the state leads to it."""
     for directory in ("spool/state/x", "disk/state/x"):
         (tmp_path / directory).mkdir(parents=True)
     below = tmp_path / "spool/state/x"
@@ -129,7 +129,7 @@ def test_slurm_conf_is_named_by_the_option_f_or_else_by_the_environment(tmp_path
 def test_state_file_must_contain_the_schedulers_state(
     tmp_path: Path, place: str, root: str, faults: int
 ) -> None:
-    """Links are followed, also one that leads out of STATE_FILE."""
+    """The check follows symbolic links, even a link that leads out of STATE_FILE."""
     (tmp_path / "real/state").mkdir(parents=True)
     (tmp_path / "link").symlink_to("real")
     (tmp_path / "real/state/out").symlink_to(tmp_path / "elsewhere")

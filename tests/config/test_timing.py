@@ -1,4 +1,4 @@
-"""Heartbeat, lease and margin: what is accepted is made safe, with a warning."""
+"""Unsafe values of heartbeat, lease and margin are corrected with a warning, or are refused."""
 
 import pytest
 

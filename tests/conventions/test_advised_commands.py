@@ -15,12 +15,12 @@ from tests.processes import ROOT
 WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, pool_name.Word)}
 COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b"
 FOR_ONE_POOL = re.compile(rf"{COMMAND}|`hadelect $|hadelect-(?:had|replication|monitor)\b")
-# These describe the product, or have a configuration of their own.
+# These files only describe the product, or use a configuration of their own.
 NO_ADVICE = ("config/schema.py", "core/texts/pool_name.py", "demo/", "pb/")
 
 
 def faults_in(source: str) -> Iterator[str]:
-    """Yield the texts that name no pool, and the words that are used before the name is known."""
+    """Yield each command that lacks the pool's name, and each use of WORDS at import time."""
     tree = ast.parse(source)
     functions = [
         node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)

@@ -59,7 +59,7 @@ def compared(node):
 
 
 def texts(node, names):
-    """The texts that an expression stands for, also by the name of a constant."""
+    """Return the strings in an expression, including the values of the constants that it names."""
     match node:
         case ast.Tuple(parts) | ast.Set(parts) | ast.List(parts) | ast.JoinedStr(parts):
             return [text for part in parts for text in texts(part, names)]

@@ -39,12 +39,13 @@ class Shell:
         return int(line.removeprefix(END)), lines
 
     def follow(self, command: Command) -> None:
-        """A command with an output is a question, and is repeated until it prints that output."""
+        """Type the command. If the page shows an output, retry until that output appears."""
         if command.shown:
             wait_until(
                 lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__
             )
-        elif not command.text.startswith("sleep "):  # The next question waits instead.
+        # `sleep` is skipped, because the next command with an output is repeated anyway.
+        elif not command.text.startswith("sleep "):
             assert self.type(command.text) == (0, []), command.text
 
 

@@ -116,7 +116,7 @@ def test_an_unfinished_change_of_the_members_is_a_fault_if_it_prevents_a_failove
 
 
 def test_a_voter_that_the_leader_does_not_hear_is_a_fault():
-    """A standby that has just woken from a freeze still takes a dead witness to be there."""
+    """A standby that has just woken from a freeze still believes that a dead witness is alive."""
     health = judge_pool(view_of(me=B, cm1={"hears": (B,)}))
     assert [(one.name, one.member) for one in health.degrading] == [("follows_another", C)]
 

@@ -153,7 +153,7 @@ def datagrams() -> list[str]:
 
 
 def replication() -> dict[str, str]:
-    """A whole stream between cm2, which dials, and cm1; then questions and answers."""
+    """Return the messages of a stream from cm2 to cm1, and samples of requests and replies."""
     key = Seal("pool", b"0123456789abcdef")
     lives = bytes(range(16)), bytes(range(16, 32))
     nonces = bytes(range(32, 48)), bytes(range(48, 64))

@@ -96,14 +96,14 @@ def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, rec
 
 
 def test_a_sample_with_the_mode_opens_whole(tmp_path):
-    """Release 0.2.0 must be able to read it, too."""
+    """Release 0.2.0 must be able to read this record, too."""
     shutil.copy(HERE / "election.record-4", tmp_path / record_file.FILE)
     assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
     assert body_of(HERE / "election.record-4")["readable_by"] == 3
 
 
 def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
-    """Releases 0.2.0 and 0.3.0 must be able to read it, too."""
+    """Releases 0.2.0 and 0.3.0 must be able to read this record, too."""
     shutil.copy(HERE / "election.record-5", tmp_path / record_file.FILE)
     assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
     assert body_of(HERE / "election.record-5")["readable_by"] == 3

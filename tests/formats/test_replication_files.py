@@ -75,7 +75,8 @@ def test_a_damaged_catalog_names_its_remedy(member_dir: Path, value: object) -> 
 def test_a_store_that_cannot_be_opened_leaves_nothing_open(tmp_path: Path, damaged: str) -> None:
     (tmp_path / "replication").mkdir()
     (tmp_path / "replication" / damaged).write_text("junk" * 100)
-    with pytest.raises(StoreError) as refusal:  # Its traceback keeps the garbage collector away.
+    # `refusal` keeps the traceback, so the garbage collector cannot close a leaked file.
+    with pytest.raises(StoreError) as refusal:
         Member(tmp_path)
     opened = [fd.resolve() for fd in Path("/proc/self/fd").iterdir()]
     assert [path for path in opened if path.is_relative_to(tmp_path)] == [], refusal

@@ -32,9 +32,8 @@ from tests.ports import free_ports
 from tests.waiting import async_wait_until
 
 DEADLINE = 30.0
-LONG_LEASE = (
-    60.0  # A lease that outlasts any pause of this process, in which all members stand still.
-)
+# A stall of this process stops all members. This lease is longer than any such stall.
+LONG_LEASE = 60.0
 
 
 def free_addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:

@@ -104,7 +104,7 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
             return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
 
         def knows():
-            """On a busy machine, a new election may make the voter write first."""
+            """Accept a failed write, too, because a busy machine may cause an election first."""
             fitness = voter.driver.state.fitness
             return fitness.unready.name == FaultName.STATE_DIR_FAILS or fitness.store
 

@@ -107,7 +107,7 @@ async def test_the_daemon_raises_its_own_limit_of_open_files_but_not_that_of_the
     def controllees() -> list[int]:
         return [pid for init in inits for pid in children(init) if name_of(pid) == "sleep"]
 
-    await async_wait_until(controllees)  # It may be in the middle of its exec.
+    await async_wait_until(controllees)  # The scheduler may not have finished its exec yet.
     (controllee,) = controllees()
     limits = [resource.prlimit(pid, resource.RLIMIT_NOFILE) for pid in (daemon, controllee)]
     assert limits == [(enough, given[1]), (1024, given[1])]
@@ -282,7 +282,7 @@ async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
         assert [r.role for r in pool].count(Role.LEADER) == 1
         assert leader.role is Role.LEADER
         reading = threading.Thread(target=read_all, args=(reader,))
-        reading.start()  # So that the threads that write can end.
+        reading.start()  # The log's threads can end only if somebody reads their output.
     reading.join()
     os.close(reader)
 

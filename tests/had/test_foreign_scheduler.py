@@ -296,7 +296,8 @@ async def test_a_witness_also_reports_a_foreign_scheduler(
     start: Start, slurmctld: Path, tmp_path: Path, monkeypatch
 ):
     monkeypatch.setattr(foreign, "CONFIRM_MS", 0)
-    monkeypatch.setattr(os, "getppid", lambda: 0)  # All that this test starts is below its parent.
+    # Otherwise our parent would be taken for the supervisor, whose descendants are ignored.
+    monkeypatch.setattr(os, "getppid", lambda: 0)
     config, heard = witness(tmp_path, slurmctld), []
     pid = start(slurmctld, "600")
     watch = ForeignWatch(lambda: config, heard.append)

@@ -81,7 +81,7 @@ def test_the_state_mark_is_one_file_that_every_member_sees(member, tmp_path):
 
 
 def test_a_member_that_lost_the_race_for_the_lock_hides_no_mark(member, tmp_path):
-    """It has renamed the mark's file, but the holder has renewed the lock just before."""
+    """The rival renames the mark's file just after the holder has renewed the lock."""
     holder, rival = member("holder"), member("rival")
     free = holder.carry_out(FindClaim())
     taken = replace(held(free, A), marked_by=Term(64))

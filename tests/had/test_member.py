@@ -114,7 +114,7 @@ async def test_http_says_who_leads(tmp_path: Path) -> None:
             assert len(status["members"]) == 3
             page = (await http_get(running, "/"))[1]
             assert f"leader {leader.name}" in page
-            assert f"{leader.name} leads term" in page  # It explains itself, as `explain` does.
+            assert f"{leader.name} leads term" in page  # The page includes the text of `explain`.
             metrics = (await http_get(running, "/metrics"))[1]
             assert f"hadelect_is_leader {float(running is leader)}" in metrics
             assert 'hadelect_messages_total{direction="in",kind="Hello",result="ok"}' in metrics

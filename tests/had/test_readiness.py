@@ -116,7 +116,7 @@ async def first_reports(config, state, number):
 
 
 def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
-    """Else a primary would take its place back at once after a boot."""
+    """Otherwise a primary would take the leadership back immediately after a boot."""
     standby = SimpleNamespace(leading=None, leader=LEADER)
     assert asyncio.run(first_reports(member_with_command("exit 0"), standby, 2)) == [UNKNOWN, ""]
     leader = SimpleNamespace(leading=object(), leader="cm1:51450")

@@ -240,7 +240,7 @@ async def test_without_a_daemon_an_action_ends_unknown(
 async def test_the_client_ends_even_if_grpc_swallows_its_cancellation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That happens if the cancellation comes while a call begins."""
+    """A cancellation is lost if it arrives while a gRPC call begins."""
     reads = asyncio.Event()
 
     async def swallow(*_: Any) -> None:

@@ -1,4 +1,4 @@
-"""When HAD starts and ends its own replication daemon, the stand-in. Shell commands play it."""
+"""When HAD starts and stops its own replication daemon. Shell commands replace that daemon."""
 
 import asyncio
 from pathlib import Path

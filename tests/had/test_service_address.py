@@ -20,9 +20,9 @@ def test_the_address_expires_before_the_lease(lease_ms, share):
 
 @given(st.integers(100, 3_600_000))
 def test_the_address_outlasts_the_longest_heartbeat_interval(lease_ms):
-    """The renewal takes a tenth of the lease.
+    """The test assumes that a renewal of the address takes a tenth of the lease.
 
-    With a long lease, it also happens between heartbeats.
+    With a long lease, the address is also renewed between heartbeats.
     """
     assert 1000 * lifetime(lease_ms * 9 // 10, lease_ms) > min(lease_ms / 4, 10_000)
 

@@ -147,5 +147,5 @@ def test_a_simulated_split_is_shown_in_the_moves_and_for_a_day_in_a_note() -> No
 
 
 def test_a_split_that_began_before_the_first_line_has_no_length():
-    """The first leader has run since 10, which says nothing about the second one."""
+    """cm1 has led since second 10, but no line says since when cm2 has led."""
     assert splits_in(mended(120), active={"cm1": 10}) == [("cm1", None)]

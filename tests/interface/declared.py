@@ -122,7 +122,7 @@ def families(metrics) -> Iterable[Metric]:
     """Return the metrics of a daemon, each with a sample that shows its labels."""
     for metric in (one for one in vars(metrics).values() if isinstance(one, Counter | Histogram)):
         for count in range(1, MOST_LABELS):
-            with contextlib.suppress(ValueError):  # Only the right number of labels is taken.
+            with contextlib.suppress(ValueError):  # A wrong number of labels raises this error.
                 metric.labels(*[ANY] * count)
     named = (re.findall(r"\w+", series) for series in metrics.gauges)
     readings = [(name, 0, *[ANY] * len(labels)) for name, *labels in named]

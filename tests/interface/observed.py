@@ -36,7 +36,7 @@ TYPES |= {float: "number", type(None): ""}
 
 
 def observed(lab: Lab, code: Path) -> Listing:
-    """Tell the story in a new lab of POOL, with the package `hadelect` that is in `code`."""
+    """Return the interface that the hadelect in `code` shows. `lab` must be a new lab of POOL."""
     user = User(lab, code)
     for chapter in (
         set_up,

@@ -32,7 +32,7 @@ def main(release: str, commit: str) -> None:
     with tempfile.TemporaryDirectory() as home:
         code = unpacked(commit, Path(home, "code"))
         DECLARED.write_text(head + declared_by(code).text())
-        # What only one of two runs has shown depends on chance.
+        # Record only what two runs have in common, because the rest depends on chance.
         one, other = (observed_in(code, Path(home, name)) for name in ("one", "other"))
         OBSERVED.write_text(head + one.common(other).text())
     for line in sorted(set(one.text().splitlines()) ^ set(other.text().splitlines())):

@@ -130,7 +130,7 @@ FIELDS: dict[str, st.SearchStrategy[typing.Any]] = {
 
 
 def any_of(kind: type[core.Message]) -> st.SearchStrategy[core.Message]:
-    """Messages of one kind; `proof` may be missing where the type says so."""
+    """Return a strategy for valid messages of this kind."""
     chosen = {name: FIELDS[name] for name in names_of(kind) if name in FIELDS}
     if kind in (core.PreVote, core.VoteRequest):
         chosen["proof"] = st.none() | proofs

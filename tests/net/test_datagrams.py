@@ -97,7 +97,8 @@ async def test_junk_is_counted_and_does_not_reach_the_core(
         death_notice.probe("other", peer, 1, 1),
         death_notice.probe("pool", "cm9:1", 1, 1),
         death_notice.released("pool", "cm9:1", 65, "ab" * 32),
-        death_notice.probe("pool", f"127.0.0.1:{one.port}", 1, 1),  # In our own name.
+        # This probe names the receiver as its sender.
+        death_notice.probe("pool", f"127.0.0.1:{one.port}", 1, 1),
     ]
     for data in junk:
         send_raw(one, data)

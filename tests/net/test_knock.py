@@ -94,7 +94,7 @@ async def test_a_server_that_ends_after_one_handshake_is_not_taken_for_a_member(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tls.cert, tls.key)
     context.set_alpn_protocols([protocol])
-    context.num_tickets = 0  # It would write them to a caller that has gone.
+    context.num_tickets = 0  # The server would send TLS tickets to a caller that has gone.
 
     def serve(port: socket.socket) -> None:
         with port:

@@ -199,7 +199,7 @@ async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: s
     for start_of in (prepare, prepare_replication):
         with pytest.raises(ConfigError) as refused:
             start_of(replace(config, log=LogSpec(path=tmp_path)))
-        problem, _ = refused.value.problems  # The other one is the log's.
+        problem, _ = refused.value.problems  # The second problem is the path of the log.
         assert "gRPC" in problem
         assert "P-256 or P-384, or RSA keys" in problem
 
@@ -317,7 +317,7 @@ def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authori
     tmp_path: Path,
 ) -> None:
     """An expired authority may stay in the file beside a valid one."""
-    tls = certify(tmp_path, "IP:127.0.0.1", 40)  # Its authority: 99 days.
+    tls = certify(tmp_path, "IP:127.0.0.1", 40)  # The authority is valid for 99 days.
     old, new = (authority(tmp_path, f"for-{days}-days", days) for days in (9, 10_000))
 
     def days_left(cert: list[Path], ca: list[Path]) -> int:
@@ -361,7 +361,7 @@ async def test_the_expiry_is_logged_once_for_each_remaining_day(tmp_path: Path) 
     for days in (4, 3):
         tls.expires_at = time.time() + days * DAY + 3600
         for _ in range(9):
-            await asyncio.sleep(0)  # It looks once in every turn of the loop.
+            await asyncio.sleep(0)  # The task checks the expiry in every turn of the loop.
     watching.cancel()
     assert ["in 4 days" in said[0], "in 3 days" in said[1], len(said)] == [True, True, 2]
 

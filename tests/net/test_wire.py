@@ -55,7 +55,7 @@ def test_a_damaged_message_is_refused_or_still_a_message(data: st.DataObject) ->
 
 
 def envelope(**message: typing.Any) -> bytes:
-    """An envelope of a member of the pool around any message."""
+    """Return the message in a serialised envelope from a member of the pool."""
     return pb.Envelope(
         pool="pool", sender=NAMES[1], protocol=1, identity_digest=OURS.digest, **message
     ).SerializeToString()

@@ -19,7 +19,7 @@ from tests.processes import ROOT, run_captured
 
 SCRIPTS = ROOT / "scripts/package"
 MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
-# These rows include saved copies, or are a part of a backup.
+# These entries of the manual's table contain saved copies, or are a part of a backup.
 NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.json"}
 
 
@@ -96,7 +96,7 @@ def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> N
 
 
 def test_purging_prints_the_commands_that_remove_the_rest(tmp_path: Path) -> None:
-    """The second copy of a state that is gone may be the last one."""
+    """If a state is gone, its second copy must stay, because no other copy may exist."""
     state = tmp_path / "it's"
     write(tmp_path, "etc/hadelect/hadelect.conf", f"STATE_FILE = {state}/jobs, {state}/gone\n")
     write(tmp_path, "etc/hadelect/pools/q/hadelect.conf", f"STATE_FILE = {state}/q\n")

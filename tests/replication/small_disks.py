@@ -31,7 +31,9 @@ def run_in_mount_namespace(story: Callable[[], None]) -> None:
     if child == 0:
         code = 1
         try:
-            signal.alarm(200)  # Large files would wait for threads that a child does not have.
+            # End the child if it hangs. With a large file, it would wait for threads that only the
+            # parent has.
+            signal.alarm(200)
             assert LIBC.unshare(CLONE_NEWNS) == 0
             assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
             story()

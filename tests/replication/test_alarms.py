@@ -1,4 +1,4 @@
-"""A restore ends the alarms that it answers, and `state forget --pool` deletes equal copies."""
+"""A restore ends the alarms that it resolves, and `state forget --pool` deletes equal copies."""
 
 import os
 import shutil

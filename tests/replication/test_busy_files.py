@@ -91,9 +91,9 @@ def writing(program: str, where: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def snap_beside(writer: subprocess.Popen[bytes], source: Member) -> Lineage | None:
-    """Take a snapshot under a writer that pauses after the third round.
+    """Take a snapshot while `writer` runs, and pause the writer in the snapshot's third round.
 
-    On a busy machine it could otherwise write in every round, and the snapshot would rightly fail.
+    On a busy machine, the writer could otherwise disturb every round, and the snapshot would fail.
     """
     looks, poll = itertools.count(1), Watches.poll
 
@@ -197,7 +197,7 @@ def test_a_snapshot_finds_changes_that_inotify_cannot_report(
 
 
 def replicate_versions(source: Member, target: Member, versions: int) -> None:
-    """Replicate so many versions, each with another content of the file `new`."""
+    """Replicate several versions, each with a different content of the file `new`."""
     for number in range(versions):
         (source.spool / "new").write_bytes(b"%d" % number)
         source.snap()

@@ -32,7 +32,7 @@ def break_cause(lineage: Lineage | None) -> BreakCause | None:
 
 
 def submit(member: Member, jobs: int = 200, script: bytes = b"script") -> None:
-    """Write the files of so many jobs, in Slurm's layout."""
+    """Write the files of jobs in Slurm's layout."""
     member.queue.write_bytes(b"queue")
     for job in range(jobs):
         directory = member.spool / f"hash.{job % 10}" / f"job.{job}"
@@ -297,7 +297,7 @@ def test_a_scheduler_that_renames_its_files_alarms_nobody(target: Member, ahead:
 def test_a_version_that_was_only_received_is_not_rolled_back(
     source: Member, target: Member
 ) -> None:
-    """The standby takes over on the version that it holds."""
+    """The standby takes over with its installed version, although it has received a newer one."""
     shift_mtime(source.queue, -HOUR)
     snap_and_replicate(source, target)
     source.queue.write_bytes(b"newer")
@@ -370,7 +370,7 @@ def test_a_standby_that_followed_half_a_deletion_saves_the_whole_queue(
 def test_a_deletion_that_empties_the_state_saves_the_version_before_it(
     target: Member, monkeypatch: pytest.MonkeyPatch, seconds_later: int, whole: str
 ) -> None:
-    """A snapshot falls into the deletion. Jobs that vanished a minute earlier are not saved."""
+    """A snapshot is taken during the deletion. Jobs deleted a minute earlier are not saved."""
     submit(target, 40)
     target.snap()
     before = files_of(target)

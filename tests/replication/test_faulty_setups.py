@@ -181,7 +181,7 @@ async def test_a_user_with_another_uid_on_a_peer_gives_a_warning_until_it_is_cor
         setup, peer = one.daemon.setup, other.daemon.driver.rules.me
         real = Account(name, uid, is_group=False)
         await async_wait_until(lambda: real in other.daemon.setup.accounts)
-        await had.report_leading(7)  # Now it sends an advert, and its accounts with it.
+        await had.report_leading(7)  # As the leader, `other` sends an advert with its accounts.
         await async_wait_until(lambda: real in setup._peer_accounts.get(peer, ()))
         setup.heard_accounts(peer, (replace(real, number=61001), replace(real, name="not here")))
         await async_wait_until(lambda: warnings(one))

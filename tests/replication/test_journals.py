@@ -60,7 +60,7 @@ class Pair:
 
     @property
     def is_exact(self) -> bool:
-        """Both copies of both members are equal."""
+        """Return whether the live files and the second copies of both members are equal."""
         shadows = (member.path / ".spool.hadelect" for member in (self.leader, self.standby))
         wanted = read_tree(self.leader.spool)
         return have_same_files(self.leader, self.standby) and all(

@@ -74,7 +74,7 @@ WORK = [install, save_and_install, repair, restore]
 
 @pytest.fixture(autouse=True, params=["scanned", "watched"])
 def _in_step(request, source: Member, target: Member, monkeypatch) -> None:
-    """Bring both copies of the target up to date. It watches them only after a few versions."""
+    """Update both copies of the target. Its store watches them only after a few versions."""
     watched = request.param == "watched"
     monkeypatch.setattr(watches, "FEW", 0 if watched else 1000)
     for number in range(4 if watched else 1):

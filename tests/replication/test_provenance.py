@@ -192,7 +192,7 @@ def test_a_cause_of_a_later_release_is_still_a_break(source: Member) -> None:
 def test_a_version_that_an_earlier_release_installed_can_be_repaired(
     source: Member, target: Member
 ) -> None:
-    """That release has dropped the break, and the peer still names it."""
+    """The earlier release did not store the version's break, but the peer still sends it."""
     source.store.adopt(source.lineage_of(1))
     replicate(source, target)
     set_break(target, None)

@@ -40,7 +40,7 @@ class Journals(RuleBasedStateMachine):
         self.writer = Writer(self.leader.spool / NAME)
         self.term, self.few = 1, watches.FEW
         self.hidden: set[int] = set()  # The bytes in which a version may differ from the file.
-        self.owes_warning = False  # A wrong version was taken by this daemon, of this file.
+        self.owes_warning = False  # Whether this daemon has taken a wrong version of this file.
 
     @initialize(few=st.sampled_from([0, watches.FEW]), rest=st.sampled_from([0, 1, BLOCK - 1]))
     def begin(self, few: int, rest: int) -> None:

@@ -69,7 +69,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
         assert sum(path.stat().st_blocks * 512 for path in kept.iterdir()) < 60 * BLOCK
     member.store.keep = 99
     ages = [clock[0] - one.taken_at for one in member.store.versions()]
-    assert len(ages) == 3 + 1  # And the one that was held a moment ago.
+    assert len(ages) == 3 + 1  # The version that was current a moment ago stays, too.
     assert all(young < old for young, old in pairwise(ages))
     for old in member.store.versions():
         member.store.restore(old.lineage.version, member.lineage_of(2))

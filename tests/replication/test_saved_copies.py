@@ -103,7 +103,7 @@ def test_drills_do_not_delete_the_copy_before_an_upgrade(source: Member) -> None
 def test_the_copy_of_a_drill_does_not_stand_in_for_the_copy_before_a_restore(
     source: Member,
 ) -> None:
-    """Three more drills would delete the only way back."""
+    """Three more drills would delete the only copy that can undo the restore."""
     write(source, b"old")
     write(source, b"new")
     replaced = files_of(source)
@@ -154,7 +154,7 @@ def test_holes_need_no_room(source: Member) -> None:
 
 
 def test_the_same_files_are_saved_once(source: Member, target: Member) -> None:
-    """They are saved again if they now need an alarm. Other content gets its own copy."""
+    """The files are saved again if they now need an alarm. Other content gets its own copy."""
     snap_and_replicate(source, target)
     for content, how, name in (
         (b"one", KEPT, "1.1-files"),

@@ -88,7 +88,7 @@ def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
     def story() -> None:
         home = mount(place / "home")
         place.chmod(0o755)
-        boot_id()  # Loads a codec, which may be out of reach afterwards.
+        boot_id()  # This imports a codec, which the user `nobody` may be unable to read.
         os.setgid(NOBODY)
         os.setuid(NOBODY)
         LIBC.prctl(4, 1, 0, 0, 0)  # PR_SET_DUMPABLE: /proc/self is ours again.

@@ -107,7 +107,7 @@ def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
         assert not member.store.look(exact=True).dirty, (what, at)
         copies = [_saved(member, copy.name) for copy in member.store.saved_copies()]
         assert copies == saved, (what, at)
-        if what == "restore":  # Either switched in or abandoned.
+        if what == "restore":  # The restore was either completed or abandoned.
             assert member.store.received is None, at
         if what == "catch up":
             _overwrite_and_restore(member)
@@ -179,13 +179,13 @@ def _prepared_to_save(path: Path, what: str) -> tuple[object, object, list[objec
 
 
 def _prepared(path: Path, what: str) -> tuple[object, object, list[object]]:
-    """The live files before and after the work, and the saved copies after it."""
+    """Prepare the work. Return the live files before and after it, and the final saved copies."""
     if what in SAVING:
         return _prepared_to_save(path, what)
     source, member = Member(path / "source"), Member(path / "member")
     write_sample_state(source)
     source.snap()
-    # It takes its own version, because a fetched one is not in the shadow yet.
+    # The member takes its own version, because a fetched version is not in the shadow yet.
     if what == "restore":
         write_sample_state(member)
         member.snap()

@@ -162,7 +162,7 @@ def test_a_write_that_leaves_the_files_time_unchanged_is_still_copied(
     data.write_bytes(b"half")
     time.sleep(NOT_RECENT_SECONDS)
     leader.snap()
-    leader.snap()  # From here on it is watched.
+    leader.snap()  # From here on, inotify watches the file.
     before = signature(data.stat())
     data.write_bytes(b"full")
     inode = data.stat().st_ino

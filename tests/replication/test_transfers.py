@@ -159,7 +159,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         because = standby.state.failures[0].because
         assert "longer than MAX_TRANSFER_LIFETIME" in because
         breaks = await fetch_with_retries(leader, standby) + len(standby.state.failures)
-        # Each break wastes what was on its way, and a busy machine has several breaks.
+        # Each failed attempt wastes the bytes in transit. A busy machine needs several attempts.
         assert standby.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
 
 
@@ -257,7 +257,7 @@ async def test_a_replayed_greeting_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
-    """A small piece delays later ones instead. A cancelled piece delays nothing."""
+    """A small piece passes at once, and delays later pieces. A cancelled piece delays nothing."""
     limit = [1]
     rate = RateLimit(lambda: limit[0])
     large = asyncio.create_task(rate.take(1 << 20))

@@ -149,7 +149,7 @@ async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
 @pytest.mark.ci
 @needs.PTRACE.mark
 async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
-    """It does if that user owns the state, and so may run the scheduler."""
+    """The mount matters only if that user owns the state, and so may run the scheduler."""
     with public_directory() as home:
         async with running(one_member_config(home)) as one, ScriptedHad(one.daemon):
             one.daemon.view.timing = replace(QUICK, mounts=0.0)
@@ -163,7 +163,7 @@ async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
 
 @pytest.mark.full
 async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path) -> None:
-    """A mount that the scheduler does not write to holds nothing up."""
+    """The mount blocks new versions only after the scheduler has written to it."""
     (tmp_path / "jail").mkdir()
     async with running(one_member_config(tmp_path)) as one, ScriptedHad(one.daemon) as had:
         one.daemon.view.timing = QUICK

@@ -331,7 +331,7 @@ WAITS = "7 7 PENDING -60 None None"
         ("7 7 RUNNING -60 4 999", ["7 undone"], ["scancel 7"]),
         ("7 7 COMPLETED -60 4 5", ["7 undone"], []),
         ("7 7 CANCELLED -60 -3 -3", [], []),
-        ("7 7 PENDING 50 None None", [], []),  # It was requeued, or its id was used again.
+        ("7 7 PENDING 50 None None", [], []),  # The job was requeued, or its id was used again.
     ],
 )
 def test_a_lost_cancellation_is_named_and_repeated(queue, fates, commands):

@@ -160,7 +160,10 @@ def test_a_new_collector_that_lacks_the_slots_of_the_old_one_is_a_fault(
 
 @pytest.mark.parametrize(("age", "is_missed"), [(5, True), (300, False)])
 def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_missed):
-    """Both write the address file. The list of nodes is 100 s old, and the nodes are off now."""
+    """A collector writes its address file at a start, and also when it is reconfigured.
+
+    Here the stored list of nodes is 100 s old, and the nodes are off now.
+    """
     address, kept = head.home / ".collector_address", head.config.state_dir / "startds"
     address.write_text("<10.0.0.1:9618>\n$CondorVersion: 23.9.6 $\n")
     head.configure(f"COLLECTOR_ADDRESS_FILE = {address}")

@@ -78,7 +78,7 @@ def expired_identity(machine: SetupMachine) -> Identity:
 
 @pytest.fixture(autouse=True)
 def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
-    """The only addresses to which `init` and `certs` can connect. They would call every member."""
+    """The only addresses that a test may connect to, since `init` and `certs` call all members."""
     allowed, connect = set(), socket.create_connection
 
     def only_allowed(address: tuple[str, int], *more: object) -> socket.socket:

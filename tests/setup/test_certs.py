@@ -184,7 +184,7 @@ def test_init_with_root_follows_no_link_out_of_that_root(first: SetupMachine, tm
 @pytest.mark.ci
 @pytest.mark.parametrize("host", ["10.77.0.4", "fd77:0::4"])
 def test_renew_includes_a_machine_that_issue_has_prepared(first: SetupMachine, host: str):
-    """The administrator is told, because such a machine may as well have left the pool."""
+    """The command mentions the machine, because it could also be a former member."""
     first.certs("issue", host, "--days", 10)
     shutil.rmtree(first.etc / "carry")
     assert "is not listed as a member" in first.certs("renew").stdout

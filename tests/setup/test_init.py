@@ -127,7 +127,8 @@ def test_on_a_terminal_init_asks_for_the_missing_options(machine: SetupMachine):
 
 
 def test_without_a_terminal_init_names_the_missing_option(machine: SetupMachine):
-    assert "--members is needed" in machine.init(*PROGRAM, code=2).stderr  # main() gives 64.
+    # The exit code 2 is click's, which main() turns into 64.
+    assert "--members is needed" in machine.init(*PROGRAM, code=2).stderr
 
 
 @pytest.mark.parametrize(

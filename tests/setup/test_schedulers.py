@@ -313,7 +313,7 @@ def test_a_directory_of_other_programs_is_not_replicated(machine: SetupMachine, 
 
 @pytest.mark.ci
 def test_a_pool_that_replicates_slurmds_files_is_warned(machine: SetupMachine, home: Path):
-    """It is not an error, so the pool's daemons still start."""
+    """An error would keep the pool's daemons from starting."""
     machine.init("--scheduler", "slurm", *ADDRESS, *WITNESS)
     with (home / "more.conf").open("a") as file:
         file.write(f"SlurmdSpoolDir={home}/server_priv/d\n")

@@ -193,7 +193,7 @@ def test_a_later_machine_refuses_a_port_that_another_of_its_pools_uses(
 
 @pytest.mark.ci
 def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: SetupMachine, carried: Path):
-    """It would install the file as its only pool."""
+    """That release would install the file as its only pool."""
     assert json.loads(carried.read_text())["format"] > 1
     machine.run(
         "--pool-name", "b", "certs", "renew", "--old-format", "--config", conf(machine, "b"), code=1

@@ -333,7 +333,7 @@ def test_the_advice_for_a_silent_holder_of_a_pause_begins_with_the_safe_step() -
 
 
 def test_a_holder_of_a_pause_that_answers_is_not_called_lost() -> None:
-    """For example, it has just started."""
+    """The member may have just started, for example."""
     (said,) = hold_warning(status_of(PAUSED, {}, replace(follower(), leader=None), NOW))
     assert said.endswith(f"`hadelect explain {A}` says why")
 

@@ -29,7 +29,7 @@ def up_and_run() -> None:
 
 
 def forks() -> None:
-    """Children and grandchildren, in sessions of their own."""
+    """Start two children, each with its own session and its own child."""
 
     def below() -> None:
         os.setsid()
@@ -42,7 +42,7 @@ def forks() -> None:
 
 
 def daemonises() -> None:
-    """As slurmctld without -D: two forks, a session, and the first process exits 0."""
+    """Fork twice into a new session, and exit with 0, as slurmctld does without -D."""
 
     def first() -> None:
         os.setsid()
@@ -94,7 +94,7 @@ def leaves_a_helper() -> None:
 
 
 def wraps() -> None:
-    """A script around a scheduler that stops its helper by itself, and tells how that has ended."""
+    """Act as a wrapper script. Its scheduler kills a helper, and prints the fatal signal."""
 
     def scheduler() -> None:
         helper = child(run)
@@ -112,7 +112,7 @@ def wraps() -> None:
 
 
 def goes_on_without_its_first_thread() -> None:
-    """As by pthread_exit(3) in main: /proc shows a zombie."""
+    """End only the main thread, as pthread_exit(3) does. /proc then shows a zombie."""
     import ctypes  # noqa: PLC0415
     import threading  # noqa: PLC0415
 
@@ -128,7 +128,7 @@ def crashes_and_leaves() -> None:
 
 
 def daemonises_and_obeys() -> None:
-    """Two workers in the background; each ends at SIGTERM."""
+    """Leave two workers in the background, which both exit at SIGTERM."""
 
     def first() -> None:
         os.setsid()
@@ -177,7 +177,8 @@ def tells() -> None:
         print("env", name, os.environ[name], flush=True)
     print("user", os.getuid(), os.getgid(), *os.getgroups(), flush=True)
     names = [path.name for path in Path("/proc/self/fd").iterdir()]
-    fds = [name for name in names if Path(f"/proc/self/fd/{name}").exists()]  # Not the listing's.
+    # Leave out the descriptor that was used to list the directory.
+    fds = [name for name in names if Path(f"/proc/self/fd/{name}").exists()]
     print("fds", *sorted(fds), flush=True)
     print("pid", os.getpid(), "session", os.getsid(0), "parent", os.getppid(), flush=True)
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())

@@ -29,8 +29,6 @@ LATE_S = 0.5
 
 
 class Service:
-    """What the daemon runs."""
-
     def __init__(self, cgroup: str, argv: list[str]) -> None:
         self._cgroup = Path(cgroup) if cgroup != "-" else None
         self._argv = argv

@@ -45,7 +45,8 @@ def config_of(given: dict[str, Any]) -> Config:
         config_in(Path(given["state_dir"]), me, () if given.get("witness") else (me,)),
         witnesses=(me,) if given.get("witness") else (),
         arbitration=given.get("arbitration", "majority"),
-        lease=given.get("lease", 120),  # The client waits a quarter of it for acknowledgements.
+        # The client waits a quarter of the lease for acknowledgements.
+        lease=given.get("lease", 120),
         margin=given.get("margin", 0.3),
         controllee=ControlleeSpec(name="NEGOTIATOR", **spec),
         actions=tuple(

@@ -86,7 +86,7 @@ NEGOTIATOR = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator", "-f"))
 def test_a_condor_daemon_inherits_no_session_of_condor_master(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, controllee: ControlleeSpec, expected: object
 ) -> None:
-    """It is not a child of condor_master, so the family session is off unless it is configured."""
+    """The daemon is no child of condor_master, so the family session is off by default."""
     monkeypatch.setenv("CONDOR_INHERIT", "1 <127.0.0.1:9618>")
     monkeypatch.setenv("CONDOR_PRIVATE_INHERIT", "SessionKey:x")
     me = Address("cm1:51450", "cm1", 51450)
@@ -177,7 +177,7 @@ def test_a_scheduler_that_replaces_itself_is_followed_to_its_new_pid(
     """A reconfigure makes slurmctld do this."""
 
     def main() -> int:
-        """The process that has a helper, once there are only these two."""
+        """Return the scheduler's pid if only the scheduler and its helper run, and otherwise 0."""
         living = had.scheduler_pids()
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             for pid in living:
@@ -194,7 +194,7 @@ def test_a_scheduler_that_replaces_itself_is_followed_to_its_new_pid(
     had.wait_for("ControlleeChanged", state="running", pid=second)
     had.kill(second)
     ended = had.wait_for("ControlleeChanged", state="stopped")
-    assert "signal 9" in ended["because"]  # Not the exit code of its helper.
+    assert "signal 9" in ended["because"]  # The reason must not be the helper's exit code.
     assert not ended["asked"]
     assert not had.scheduler_pids()
 
@@ -250,7 +250,8 @@ def test_exit_code_0_after_the_start_grace_ends_the_whole_tree(had: SupervisorPr
 def test_a_graceful_stop_ends_the_tree_without_sigkill(had: SupervisorProcess, kind: str) -> None:
     had.configure_and_start(kind, controllee=LONG_STOP)
     if kind != "runs":
-        had.wait_for("ControlleeChanged", state="running")  # Its first process has exited.
+        # This second report comes when the scheduler's first process has exited.
+        had.wait_for("ControlleeChanged", state="running")
     had.order("stop", term=1, kill=False)
     assert not had.wait_for("ControlleeChanged", state="stopped", asked=True)["killed"]
     assert not had.scheduler_pids()

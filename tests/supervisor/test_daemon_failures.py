@@ -111,7 +111,8 @@ def test_a_daemon_that_is_killed_after_sigterm_is_not_replaced(had: SupervisorPr
 
 @pytest.mark.full
 def test_sigterm_while_no_daemon_runs_ends_the_supervisor_with_0(tmp_path: Path) -> None:
-    with SupervisorProcess(tmp_path / "state", "--patient") as had:  # It delays the restart.
+    # With --patient, the supervisor delays the restart of the daemon.
+    with SupervisorProcess(tmp_path / "state", "--patient") as had:
         had.configure_and_wait()
         had.kill(had.daemon)
         assert had.process.stderr
@@ -172,7 +173,7 @@ def test_a_start_that_timed_out_at_a_frozen_supervisor_is_never_carried_out(
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert stopped["asked"]
     had.kill(had.process.pid, signal.SIGCONT)
-    late = had.wait_for("ControlleeChanged")  # Not `running`.
+    late = had.wait_for("ControlleeChanged")
     assert (late["state"], bool(late["secret"])) == ("stopped", True)
     had.wait_for("SupervisorReady")
     assert not had.scheduler_pids()

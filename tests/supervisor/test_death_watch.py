@@ -20,9 +20,8 @@ from tests.waiting import wait_until
 def test_the_notice_is_sent_as_soon_as_the_main_thread_of_the_daemon_is_gone(
     tmp_path: Path,
 ) -> None:
-    with SupervisorProcess(
-        tmp_path / "state", "--patient"
-    ) as had:  # It kills such a daemon after a while.
+    # Without --patient, the supervisor would soon kill the half-dead daemon.
+    with SupervisorProcess(tmp_path / "state", "--patient") as had:
         had.configure_and_start("forks")
         had.order("half-die")
         assert had.wait_for_notice().term == 1

@@ -26,7 +26,8 @@ one_or_two_parts = pytest.mark.parametrize("parts", SOME, ids="+".join)
 def signal_parts(had: SupervisorProcess, parts: tuple[str, ...], number: int) -> None:
     pids = {"daemon": had.daemon, "supervisor": had.process.pid, "init": had.init}
     for part in parts:
-        with contextlib.suppress(ProcessLookupError):  # A frozen init that was killed meanwhile.
+        # A frozen init may have been killed meanwhile.
+        with contextlib.suppress(ProcessLookupError):
             os.kill(pids[part], number)
 
 
@@ -93,7 +94,7 @@ def test_the_next_had_kills_a_scheduler_that_has_survived_all_three_processes(
     managed.configure_and_start()
     signal_parts(managed.had, PARTS, signal.SIGSTOP)
     signal_parts(managed.had, PARTS, signal.SIGKILL)
-    managed.had.process.wait(PATIENCE_S)  # Its exit releases the lock.
+    managed.had.process.wait(PATIENCE_S)  # The supervisor's exit releases the lock.
     assert managed.manager.scheduler_pids()
     with SupervisorProcess(tmp_path / "state") as had:
         later = ExternalSetup(had, managed.manager, kill=not managed.manager.cgroup)
@@ -107,7 +108,7 @@ def test_the_next_had_kills_the_recorded_scheduler_even_with_another_configurati
     managed.configure_and_start()
     signal_parts(managed.had, PARTS, signal.SIGSTOP)
     signal_parts(managed.had, PARTS, signal.SIGKILL)
-    managed.had.process.wait(PATIENCE_S)  # Its exit releases the lock.
+    managed.had.process.wait(PATIENCE_S)  # The supervisor's exit releases the lock.
     assert managed.manager.scheduler_pids()
     with SupervisorProcess(tmp_path / "state") as had:
         had.configure_and_wait()  # Without an external manager.

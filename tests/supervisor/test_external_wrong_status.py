@@ -75,7 +75,8 @@ def test_status_running_for_an_empty_unit_matters_only_at_the_start_of_had(
     managed.manager.misbehave(status="0")
     managed.had.wait_for("born")
     managed.configure()
-    managed.had.wait_for("OrphanStillRunning")  # At the start an operator must solve it.
+    # At HAD's start, an operator must resolve the contradiction.
+    managed.had.wait_for("OrphanStillRunning")
     managed.manager.misbehave()
     managed.had.wait_for("SupervisorReady")
     managed.manager.misbehave(status="0")
@@ -130,7 +131,8 @@ def test_without_a_unit_a_stop_fails_as_long_as_status_says_running(
     managed.manager.misbehave(status="0")
     managed.had.order("stop", term=1, kill=True)
     managed.had.wait_for("ControlleeChanged", state="stop_failed")
-    wait_until(lambda: not managed.manager.scheduler_pids())  # A slow KILL has failed already, too.
+    # A slow KILL command also gives `stop_failed`, so the scheduler may still run.
+    wait_until(lambda: not managed.manager.scheduler_pids())
     managed.manager.misbehave()
     managed.had.wait_for("ControlleeChanged", state="stopped", asked=True)
 

@@ -168,7 +168,7 @@ def test_the_next_had_empties_and_removes_a_cgroup_that_was_left_behind(tmp_path
             first.kill(pid, signal.SIGSTOP)
         first.kill(first.daemon)
         first.kill(first.process.pid)
-        first.process.wait(PATIENCE_S)  # Its exit releases the lock.
+        first.process.wait(PATIENCE_S)  # The supervisor's exit releases the lock.
         assert first.scheduler_pids()
         with SupervisorProcess(tmp_path) as second:
             cgroup = Path(text(previous_run.read(str(tmp_path / previous_run.FILE)), "cgroup"))
@@ -207,7 +207,7 @@ def test_mode_none_accepts_a_subreaper(had: SupervisorProcess) -> None:
 def test_a_subreaper_spares_processes_that_do_not_belong_to_the_scheduler(
     tmp_path: Path, *, asked: bool
 ) -> None:
-    """They may come from a container's entry script, from a hook, or from `docker exec`."""
+    """Such processes come from a container's entry script, from a hook, or from `docker exec`."""
     script = tmp_path / "entrypoint"
     left = [tmp_path / "companion", tmp_path / "of_the_hook", tmp_path / "stranger"]
     script.write_text(f'#!/bin/sh\nsleep 60 &\necho $! > {left[0]}\nexec {QUOTED_PYTHON} "$@"\n')
@@ -281,7 +281,7 @@ def test_the_namespace_fence_kills_both_the_init_and_the_first_process(
     first = had.configure_and_start()["pid"]
     held = []
     for path in Path(f"/proc/{had.process.pid}/fdinfo").iterdir():
-        with contextlib.suppress(FileNotFoundError):  # Closed meanwhile.
+        with contextlib.suppress(FileNotFoundError):  # The descriptor may be closed by now.
             held.append(path.read_text())
     for pid in (had.init, first):
         assert any(f"Pid:\t{pid}\n" in info for info in held)
@@ -321,7 +321,7 @@ def test_an_ordinary_user_gets_a_pid_namespace_but_cannot_choose_the_user_of_the
     python = python_of_nobody()
     if not python:
         needs.excuse("a Python and a checkout that another user may read")
-    with tempfile.TemporaryDirectory() as directory:  # tmp_path is root's alone.
+    with tempfile.TemporaryDirectory() as directory:  # Only root may enter tmp_path.
         os.chown(directory, NOBODY, NOBODY)
         with SupervisorProcess(Path(directory) / "state", python=python, user=NOBODY) as had:
             had.wait_for("born")

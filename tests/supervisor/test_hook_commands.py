@@ -79,7 +79,8 @@ def test_a_hook_gets_the_variables_of_the_move_but_no_socket_of_had(tmp_path: Pa
         # The hook prints only some variables, because the supervisor shortens long output.
         start_hook(had, "env | grep -E '^(HADELECT|NOTIFY)'; ls /proc/self/fd | wc -l")
         lines = set()
-        while (line := had.wait_for("output", stream=HOOK)["line"]) != "4":  # 0, 1, 2 and ls's own.
+        # The open descriptors are 0, 1, 2 and the one that `ls` opens.
+        while (line := had.wait_for("output", stream=HOOK)["line"]) != "4":
             lines.add(line)
     expected = {
         "HADELECT_TERM=65",
@@ -103,7 +104,8 @@ def test_the_time_limit_kills_all_processes_of_a_hook(
     stubborn = STUBBORN.format(pids=pids)
     told = run_hook(had, f"setsid sh -c '{stubborn}' & (sh -c '{stubborn}' &) ; {stubborn}", 4.0)
     assert "not ended after 4 s" in told["because"]
-    asleep = "this machine was frozen" in told["because"]  # Then the timeout proves nothing.
+    # If the machine was frozen, the timeout does not prove that the hook has failed.
+    asleep = "this machine was frozen" in told["because"]
     assert told["outcome"] == ("unknown" if asleep else "failed")
     assert not [pid for pid in wait_for_pids(pids, 3) if is_alive(pid)]
 

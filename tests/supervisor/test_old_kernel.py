@@ -1,4 +1,4 @@
-"""Before Linux 5.14, a cgroup has no file cgroup.kill. A plain directory stands for such a one."""
+"""Before Linux 5.14, a cgroup has no file cgroup.kill. A plain directory imitates that."""
 
 import signal
 import subprocess

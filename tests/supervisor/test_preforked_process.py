@@ -121,9 +121,10 @@ def test_an_init_that_wakes_after_the_deadline_starts_nothing(
     had.configure_and_wait(controllee={"argv": ["/usr/bin/touch", str(ran)]})
     init = had.init
     had.kill(init, signal.SIGSTOP)
-    had.order("start", term=1, for_ms=5_000)  # By then all are frozen.
+    had.order("start", term=1, for_ms=5_000)  # All three processes are frozen before this deadline.
     had.order("raw", packet='{"do":"nonsense","term":1}')
-    had.wait_for("output", stream="supervisor")  # So the start has been passed on.
+    # The supervisor's complaint shows that it has passed the earlier start on to the init.
+    had.wait_for("output", stream="supervisor")
     for pid in (had.daemon, had.process.pid):
         had.kill(pid, signal.SIGSTOP)
     time.sleep(5.1)
@@ -172,7 +173,7 @@ def test_the_preforked_process_has_only_its_streams_and_two_pipes(had: Superviso
     place = Path(f"/proc/{preforked_pid(had)}/fd")
 
     def held() -> list[str]:
-        with suppress(FileNotFoundError):  # It is closing them.
+        with suppress(FileNotFoundError):  # The process is still closing descriptors.
             return sorted(str(fd.readlink()).partition(":")[0] for fd in place.iterdir())
         return []
 

@@ -19,7 +19,7 @@ def test_the_scheduler_starts_when_its_prelude_has_ended(
     os.mkfifo(gate := tmp_path / "gate")
     had.configure_and_wait()
     had.order("start", term=1, for_ms=FAR_MS, prelude=["/bin/cat", str(gate)])
-    with gate.open("w") as writer:  # The prelude has opened it.
+    with gate.open("w") as writer:  # This blocks until the prelude has opened the pipe.
         assert not had.scheduler_pids()
         writer.write("repaired\n")
     had.wait_for_scheduler(1)
@@ -36,7 +36,7 @@ def test_a_prelude_that_fails_does_not_prevent_the_start(
 
 
 def test_a_prelude_ends_with_the_leadership(had: SupervisorProcess, tmp_path: Path) -> None:
-    """Otherwise it could write to the state while another member's scheduler runs."""
+    """Otherwise the prelude could write to the state while another member's scheduler runs."""
     os.mkfifo(gate := tmp_path / "gate")
     had.configure_and_wait()
     had.order("start", term=1, for_ms=FAR_MS, prelude=["/bin/cat", str(gate)])

@@ -166,9 +166,9 @@ def test_a_second_supervisor_is_ready_only_when_the_scheduler_of_the_first_is_de
 ) -> None:
     with SupervisorProcess(tmp_path) as first:
         first.configure_and_start("forks")
-        first.kill(first.daemon, signal.SIGSTOP)  # It would kill the tree by itself.
+        first.kill(first.daemon, signal.SIGSTOP)  # Otherwise the daemon would kill the tree.
         first.kill(first.process.pid)
-        first.process.wait(PATIENCE_S)  # Its exit releases the lock.
+        first.process.wait(PATIENCE_S)  # The supervisor's exit releases the lock.
         with SupervisorProcess(tmp_path) as second:
             second.configure_and_wait()
             assert not first.scheduler_pids()

@@ -151,7 +151,8 @@ def test_an_exec_that_hangs_is_reported_as_failed(had: SupervisorProcess) -> Non
 @pytest.mark.ci
 @needs.PRIORITY.mark
 def test_all_processes_keep_the_nice_value_of_the_administrator(tmp_path: Path) -> None:
-    os.setpriority(os.PRIO_PROCESS, 0, 1)  # More would starve it on a busy machine.
+    # A higher nice value would starve the processes on a busy machine.
+    os.setpriority(os.PRIO_PROCESS, 0, 1)
     try:
         had = SupervisorProcess(tmp_path / "state")
     finally:

@@ -84,7 +84,8 @@ def test_the_lock_is_freed_and_the_scheduler_dies_if_supervisor_and_daemon_are_k
     had: SupervisorProcess, fence: str
 ) -> None:
     had.configure_and_start(replicates=True, fence=fence)
-    had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
+    # Freeze the supervisor, so that it cannot react to the daemon's death.
+    had.kill(had.process.pid, signal.SIGSTOP)
     had.kill(had.daemon)
     had.kill(had.process.pid)
     wait_until(lambda: is_free(had))

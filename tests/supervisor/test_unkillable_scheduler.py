@@ -13,7 +13,8 @@ from tests.supervisor.harness import PATIENCE_S, SupervisorProcess
 pytestmark = pytest.mark.ci
 
 LONG_MS = 600_000
-MOST_REFUSALS = 2  # Once, and once more if a refusal comes back after the next start was ordered.
+# A second refusal occurs if the first one arrives after the next start was ordered.
+MOST_REFUSALS = 2
 
 
 @pytest.fixture

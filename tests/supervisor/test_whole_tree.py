@@ -61,7 +61,8 @@ def test_the_tree_dies_if_supervisor_and_daemon_are_killed_together(
     had: SupervisorProcess, kind: str
 ) -> None:
     start_whole_tree(had, kind)
-    had.kill(had.process.pid, signal.SIGSTOP)  # Neither sees the other's end.
+    # Freeze the supervisor, so that it cannot react to the daemon's death.
+    had.kill(had.process.pid, signal.SIGSTOP)
     had.kill(had.daemon)
     had.kill(had.process.pid)
     wait_until(lambda: not had.scheduler_pids())
@@ -90,7 +91,7 @@ def test_the_tree_dies_at_its_deadline_and_not_before(had: SupervisorProcess, ki
     stopped = had.wait_for("ControlleeChanged", state="stopped")
     assert stopped["at"] >= asked + 300
     assert not had.scheduler_pids()
-    assert "not renewed" in stopped["because"]  # From the init, or else from the daemon.
+    assert "not renewed" in stopped["because"]  # The init or the daemon gives this reason.
 
 
 @one_tree_first

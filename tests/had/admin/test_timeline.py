@@ -92,18 +92,18 @@ def leader_periods(
             "story_handover",
             [("cm1", 1.1, 5.0, ""), ("cm3", 5.0, 8.0, ""), ("cm2", 8.0, None, "")],
         ),
-        # Power is lost at 5.0: the others say later that they heard nothing since 4.6.
+        # cm1 loses power at 5.0. The other members got its last message at 4.6.
         (
             "table02_passive_to_election_on_silence",
             [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")],
         ),
         ("case03_leader_daemon_crashes", [("cm1", 1.0, 5.0, ""), ("cm2", 5.0, None, "")]),
-        # It is frozen at 5.0, and writes at 11.0 that it has lost its place.
+        # cm1 freezes at 5.0, and records only at 11.0 that it no longer leads.
         ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")]),
         ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.6, None, "")]),
         # Two leaders, until the network is whole again at 11.0.
         ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.6, 11.0, "")]),
-        # All lose power at 5.0, and nobody was there to write it.
+        # All members lose power at 5.0, so no history has the time of the failure.
         ("story_all_restarted", [("cm1", 1.1, 7.2, "?"), ("cm1", 10.4, None, "")]),
     ],
 )
@@ -139,7 +139,8 @@ def test_the_end_of_a_dead_leader_without_a_successor_is_estimated() -> None:
     witness = script.world.machines[script.world.names[-1]].daemon
     silent = silent_peers(witness.rules, witness.state, witness.now(), BEGIN + 65)
     follows = Emit(Role.PASSIVE, 64, logged(Kind.FOLLOWS, leader="cm1", term=64))
-    for lines, since in (([entry(1.1, "cm3", follows)], 1.1), ([], None)):  # Or it led for days.
+    # The witness has no recent line if cm1 has led for days.
+    for lines, since in (([entry(1.1, "cm3", follows)], 1.1), ([], None)):
         ((member, begin, end, doubt),) = leader_periods({"cm3": lines}, None, 65.0, silent=silent)
         assert (member, begin, doubt) == ("cm1", since, "?")
         assert 4.5 <= end <= 5

@@ -108,7 +108,8 @@ def test_a_damaged_packet_raises_only_junk_error_and_leaks_no_descriptor(data: b
         try:
             packet = packets.receive(theirs)
         except packets.JunkError:
-            assert open_descriptors() <= before  # The collector may close others meanwhile.
+            # The garbage collector may close other descriptors meanwhile.
+            assert open_descriptors() <= before
             return
         assert packet is not None
         os.close(packet.fds[0])

@@ -19,7 +19,7 @@ from tests.had.network.local_member import first_member
 ALIVE = Alive(Term(64), Millis(0), Millis(3000), "", peer_state(hears=()))
 ACK = AliveAck(Term(64), Millis(0), Millis(3000), peer_state(hears=()))
 IDENTITY = Identity("pool", (Name("cm1:1"), Name("cm2:1")), (), Arbitration.NONE, "NEGOTIATOR")
-REPORT = Withdraw(Term(1))  # Nobody answers it.
+REPORT = Withdraw(Term(1))  # A message that gets no reply.
 
 
 def new_link() -> Link:

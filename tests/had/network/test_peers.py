@@ -237,7 +237,7 @@ async def test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connect
     await end.stop()
 
 
-@pytest.mark.full  # It measures time.
+@pytest.mark.full  # The test measures time.
 async def test_a_refused_twin_backs_off_and_causes_few_log_lines() -> None:
     members = free_addresses(2)
     identity = identity_of(members)
@@ -299,7 +299,7 @@ async def test_both_sides_notice_a_peer_that_is_gone() -> None:
             )  # type: ignore[misc]
 
 
-@pytest.mark.full  # It measures time.
+@pytest.mark.full  # The test measures time.
 async def test_a_restarted_peer_is_connected_again_within_seconds() -> None:
     async with two_members() as (senior, junior):
         await async_wait_until(lambda: junior.hellos() == 1)
@@ -328,7 +328,7 @@ async def test_a_refresh_from_either_side_replaces_a_connection_unless_it_is_new
         for end, peer in ((junior, senior), (senior, junior)):
             name = Name(peer.address.name)
             await async_wait_until(lambda end=end, name=name: end.peers.link(name).session)  # type: ignore[misc]
-            before = junior.hellos()  # Both may dial: then there are two more.
+            before = junior.hellos()  # If both members dial, this count grows by two.
             end.peers.refresh(name)
             await async_wait_until(lambda before=before: junior.hellos() > before)  # type: ignore[misc]
 
@@ -419,13 +419,14 @@ async def test_a_peer_that_does_not_read_loses_its_stream() -> None:
     async with two_members() as (senior, junior):
         await async_wait_until(lambda: senior.hellos() == 1)
         name = Name(junior.address.name)
-        for term in range(LIMIT + 2):  # In one turn of the loop: nobody can read meanwhile.
+        # This loop does not await, so the peer cannot read meanwhile.
+        for term in range(LIMIT + 2):
             senior.peers.send(name, Withdraw(Term(term)))
         await async_wait_until(lambda: any("does not read" in note for note in senior.noted))
         await async_wait_until(lambda: senior.hellos() == 2)
 
 
-@pytest.mark.full  # It measures time.
+@pytest.mark.full  # The test measures time.
 async def test_a_hung_resolver_delays_no_other_peer() -> None:
     members = free_addresses(2)
     hung = Address("nowhere.example:1", "nowhere.example", 1)

@@ -117,7 +117,7 @@ async def idle_connections(
 
 @pytest.fixture
 def limits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the limit that the test names is low."""
+    """Lower the limit that the test names. By default, a handshake does not time out."""
     monkeypatch.setattr(transport, "HANDSHAKE_MS", 600_000)
     monkeypatch.setattr(transport, *request.param)
 

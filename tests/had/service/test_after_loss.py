@@ -1,4 +1,4 @@
-"""The leader asks about a loss again and again, until no command is left to type."""
+"""After a loss, the leader repeats its check until the operator has no command left to type."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""A schedd that starts on all that the killed schedd wrote has lost nothing."""
+"""No job is lost if the next schedd starts with all writes of the killed schedd."""
 
 import pytest
 

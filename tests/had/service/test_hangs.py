@@ -25,7 +25,7 @@ from tests.had.service.stand_in_service import StandInService, service_report
 from tests.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
-# For a standby that is answered. On a busy machine, its answers may be later than FAST allows.
+# The timing for a standby that gets answers. On a busy machine, they may be too late for FAST.
 ANSWERED = replace(FAST, unserved=3600)
 
 
@@ -33,7 +33,7 @@ class Silent(StandInService):
     def __init__(self, timing=FAST):
         super().__init__()
         self.timing = timing
-        self.silent_for = set()  # True stands for the leader, and False for the others.
+        self.silent_for = set()  # The values of `leads` for which `ask` gets no answer.
         self.looks = self.wait = 0
 
     def ask(self, *, leads):
@@ -67,7 +67,7 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
 
     async with pool_of(home, count, with_module) as pool:
         leader = await wait_for_stable_leader(pool)
-        # The sample for the last answer may already show the hang, so others must outweigh it.
+        # Wait for several healthy samples of the threads, because the last one may show the hang.
         await async_wait_until(lambda: len(leader.member._service._hangs._threads._healthy) > 2)
         starts.clear()
         yield pool, leader, starts
@@ -75,7 +75,7 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
 
 @pytest.mark.full
 async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_path, monkeypatch):
-    """The clock of the watch passes the time limit during each look."""
+    """The fake clock jumps past the time limit each time that `module.looks` grows."""
     module = Silent(ANSWERED)
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 3600 * module.looks)
     with running_scheduler() as process:

@@ -15,8 +15,6 @@ RULES = Rules(Name("a:1"), Identity("p", (Name("a:1"),), (), Arbitration.MAJORIT
 
 
 class RecordedCore:
-    """One member's core, watched by a recorder."""
-
     def __init__(self, directory: Path, max_bytes: int = 1_000_000, core: object = member) -> None:
         self.directory = directory
         self.rules = RULES

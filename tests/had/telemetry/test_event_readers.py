@@ -67,7 +67,7 @@ def test_systemd_gets_ready_status_watchdog_and_stopping(tmp_path: Path) -> None
         heard = [listener.recv(1000).decode() for _ in range(4)]
     assert heard == ["READY=1\nSTATUS=PASSIVE", "STATUS=LEADER", "WATCHDOG=1", "STOPPING=1"]
     assert notifier.watchdog_seconds == 5.0
-    notifier.watchdog()  # Its listener is gone: no error.
+    notifier.watchdog()  # This must raise no error, although the listener is closed.
     notifier.close()
 
 

@@ -129,7 +129,7 @@ def test_a_hung_log_drops_lines_instead_of_blocking(tmp_path: Path) -> None:
     assert log.dropped > 0
     log.close()
     os.close(reader)
-    log.close()  # Now its thread can end, and its file is closed.
+    log.close()  # The log's thread can end now, and the file is closed.
 
 
 @pytest.mark.full

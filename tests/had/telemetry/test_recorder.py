@@ -46,7 +46,7 @@ def test_a_replay_of_the_record_makes_the_same_decisions(tmp_path: Path) -> None
 
 def test_blocks_are_written_regularly_and_soon_after_a_change_of_role(tmp_path: Path) -> None:
     recorded = RecordedCore(tmp_path / "flight")
-    recorded.run(3)  # It becomes leader in the first; 1.5 s of its time go by.
+    recorded.run(3)  # These steps take 1.5 s. The member becomes the leader in the first.
     recorded.wait_for_lines(6)
     recorded.run(19)
     before = len(recorded.lines())
@@ -106,12 +106,12 @@ def test_a_hung_disk_drops_blocks_and_the_record_then_begins_again(
     monkeypatch.setattr(ring, "_compressed", hung)
     recorded.run(22)
     assert reached.wait(60)
-    recorded.run(200)  # One block waits, the others are too many.
+    recorded.run(200)  # One block is queued, and the later blocks are dropped.
     assert recorded.recorder.dropped > 0
     disk.set()
 
     def begins_anew() -> bool:
-        recorded.run(22)  # A block, which a busy thread may drop again.
+        recorded.run(22)  # This fills a block, which is dropped if the writer is still busy.
         return sum(isinstance(line, Head) for line in recorded.lines()) > 1
 
     wait_until(begins_anew)
