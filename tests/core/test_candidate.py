@@ -373,7 +373,7 @@ def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
     voter = Member(rules_of(C), found=None)
     voter.hear(A, Report(peer_state()))
     voter.hear(B, Report(peer_state()))
-    voter.now = Millis(750)  # Until then, a member that its file does not name could have called.
+    voter.now = Millis(750)  # Until then, the voter waits for members that its file does not name.
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     assert sent(voter.hear(A, asked), PreVoteReply)[0].refusal is None
 

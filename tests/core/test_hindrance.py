@@ -96,7 +96,7 @@ def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
 
 
 def test_a_hindered_primary_is_told_the_real_blocker() -> None:
-    """It would not take its place back, so the refusal must not advise a drain."""
+    """This primary would not take the scheduler back, so the refusal must not advise a drain."""
     member = running_leader(HINDERED, said=copy_of(5), rules=PRIMARY)
     assert WHY in refusal(member, Handover(1, B, "upgrade"))
 

@@ -266,7 +266,7 @@ def test_a_holder_that_is_refused_as_a_clone_does_not_lead():
     [(config_of(A), False), (config_with_hold(DISABLE, A, B, C), False), (config_of(A, B), True)],
 )
 def test_a_clone_takes_no_configuration_in_which_it_needs_no_votes(config, is_taken):
-    """Otherwise it would lead as soon as nobody refuses it."""
+    """Otherwise the clone would lead as soon as no member refuses it."""
     clone = Member(rules_of(), Record(config=config_of(A, B, C), clean=True))
     config = replace(config, number=9)
     hello = Hello(rules_of(B).identity, "1", "x", config=config, double=True)

@@ -283,7 +283,7 @@ def test_on_leader_change_runs_once_for_each_new_leader_with_the_cause(
     assert (run.cause, run.old, run.new) == (Cause.FOLLOWS, None, B)
     assert not of_type(member.follow(B, 65), Run)
     member.hear(B, Resign(proof_of(B, 65), C, "why", planned))
-    assert not of_type(member.follow(C, 66), Run)  # The first one still runs.
+    assert not of_type(member.follow(C, 66), Run)  # The first hook still runs.
     (run,) = of_type(finish_hook(member, DONE), Run)
     assert (run.cause, run.old, run.new) == (cause, B, C)
 
@@ -356,7 +356,7 @@ def test_only_a_change_of_the_probes_result_is_logged() -> None:
     assert "passes its probe again" in log_text(finish_next_probe(member, DONE))
 
 
-@pytest.mark.timeout(5)  # With the bug, this test would never end.
+@pytest.mark.timeout(5)  # A failure would be an endless loop.
 def test_a_probe_that_cannot_run_is_logged_once_and_is_no_failure() -> None:
     member = probed_leader()
     effects = tuple(
@@ -537,7 +537,8 @@ def test_explain_names_a_running_and_a_failed_fence_command() -> None:
     assert "waits for HAD_FENCE_COMMAND to fence the silent cm1:51450" in map(because, explanation)
     assert member.state.candidacy
     member.feed(ActionFinished(member.state.candidacy.fence_id, FAILED, "exit code 1"))
-    for _ in range(2):  # While it waits, and when it asks the silent leader again.
+    # Check during the backoff, and again when the member probes the silent leader.
+    for _ in range(2):
         explanation = explain(member.rules, member.state, member.now)
         assert "HAD_FENCE_COMMAND failed (1 in a row), so it does not take over from cm1:51450" in [
             because(line) for line in explanation if line.holds_back
@@ -627,7 +628,7 @@ def test_a_hook_that_ends_the_scheduler_for_its_restart_causes_no_failure() -> N
 
 def test_a_scheduler_that_waits_for_its_restart_is_started_now() -> None:
     member = running_with()
-    for _ in range(2):  # The second time, it waits longer.
+    for _ in range(2):  # The second restart has a longer backoff.
         report_scheduler(member, ControlleeState.STOPPED, because="exit 1")
         effects = restart(member)
         assert answer_text(effects) == f"{A} restarts NEGOTIATOR"

@@ -44,15 +44,15 @@ def misfit(name: Name, mode: Arbitration, role: Role, controllee: str = "SCHEDD"
 @pytest.mark.parametrize(
     "ours, theirs, role, stands",
     [
-        (NONE, NONE, Role.PASSIVE, False),  # It could elect itself at any moment.
-        (NONE, MAJORITY, Role.PASSIVE, True),  # It needs two of three.
+        (NONE, NONE, Role.PASSIVE, False),  # The misfit could elect itself at any moment.
+        (NONE, MAJORITY, Role.PASSIVE, True),  # The misfit needs two of three votes.
         (NONE, MAJORITY, Role.ELECTION, True),
         (NONE, MAJORITY, Role.LEADER, False),
-        (MAJORITY, NONE, Role.PASSIVE, True),  # It sees us, so it is no candidate.
+        (MAJORITY, NONE, Role.PASSIVE, True),  # The misfit sees us, so it is no candidate.
         (MAJORITY, NONE, Role.ELECTION, False),
         (MAJORITY, NONE, Role.LEADER, False),
         (MAJORITY, MAJORITY, Role.LEADER, False),
-        (MAJORITY, MAJORITY, Role.ELECTION, True),  # It needs our voters.
+        (MAJORITY, MAJORITY, Role.ELECTION, True),  # The misfit needs our voters.
     ],
 )
 def test_nobody_is_elected_beside_a_misfit_that_leads_or_could_be_elected_without_us(
@@ -79,7 +79,7 @@ def test_mode_none_elects_nobody_beside_a_majority_of_misfits_in_mode_majority()
 
 @pytest.mark.parametrize("mode", [NONE, MAJORITY])
 def test_only_mode_none_waits_until_a_misfit_of_an_unknown_kind_is_gone(mode: Arbitration) -> None:
-    """It may be a second HAD under one name, or speak another protocol."""
+    """The misfit may be a second HAD with the same name, or may speak another protocol."""
     member = Member(rules_of(A, mode))
     member.feed(PeerRefused(B, WHY))
     member.wait(9000)

@@ -352,7 +352,7 @@ def test_a_relapse_doubles_the_cooldown() -> None:
     cooldowns = []
     for _ in range(3):
         term = member.state.term
-        member.hear(B, Report(peer_state()))  # It could take over.
+        member.hear(B, Report(peer_state()))  # B could take over.
         member.feed(exit_event(term, exec_failed=True))
         member.feed(stop_event(term))
         assert member.state.fitness.until is not None
@@ -870,7 +870,7 @@ def test_a_late_stop_of_an_earlier_term_does_not_end_the_leadership() -> None:
 
 
 def test_a_primary_that_is_not_ready_may_hand_over() -> None:
-    """It does not take the scheduler back until it is ready."""
+    """The primary does not take the scheduler back until it is ready."""
     leader = leader_of(primary_rules(A), B, C)
     leader.feed(ReadinessChanged("its collector is empty"))
     assert of_type(leader.feed(Handover(1, B, "why")), EndLeadership)

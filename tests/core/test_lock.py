@@ -140,7 +140,7 @@ def test_a_rename_that_succeeded_but_was_reported_as_failed_still_wins_the_lock(
 
 
 def test_an_earlier_rename_gives_no_time_to_a_later_heartbeat():
-    """The first rename succeeded, but returned an error. Its name stands for an earlier time."""
+    """The first rename succeeded but returned an error. The name it set stands for an old time."""
     files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.ask(ours, lock_request(64))
     answers = ours.answer(alive(A, 64, 500))
@@ -227,12 +227,12 @@ def test_a_rolled_back_lock_is_free_for_its_holder_at_once_and_for_others_after_
     assert files.ask(ours, alive(A, 64, 500))[0].lease_ms == LEASE
     assert files.claim.number > 2 * MARKS
     files.claim, files.now = NEW_LOCK, 3530
-    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # Its lease has ended.
+    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # The holder's lease has ended.
     assert isinstance(files.ask(theirs, lock_request(65))[0], Vote)
 
 
 def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
-    """Otherwise its time would stand still, and a read-only mount would seem to work."""
+    """Otherwise the holder would get no new time, and a read-only mount would seem to work."""
     files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.ask(ours, lock_request(64))
     older = files.claim
@@ -256,7 +256,7 @@ def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
 
 
 def test_the_leaders_lock_is_remembered_once():
-    """An operator may choose another one afterwards."""
+    """An operator may choose another lock afterwards."""
     files, standby = LockFiles(), Lock(B, RUN_MARK[B])
     for _ in range(2):
         files.ask(standby, Report(peer_state(lock="id-1")))

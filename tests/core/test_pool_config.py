@@ -63,7 +63,7 @@ def let_change_fail(leader):
     effects = ()
     while not leader.state.leading.change.failure:
         effects += leader.wait(200) + ack(leader, B) + ack(leader, C)
-    assert not of_type(effects, Answer)  # The next leader could still finish it.
+    assert not of_type(effects, Answer)  # The next leader could still finish the change.
     return effects + accept_offers(leader, B, C)
 
 
@@ -135,9 +135,10 @@ def test_a_change_proceeds_once_majorities_of_both_lists_have_stored_it_and_acke
     for peer in (B, C):
         leader.hear(peer, HoldsConfig(joint.id))
         ack(leader, peer)
-    assert leader.state.record.config.number == 1  # Half of the new list lacks it.
+    # D, which is half of the new list, has not stored the change.
+    assert leader.state.record.config.number == 1
     leader.hear(D, HoldsConfig(joint.id))
-    assert leader.state.record.config.number == 1  # Its new voter has promised nothing.
+    assert leader.state.record.config.number == 1  # D has not acked yet.
     ack(leader, D)
     assert leader.state.record.config == joint
 
@@ -191,7 +192,7 @@ def test_mode_none_a_change_of_a_list_that_another_leader_has_changed_is_dropped
 
 
 def test_no_lease_is_agreed_on_while_a_member_of_the_first_release_is_there():
-    """It could neither lead nor read the record of a pool that has changed."""
+    """Such a member could not lead a changed pool, and could not read that pool's record."""
     leader = leader_with_config(rules_of(), B, C)
     identity = leader.rules.identity
     leader.hear(C, Hello(identity, "0.1.0", "its life", agrees=False))
@@ -264,7 +265,7 @@ def test_a_list_of_which_too_few_answer_is_refused_at_once():
 
 
 def test_a_member_without_a_program_is_no_candidate():
-    """It was started as a witness, and the pool has made it a head node."""
+    """The member was started as a witness, and the pool has made it a head node."""
     member = Member(rules_of(members=(A,)), ready=False)
     member.feed(SupervisorReady(hash_of(SECRETS[A]), has_program=False))
     member.wait(LONGEST_LEASE_MS)
@@ -316,7 +317,8 @@ def test_a_member_that_a_change_makes_the_primary_asks_for_a_handover():
 def test_a_start_with_a_changed_file_proposes_its_lease():
     found = Record(clean=True, config=config_of(A, B, C), file_lease_ms=Millis(3000))
     member = Member(replace(rules_of(B), lease_ms=Millis(2000)), found)
-    assert not sent(member.hear(C, ProposesLease(Millis(1000), "")), ProposesLease)  # No leader.
+    # The member knows no leader yet.
+    assert not sent(member.hear(C, ProposesLease(Millis(1000), "")), ProposesLease)
     effects = member.follow(A, 64)
     assert [asked.lease_ms for asked in sent(effects, ProposesLease, A)] == [2000]
 
@@ -326,7 +328,7 @@ def test_mode_none_a_new_lease_goes_into_the_newer_list_of_another_leader():
     leader.hear(B, ProposesLease(Millis(2000), "its file has changed"))
     newer = config_of(A, B, term=129, number=3)
     leader.hear(B, Hello(leader.rules.identity, "1", "its life", config=newer))
-    assert leader.state.leading.offer is None  # The disk has yet to take it.
+    assert leader.state.leading.offer is None  # The newer list is not on disk yet.
     leader.feed(Persisted(leader.state.record.serial))
     accept_offers(leader, B)
     now = leader.state.record.config.now
@@ -529,7 +531,7 @@ def test_a_pool_of_one_leads_after_a_reboot_when_nobody_calls():
 
 
 def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
-    """They may have begun with the new file while it was off."""
+    """The others may have started with the new file while this member was off."""
     member = Member(rules_of(), Record(config=config_of(A), clean=True))
     assert [peer.name for peer in member.state.peers] == [B, C]
     member.wait(2500)
@@ -539,18 +541,19 @@ def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
     assert unfit_because(rules_in_force(member.rules, member.state), member.state).startswith(
         f"{B} leads"
     )
-    member.wait(3000)  # The others have taken its newer list: their leader has lost its place.
+    # The others have adopted this member's newer list, which does not name their leader.
+    member.wait(3000)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
     assert member.state.peers == ()
 
 
 def test_a_leader_with_an_outdated_list_yields_to_another_leader():
-    """Its disk is a backup, and it was cut off when it started."""
+    """The leader's disk was restored from a backup, and the leader was cut off at its start."""
     leader = leader_with_older_config()
     newer = config_of(A, B, C, term=1, number=7)
     leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, newer))
-    assert leader.role() is Role.LEADER  # It may be an offer that came to nothing.
+    assert leader.role() is Role.LEADER  # B's list may come from a change that has failed.
     effects = leader.hear(B, Hello(leader.rules.identity, "1", "its life", Role.LEADER, newer))
     assert leader.role() is Role.PASSIVE
     assert "list of members was outdated" in log_text(effects)

@@ -532,7 +532,7 @@ def test_a_reload_with_another_identity_fails_an_assertion() -> None:
 
 
 def test_a_leader_reports_a_longer_lease_only_while_it_may_rely_on_it() -> None:
-    """The peers take a dead member for reachable for that long, and would hand over to it."""
+    """For the reported lease, peers regard a dead member as reachable, and may hand over to it."""
     member = leader_of(rules_of(arbitration=NONE), B)
     record = replace(member.state.record, longest_lease_ms=Millis(30_000))
     member.state = replace(member.state, record=record)

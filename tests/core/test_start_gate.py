@@ -318,7 +318,7 @@ def test_pre_start_runs_after_the_state_is_prepared() -> None:
 
 
 def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:
-    """This happens only once. A version that the daemon cannot get does not block again."""
+    """The leader asks again only once, so a version that cannot be fetched blocks no start."""
     rules = replace(RULES, actions=(ActionKind.PRE_START,))
     member, _ = elected(copy_of(5), rules=rules)
     effects = permit_start(member)
@@ -564,7 +564,7 @@ def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
 
 
 def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
-    """That member is not "ready" any more, because it has heard of this leadership."""
+    """The standby's copy is not "ready" only because the standby has heard of the new leader."""
     member, _ = elected(copy_of(5, ready=False), said=copy_of(5, ready=False))
     member.feed(
         ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("no answer")), silent=True)

@@ -50,7 +50,7 @@ from tests.core.member import (
 )
 
 NONE = Arbitration.NONE
-OWN = Term(640)  # What our record proves.
+OWN = Term(640)  # The term in this member's record.
 MOST = Term(OWN + TERM_LEAP)
 BEYOND = Term(MOST + 1)
 REMEMBERS = Record(term=OWN, vote=B, clean=True)

@@ -78,7 +78,7 @@ def test_the_pool_is_degraded_only_while_the_twin_calls():
 
 
 def test_a_machine_that_reboots_is_no_twin():
-    """It connects before its old stream has ended."""
+    """The machine connects again before its old stream has ended."""
     leader = leader_that_knows_machines()
     assert not log_text(twin_connects(leader, "c", life="second life"))
     assert (report_of(leader).faults, report_of(leader).twins) == ((), ())

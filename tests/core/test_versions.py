@@ -63,7 +63,7 @@ def test_two_forks_contain_their_common_ancestor_but_not_each_other(
     common: list[int], mine: list[int], theirs: list[int]
 ) -> None:
     fork = lineages_of(common)[-1]
-    # Terms are unique to one leader: one side takes even distances, the other odd ones.
+    # Two leaders never share a term, so one fork gets even terms and the other gets odd terms.
     left = lineages_of([2, *(2 * step for step in mine)], fork)[-1]
     right = lineages_of([1, *(2 * step for step in theirs)], fork)[-1]
     assert not contains(left, right)

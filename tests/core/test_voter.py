@@ -143,7 +143,7 @@ def test_a_voter_with_a_live_leader_refuses_pre_votes_and_votes(arbitration: Arb
 
 
 def test_a_secret_voids_the_promise_whoever_shows_it() -> None:
-    """So it is enough that the candidate has received the death notice."""
+    """Only the candidate needs to receive the death notice, because it passes the secret on."""
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     forged = DeathProof(Term(64), A, "00" * 32)
@@ -193,7 +193,7 @@ def test_an_ack_under_a_vote_embargo_promises_nothing() -> None:
 
 
 def test_a_member_without_a_record_gives_no_vote_for_a_lease() -> None:
-    """It may have forgotten a promise."""
+    """The member may have forgotten a promise."""
     voter = Member(rules_of(C), found=None)
     for peer in (A, B):
         voter.hear(peer, Report(peer_state(never_saw_leader=False)))
@@ -203,7 +203,7 @@ def test_a_member_without_a_record_gives_no_vote_for_a_lease() -> None:
 
 
 def test_a_member_without_a_record_votes_only_after_it_has_learned_the_terms() -> None:
-    """It needs a majority of the others. Fewer are enough if they have never seen a leader."""
+    """The member must hear a majority of the others, or fewer if they have never seen a leader."""
     voter = Member(rules_of(C), found=None, now=Millis(0))
     voter.now = LONGEST_SILENCE
     assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
@@ -270,7 +270,7 @@ def test_a_late_heartbeat_of_an_older_term_does_not_lower_the_promise() -> None:
 
 
 def test_a_peer_with_a_longer_lease_is_taken_as_reachable_for_that_lease() -> None:
-    """It sends its reports less often."""
+    """Such a peer sends its reports less often."""
     member = Member(rules_of(C))
     member.hear(A, Report(peer_state(longest_lease_ms=Millis(20_000))))
     member.hear(B, Report(peer_state(longest_lease_ms=Millis(1000))))

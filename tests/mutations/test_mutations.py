@@ -26,7 +26,7 @@ def run_catcher(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[st
             if not key.startswith(("PYTEST_", "COV"))
         },
         "PYTHONDONTWRITEBYTECODE": "1",
-        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",  # Faster by a second.
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",  # This saves a second at pytest's start.
         "PYTEST_PLUGINS": "pytest_asyncio.plugin,pytest_timeout",
         "HADELECT_TEST_PATIENCE": "10",
     }

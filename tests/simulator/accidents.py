@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationSide
 
 MOST = 2  # Accidents per day. A standby saves only three copies within REPLICATION_INTERVAL.
-NOTICED_MS = 5_000  # A daemon that works has seen by then that its scheduler has ended.
+NOTICED_MS = 5_000  # A running daemon notices its scheduler's end within this time.
 Accident = Callable[["ReplicationSide"], str]  # Returns what it has done, for the log.
 
 
@@ -106,7 +106,7 @@ def replace_files(side: "ReplicationSide", onto: int, looks_like: BreakCause) ->
 
 
 def swapped(side: "ReplicationSide") -> str:
-    """The daemon ends when it finds that its open directory is another one."""
+    """Mount another disk, and end the daemon, as a real daemon does when its directory changes."""
     side.damage.happened(None)
     side.kill()
     side.store.swap()

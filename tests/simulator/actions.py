@@ -31,8 +31,8 @@ class Actions:
         self._supervisor = supervisor
         self._running: dict[int, Run] = {}
         self._daemon: Daemon | None = None  # The daemon that asked for the running commands.
-        self._prepared = False  # HAD_PRE_START was done, and nothing started since.
-        self._demanded = False  # The last start was asked for by rules that have a HAD_PRE_START.
+        self._prepared = False  # HAD_PRE_START has succeeded since the last start.
+        self._demanded = False  # The last requested start needs HAD_PRE_START.
 
     def run(self, daemon: "Daemon", run: Run) -> None:
         if daemon is not self._daemon:

@@ -1,24 +1,18 @@
-"""How long the design's rules may take, worst case, in milliseconds of true time.
+"""The longest times that a pool may need to recover, in milliseconds of true time.
 
-`bound_ms`: from the moment when everything is whole again (all machines up, all processes running,
-no cut, a kind network) to exactly one leader with a running scheduler whom all follow:
+`bound_ms` begins when all faults have ended. It ends when all members follow one leader whose
+scheduler runs. It includes these times:
 
-    start      supervisor and daemon exec, the restart backoff of a daemon that kept crashing
-  + mute       the longest promise that a member without memory may have given (lease + 1 %)
-  + promise    voters keep the silence that they promised to a candidate that did not win
-  + patience   lease, extended by at most one lease for the member's own stalls
-  + probe      three datagrams, 50 ms apart
-  + turns      the k-th survivor waits k x 150 ms
-  + rounds     an objection or a silent voter costs a round of 500 ms, an even split another one
-  + actions    three hooks that hang, the wait after a fence command that failed
-  + dead tree  the old scheduler dies with its deadline, at the latest a lease after the last ack
+1. The supervisor and the daemon start, after the backoff of a daemon that kept crashing.
+2. Three leases pass. In the first, all earlier promises end, and so does the old scheduler.
+   A member then waits one lease for a leader, and up to one more if its own process has stalled.
+3. Each candidate waits for the members with a higher priority.
+4. Each voter may cost one round of the election, by an objection or by silence. Two more rounds
+   are allowed, for example for a split vote.
+5. Hooks may hang (`actions_ms`), and a replicated state must reach the leader (STATE_MS).
 
-Mute, promise, patience and the old tree's lease run at the same time but for patience, which may
-begin when a promise ends; so three leases are enough, and rounds are counted one for each member.
-
-`resolve_ms`: from the moment when two leaders of mode none can hear each other (the streams are up
-again) to one tree: one lease (a leader that cannot be heard yields after two of them), heartbeat,
-the kill.
+`resolve_ms` begins when two leaders in mode none are connected again. It ends when only one
+scheduler runs. It includes two leases, because a leader that its rival cannot hear waits so long.
 """
 
 from typing import TYPE_CHECKING
@@ -83,7 +77,7 @@ def mute_ms(world: "World") -> int:
 
 
 def cooldown_ms(world: "World", *, everybody: bool = False) -> int:
-    """How long until the first (or the last) member's cooldown after failures is over."""
+    """Return the time until one head node has no cooldown, or with `everybody`, until none has."""
     left = []
     for name in world.names:
         machine = world.machines[name]

@@ -21,7 +21,8 @@ class Causes:
     def __init__(self, world: "World", window_ms: int) -> None:
         self._world = world
         self.window_ms = window_ms  # How long a cause may take to have its effect.
-        self.entries: list[tuple[int, int, str]] = []  # When, until when, what.
+        # The start, the end and the description of each cause.
+        self.entries: list[tuple[int, int, str]] = []
 
     def note(self, what: str, lasts_ms: int = 0) -> None:
         now = self._world.now
@@ -29,7 +30,7 @@ class Causes:
         del self.entries[:-KEPT]
 
     def forget_past(self) -> None:
-        """Forget all causes, except that a primary still waits: its return is yet to come."""
+        """Forget all causes except a waiting primary, which has yet to take the scheduler back."""
         now = self._world.now
         self.entries = [one for one in self.entries if one[2] == PRIMARY_WAITS and one[1] >= now]
 

@@ -235,7 +235,7 @@ class Chaos:
     def _turn(self, name: Name, leader: Name) -> None:
         machine = self.world.machines[name]
         if self.world.now >= self.until:
-            return  # Healed meanwhile.
+            return  # The time of faults is over.
         if self.dice.random() < 0.5:
             self._restart(machine)
         else:

@@ -1,7 +1,7 @@
 """Some members have trouble that shows only while they lead. This referee judges what follows.
 
 Within one cooldown, no member begins to lead twice. If all head nodes have the trouble, the last
-one may give the scheduler back once, because a member that it took for well has failed, too.
+one may give the scheduler back once, because a member that seemed healthy has failed, too.
 """
 
 from collections import Counter

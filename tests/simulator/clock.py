@@ -1,7 +1,7 @@
-"""A machine's CLOCK_BOOTTIME: starts anywhere, runs a little too fast or too slow.
+"""A machine's CLOCK_BOOTTIME, which starts at any value and runs a little too fast or too slow.
 
-Two clocks of one pool differ by at most 1 % in rate (the allowance that promises carry), so
-every rate lies within +-MAX_DRIFT_PPM of true time. Whole milliseconds, rounded down.
+Promises allow the rates of two clocks to differ by 1 %. So each rate is within MAX_DRIFT_PPM of
+true time. A reading is rounded down to whole milliseconds.
 """
 
 from hadelect.core.vocabulary import Millis

@@ -27,14 +27,14 @@ class Contents:
         return len(self._older) - 1
 
     def adopt(self, content: Content, now: int) -> None:
-        """Date the strangers' writes in `content` to now, when a leader starts on them."""
+        """Treat the foreign writes in `content` as made now, because a leader starts on them."""
         adopted = {one for one in self.strange if self.contains(content, one)}
         self.strange -= adopted
         for one in adopted:
             self._written_at[one] = now
 
     def brought_back(self, content: Content, besides: Content, now: int) -> None:
-        """Date to now the writes that `content` has and `besides`, the state so far, lacks."""
+        """Treat the writes that `content` has and `besides` lacks as made now."""
         while not self.contains(besides, content):
             self._written_at[content] = max(self._written_at[content], now)
             content = self._older[content]

@@ -77,7 +77,7 @@ class Daemon(Sleeper):
     def __init__(self, machine: "SimulatedMachine", supervisor: "Supervisor") -> None:
         super().__init__(machine)
         self.name = machine.name
-        self.own = machine.rules  # As in its file; `rules` has what the pool agreed on.
+        self.own = machine.rules  # The rules in its own file. `rules` has the agreed ones.
         self.supervisor = supervisor
         self.state: State
         self.booted_at = 0  # True time.
@@ -89,9 +89,9 @@ class Daemon(Sleeper):
         self._strangers: dict[Name, str] = {}  # Why each non-member was last refused.
         self._asked = 0  # The number of the last start or extend.
         self._acked = 0  # The highest such number that was acknowledged.
-        self._deadline = Millis(0)  # The latest that we asked for.
+        self._deadline = Millis(0)  # The latest deadline that this daemon has asked for.
         self._guards = False  # A check of the deadline is scheduled.
-        self._follows_steps = False  # Its replication is to be told of every step.
+        self._follows_steps = False  # Whether to tell the replication of every step.
         self._killed: tuple[Term, ...] = ()  # The terms of the init that we killed.
         self._lock = LockClient(self)
         self._ending: Init | None = None  # The killed init, until its end is verified.
@@ -158,7 +158,7 @@ class Daemon(Sleeper):
             self.world.network.drop_if_uncounted(self, name)
 
     def _leave(self, name: Name) -> None:
-        """A real stream to a former peer ends at the latest when it was silent for a lease."""
+        """Close the stream to a former peer, as a real daemon does after a lease of silence."""
         if name not in self.rules.peers:
             self.world.network.leave(self.name, name)
 
@@ -265,7 +265,7 @@ class Daemon(Sleeper):
         return min(SLACK_MS, self.rules.lease_ms // 10)
 
     def _guard(self) -> None:
-        """Look soon after the deadline whether the init has kept it."""
+        """Schedule a check that the init has killed the scheduler at the deadline."""
         if not self._guards and self._init is not None:
             self._guards = True
             at = self.machine.clock.when(self._deadline + self._slack_ms())

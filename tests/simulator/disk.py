@@ -21,7 +21,7 @@ class Disk:
         self._machine = machine
         self._record: Record | None = None
         self._written_in = 0  # The boot in which the record was written.
-        self._newest = True  # Nothing was written after it.
+        self._newest = True  # The record is the last one that was written.
         self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Possible backups.
         self._free_at = 0
         self.begun = 0  # The number of the last write that it was given.
@@ -34,7 +34,7 @@ class Disk:
         self._record, self._newest, self.lock = other.found()[0], False, other.lock
 
     def found(self) -> tuple[Record | None, bool]:
-        """The record, and whether it is the newest one, written in this boot."""
+        """Return the record, and whether it is the newest one and was written in this boot."""
         return self._record, self._newest and self._written_in == self._machine.boot
 
     @property
@@ -60,7 +60,7 @@ class Disk:
         self._machine.world.referees.causes.happened_to(self._machine.name, "can write again")
 
     def stall(self, until: int) -> None:
-        """Nothing is written before then."""
+        """Delay all writes until that time."""
         self._free_at = max(self._free_at, until)
 
     def write(self, daemon: "Daemon", effect: Persist) -> None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.replication import ReplicatedPool, ReplicationDaemon
 
-WRITE_MS = 500  # HAD has stored a record if its disk worked at two looks that are so far apart.
+WRITE_MS = 500  # A record is taken as stored if the disk works at two checks this far apart.
 NO_RECORD = -1
 
 
@@ -39,7 +39,7 @@ class Memory:
 
 
 class Contact:
-    """One life of a HAD has received messages from another machine."""
+    """One HAD process has received messages from another machine."""
 
     def __init__(self, had: "Daemon", now: int) -> None:
         self.had = had
@@ -56,7 +56,8 @@ class Evidence:
         self._contents = contents
         self._memories: dict[Name, dict[Leadership, Memory]] = {n: {} for n in pool.world.names}
         self._contacts: dict[tuple[Name, Name], Contact] = {}  # The key is (receiver, sender).
-        self._advertised: dict[Name, tuple[ReplicationDaemon, str]] = {}  # The text is a digest.
+        # Each machine's replication daemon, with the digest in the last advert that it received.
+        self._advertised: dict[Name, tuple[ReplicationDaemon, str]] = {}
         self._in_lock: list[Leadership] = []
 
     # -- what happens to the machines ------------------------------------------------------------
@@ -127,7 +128,7 @@ class Evidence:
         return self._world.files.claim.holder == name
 
     def _remembered(self, name: Name, other: Name, leadership: Leadership) -> int:
-        """Return until when `other` knows that leader alive, if it could tell that to `name`."""
+        """Return when `other` last knew that the leader was alive, if it could tell `name`."""
         memory = self._memories[other].get(leadership)
         if memory is None or not (memory.is_stored or memory.had.alive):
             return NO_RECORD

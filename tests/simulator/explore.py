@@ -36,7 +36,7 @@ from tests.simulator.world import REAL_CORE, Core, pool_of
 
 POOLS = {"3 members": (3, 0), "2 members and a witness": (2, 1)}
 TIMING = {"heartbeat_ms": 200, "lease_ms": 800, "margin_ms": 30, "round_ms": 100, "stagger_ms": 30}
-CRASHES, WIPES, ORDERS = 2, 1, 1  # The most on one path.
+CRASHES, WIPES, ORDERS = 2, 1, 1  # The most events of each kind on one path.
 FRONTIER = 250_000  # If a depth has more nodes, the search continues from a random sample.
 STARTS_AFTER = 400  # Rounds of the fair schedule within which a pool must have settled.
 
@@ -202,7 +202,7 @@ def starts(small: SmallPool) -> Iterator[Node]:
 
 
 def half_changed(small: SmallPool, node: Node) -> Node:
-    """The leader removes a member: one other has the new list on its disk."""
+    """Let the leader begin to remove a member, and deliver the new list to only one peer."""
     place = next(place for place, each in enumerate(node.members) if each.tree)
     _, node = next(changes(small, node, place))
     offer = next(parcel for parcel in node.flying if isinstance(parcel.message, OffersConfig))
@@ -234,7 +234,7 @@ def run_fairly(small: SmallPool, node: Node, deaf: int) -> Node:
 
 
 def asked_again(small: SmallPool, node: Node) -> Node:
-    """Only the candidate wakes, until it asks the voter that has restarted."""
+    """Wake only the candidate, until it asks the restarted voter for a pre-vote."""
     for _ in range(STARTS_AFTER):
         if any(
             isinstance(parcel.message, PreVote) and small.place(parcel.to) == 2
@@ -251,7 +251,7 @@ def asked_again(small: SmallPool, node: Node) -> Node:
 
 
 def settled(states: list[State | None]) -> bool:
-    """All follow one leader, which has had its first configuration accepted."""
+    """Return whether all members follow one leader that has stored a configuration."""
     leaders = {state.leader for state in states if state}
     agreed = any(state.leading and state.record.config for state in states if state)
     return None not in leaders and len(leaders) == 1 and None not in states and agreed

@@ -23,13 +23,13 @@ from tests.simulator.world import REAL_CORE, World, pool_of
 if TYPE_CHECKING:  # The simulators of earlier releases have another name for this class.
     from tests.simulator.replication import ReplicatedPool
 
-FAILOVERS = 5  # On one day.
+FAILOVERS = 5  # The number of failovers on one day.
 FAULTS = ("power", "power and replication", "cut", "crash", "shutdown", "handover", "blackout")
 FIRST_FAULTS = (
     *("standby off", "standby cut", "standby's replication frozen", "leader's replication frozen"),
     *("power", "cut", "crash", "shutdown", "handover"),
 )
-PATIENCE_MS = 25_000  # Then the operator consents.
+PATIENCE_MS = 25_000  # The operator consents after this time.
 LOOK_MS = 100
 NEEDLESS = "needless"
 

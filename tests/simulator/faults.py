@@ -18,23 +18,23 @@ TOLERATED_LOSS = 0.05
 class Faults:
     # Network; times in milliseconds.
     delay_ms: Range = (1, 2)
-    loss: float = 0.0  # Of one packet: a stream retransmits after 200 ms, 400 ms …
-    datagram_loss: float = 0.0  # Of probes and death notices, which nobody retransmits.
+    loss: float = 0.0  # The chance to lose a packet of a stream, which then sends it again.
+    datagram_loss: float = 0.0  # The chance to lose a probe or a death notice for good.
     duplication: float = 0.0
-    reorder: bool = False  # Also within a stream: worse than TCP.
-    keepalive_ms: int = 3000  # A cut stream is given up after this; until then its bytes wait.
-    one_way_streams: bool = False  # One direction of a stream may be dead for ever: worse than TCP.
+    reorder: bool = False  # Even a stream may reorder messages, which TCP never does.
+    keepalive_ms: int = 3000  # A cut stream queues its messages for this time, and then closes.
+    one_way_streams: bool = False  # Unlike in TCP, one direction may stay dead for ever.
     # Machines and their processes.
-    drift_ppm: int = 0  # Clock rates lie within +- this, and wander.
+    drift_ppm: int = 0  # The largest error of a clock's rate. The rate changes over time.
     disk_ms: Range = (1, 1)
     disk_stall: float = 0.0  # Chance of a write that takes `disk_stall_ms`.
     disk_stall_ms: Range = (500, 3000)
     tick_late_ms: Range = (0, 0)
     pipe_ms: Range = (0, 0)  # Between daemon and supervisor, supervisor and init.
-    kill_ms: Range = (1, 1)  # From SIGKILL of the init to nothing left.
+    kill_ms: Range = (1, 1)  # From the init's SIGKILL until all its processes have ended.
     start_ms: Range = (150, 150)  # From exec of a daemon to its first decision.
     exec_ms: Range = (1, 1)
-    quit_ms: Range = (40, 40)  # What the scheduler takes after SIGTERM.
+    quit_ms: Range = (40, 40)  # The time that the scheduler needs to exit after SIGTERM.
     action_ms: Range = (5, 5)  # The duration of a hook, a probe or the fence command.
     action_fail: float = 0.0  # The chance that such a command fails.
     action_hang: float = 0.0  # The chance that such a command times out.
@@ -60,7 +60,7 @@ class Faults:
     controllee_hang: int = 0
     exec_failure: int = 0
     slow_quit: int = 0  # The scheduler ignores SIGTERM.
-    unkillable: int = 0  # State D for a while.
+    unkillable: int = 0  # The scheduler hangs in the kernel (state D) for a while.
     leftover: int = 0  # The scheduler is in state D, and its supervisor dies.
     cut: int = 0
     one_way: int = 0
@@ -74,7 +74,7 @@ class Faults:
     wipe: int = 0
     restore: int = 0  # A backup of the state directory comes back.
     drift: int = 0
-    restart: int = 0  # A clean stop and start: an upgrade.
+    restart: int = 0  # A member stops cleanly and starts again, as in an upgrade.
     handover: int = 0
     drain: int = 0
     reload: int = 0  # A member's timing changes while it runs.
@@ -84,7 +84,7 @@ class Faults:
     files_cut: int = 0  # One machine does not reach the file server.
     standby_restart: int = 0
     standby_crash: int = 0
-    restart_controllee: int = 0  # By an operator.
+    restart_controllee: int = 0  # An operator restarts the scheduler.
 
     @property
     def harsh(self) -> bool:

@@ -113,7 +113,7 @@ class FileServer:
     ) -> None:
         world = self._world
         if not machine.up or machine.boot != boot:
-            return  # Its kernel is gone.
+            return  # The machine was switched off after it sent the request.
         if self._back_at.get(machine.name, 0) > world.now:
             again = world.now + world.dice.randint(1, 100)
             world.at(again, self._serve, machine, boot, request, answered)

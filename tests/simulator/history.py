@@ -37,8 +37,10 @@ class Leadership:
         self.boot = 0  # Its machine's boot.
         self.heard_at = -1  # Another member last received one of its heartbeats at this time.
         self.said_ms = 0  # Its member reported this lag before the leadership began.
-        self.is_succeeded = False  # A scheduler started after its end, and could know of it.
-        self.before_deletion: Content = NOTHING  # The last version of a state deleted under it.
+        # A later scheduler has started on a member that could know of this leadership.
+        self.is_succeeded = False
+        # The version that was held when somebody deleted the files under the running scheduler.
+        self.before_deletion: Content = NOTHING
         self.ended_as_planned = False
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
 
@@ -47,7 +49,7 @@ class Leadership:
 class Replacement:
     """Somebody who is no scheduler has made `content` the state.
 
-    The content replaces what the leaderships wrote that began at `of_time` or before.
+    The content replaces the writes of all leaderships that began at or before `of_time`.
     """
 
     content: Content
@@ -62,10 +64,11 @@ class History:
         self._contents = contents
         self._by_term: dict[tuple[Name, Term], Leadership] = {}
         self._changed_at: dict[Name, int] = {}  # A stranger last changed the files at this time.
-        # The live files of these members are the state since that time. They are not a copy.
+        # Since when each of these members' live files have been the state itself, and not a copy.
         self._owners: dict[Name, int] = {}
         self.begun: list[Leadership] = []
-        self.present: dict[Name, Leadership] = {}  # Each member last asked to start this one.
+        # The leadership of each member's last request for a start.
+        self.present: dict[Name, Leadership] = {}
         self.replacements: list[Replacement] = []
         self.wiped_at: dict[Name, int] = {}
 
@@ -147,7 +150,7 @@ class History:
                 excuse(self._world.counters, Exemption.DESTROYED)
 
     def after_accident(self, name: Name, before: Content) -> None:
-        """Old writes that come back under a running scheduler are in the state only from now on."""
+        """Note an accident. Old writes that it restores under a scheduler are taken as new."""
         live, now = self._pool.stores[name].live, self._world.now
         for one in self.begun:
             if one.name == name and one.tree is not None:

@@ -3,7 +3,7 @@
 1. The tree runs from `started` to `gone`; SIGKILL of the init, or of its parent, ends all of it
    within `kill_ms`, whether the init is stopped or not.
 2. When its machine's clock passes the deadline, an init that is not stopped kills its tree.
-3. A tree in state D outlives its SIGKILL until `stuck_until`; it has had the signal, no more.
+3. A tree in state D outlives its SIGKILL until `stuck_until`.
 """
 
 from collections.abc import Callable
@@ -41,7 +41,7 @@ class Init(Process):
         self.ended_by = ""
         self.exec_failed = self.lacks_state = False  # Why its start failed.
         self.when_gone: list[Callable[[], None]] = []
-        self._timer = 0  # True time of the pending look at the clock; 0 = none.
+        self._timer = 0  # The true time of the next check of the deadline, or 0.
 
     @property
     def name(self) -> Name:
@@ -53,7 +53,6 @@ class Init(Process):
         return self.started and not self.gone
 
     def start(self, term: Term, deadline: Millis) -> None:
-        """Start the scheduler."""
         self.term = term
         self.started = True
         self.since = self.world.now
@@ -63,7 +62,7 @@ class Init(Process):
         self.machine.replication.tree_started(self)
 
     def hold(self, deadline: Millis) -> None:
-        """Keep this deadline from now on."""
+        """Set the deadline at which this init kills the scheduler."""
         self.deadline = deadline
         due = self.machine.clock.when(deadline)
         if self._timer == 0 or due < self._timer:

@@ -1,4 +1,4 @@
-"""The three limits of the manual that a simulated day can reach: two schedulers run, as stated.
+"""The three documented ways to two schedulers that can occur on a simulated day.
 
 The referees ask here only when they are about to stop a day. The report counts such days.
 
@@ -8,9 +8,9 @@ The referees ask here only when they are about to stop a day. The report counts 
 2. A split by losses, in mode none: a member wins while one lost packet has blocked its stream from
    the other leader for a whole lease, and no third member can tell it of that leader. Both may
    run until `resolve_ms` after the stream carries messages again. The day goes on.
-3. A forgotten hold: disks were lost or restored during a hold, and with the members that it began
-   without, these are a majority. In mode lock: the lock was restored, or no member that knew of
-   the hold could use the lock for long enough to write the hold there.
+3. A forgotten hold: disks were lost or restored during a hold. Their members and the members that
+   missed the start of the hold are a majority. In mode lock, the lock was restored, or no member
+   that knew of the hold could use the lock for long enough to write the hold there.
 """
 
 from collections.abc import Iterable
@@ -38,7 +38,7 @@ class LimitReached(Exception):
 class Limits:
     def __init__(self, world: "World") -> None:
         self._world = world
-        self._outdated: dict[Name, Hold] = {}  # What a backup has brought back to its holder.
+        self._outdated: dict[Name, Hold] = {}  # The ended holds that backups have brought back.
         self._absent: tuple[Name, ...] = ()  # The members that missed the start of the last hold.
         self._forgot: list[Name] = []  # The members that have lost their disks since then.
         # For a daemon that knows of the hold: since when, and until when, it has used the lock.
@@ -66,7 +66,7 @@ class Limits:
             self._outdated[name] = hold
 
     def end_day_if_outdated(self, config: PoolConfig | None) -> None:
-        """This configuration elects a second leader. Raises LimitReached if that is limit 1."""
+        """Raise LimitReached if limit 1 explains why this configuration elects a second leader."""
         world, hold = self._world, config.hold if config else None
         if hold is None or hold != self._outdated.get(hold.holder):
             return
@@ -100,7 +100,7 @@ class Limits:
         self._forgot.append(name)
 
     def end_day_if_forgotten(self, rules: Rules | None) -> None:
-        """A second leader is elected beside one of these rules. Raises LimitReached for limit 3."""
+        """Raise LimitReached if limit 3 explains a second leader beside one with these rules."""
         if rules is None or rules.hold is None or not self._forgot:
             return
         if rules.uses_lock:
@@ -118,7 +118,7 @@ class Limits:
     # -- a split by losses -----------------------------------------------------------------------
 
     def won(self, daemon: "Daemon") -> None:
-        """Mode none: note the members that losses hide from this new leader."""
+        """Note the members that this new leader in mode none cannot hear because of packet loss."""
         world, network, name = self._world, self._world.network, daemon.name
         self._splits = {pair: until for pair, until in self._splits.items() if pair[0] != name}
         blocked = network.blocked_for(daemon.rules.lease_ms)
@@ -136,7 +136,7 @@ class Limits:
                 self._splits[name, source] = until
 
     def excuses_overlap(self, one: "Init", other: "Init", resolve_ms: int) -> bool:
-        """Whether limit 2 lets these trees run although no cut parts their machines."""
+        """Return whether limit 2 allows both schedulers to run, although no link is cut."""
         pairs = ((one.name, other.name), (other.name, one.name))
         ends = [self._splits[pair] for pair in pairs if pair in self._splits]
         if not ends or self._world.now > max(ends) + resolve_ms:

@@ -32,7 +32,7 @@ class SimulatedMachine:
         self.rules = rules
         self.widest_margin_ms = rules.margin_ms  # The largest margin that it ever had.
         self.name = rules.me
-        self.peers = rules.peers  # As its supervisor was last told.
+        self.peers = rules.peers  # The peers that its supervisor knows.
         self.authority = "the pool's"  # The issuer of its certificate.
         self.up = False
         self.is_destroyed = False
@@ -44,7 +44,7 @@ class SimulatedMachine:
         self.supervisor: Supervisor | None = None
         self.daemon: Daemon | None = None
         self.trees: list[Init] = []
-        self.stuck_until = 0  # A SIGKILL before then takes effect only then.
+        self.stuck_until = 0  # A SIGKILL has no effect until this time.
         self.exec_failures = 0  # So many of the next starts fail.
         self.habits: dict[ActionKind, str] = {}  # "fails", "hangs" or "unknown".
         # The supervisor cannot start a new init, because it cannot record it.
@@ -73,7 +73,7 @@ class SimulatedMachine:
         return self._pids
 
     def quit_length(self) -> int:
-        """What the scheduler takes to end after SIGTERM."""
+        """Return how long the scheduler needs to exit after SIGTERM."""
         if self.slow_quits:
             self.slow_quits -= 1
             return 1 << 30
@@ -112,7 +112,6 @@ class SimulatedMachine:
         self.power_off()
 
     def start_service(self) -> None:
-        """`systemctl start`."""
         if self.up and self.supervisor is None:
             self._unit_starts(self.lives)
 
@@ -134,7 +133,7 @@ class SimulatedMachine:
         self.world.referees.topology_changed()
 
     def daemon_quits(self, code: int) -> None:
-        """A clean end: the supervisor passes the exit code on, and the service is stopped."""
+        """Stop the service without a restart, because its daemon has exited cleanly."""
         self.world.say(self.name, f"its daemon exits {code}")
         supervisor = self.supervisor
         self._end_processes()
@@ -159,7 +158,7 @@ class SimulatedMachine:
         supervisor.later(self.world.dice.randint(*EOF_MS), supervisor.daemon_gone, daemon)
 
     def kill_supervisor(self) -> None:
-        """Its init dies with it; its daemon sees the end of the socket; the unit starts anew."""
+        """Kill the supervisor and its init. The daemon then ends, and the service restarts."""
         supervisor = self.supervisor
         if supervisor is None:
             return
@@ -285,7 +284,7 @@ class SimulatedMachine:
             daemon.run(daemon.feed, command)
 
     def reload(self, rules: Rules, because: str) -> None:
-        """SIGHUP with another configuration: for its daemon now, and for every later one."""
+        """Give new rules to the running daemon, as SIGHUP does, and to every later daemon."""
         self.world.say(self.name, f"reloads: {because}")
         self.rules = rules
         self.widest_margin_ms = max(self.widest_margin_ms, rules.margin_ms)

@@ -39,8 +39,9 @@ def reinstall(machine: SimulatedMachine, authority: str) -> None:
 
 
 def found_second_pool(world: World, dice: Random) -> None:
-    """Somebody types `init --members` on a reinstalled standby of a healthy pool, and later
-    `init --from`. The referees see to it that it does not lead beside that pool.
+    """Reinstall a standby with `init --members` by mistake, and later with `init --from`.
+
+    The referees check that this machine does not lead beside the healthy pool.
     """
     standbys = [machine for machine in world.machines.values() if machine.tree is None]
     if standbys:
@@ -162,7 +163,7 @@ class Mistakes:
         return True
 
     def twin(self, _: SimulatedMachine) -> bool:
-        """A witness gets a twin. If it has one, a split parts the two, or the original is lost."""
+        """Give a witness a twin. If it has one, separate the two, or switch the original off."""
         world, twin = self.world, self.world.network.twin
         witnesses = [machine for machine in world.machines.values() if machine.rules.witness]
         if twin is None and witnesses:

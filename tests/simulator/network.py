@@ -1,12 +1,12 @@
-"""What carries messages: streams between pairs of daemons, datagrams between machines.
+"""The simulated network, with streams between daemons and datagrams between machines.
 
-1. A stream is ordered in each direction (unless the faults say `reorder`) and dies with either
-   process: what was sent to a life of a daemon is never delivered to another life.
-2. A lost packet delays a stream (TCP sends it again); it loses a datagram.
-3. A cut stream holds what it was given until the cut heals, or is given up after the keepalive;
-   then all of it is lost and the pair dials again once it can.
-4. A member gives up a stream that losses have kept silent for a lease, and dials again. It does
-   so as late as a real member may (`Link.look` in hadelect/had/network/peers.py).
+1. A stream keeps the order in each direction, unless the fault `reorder` is set. It ends with
+   either process, so a restarted daemon never gets a message that was sent to the old one.
+2. A lost packet only delays a stream, because TCP sends it again. A lost datagram never arrives.
+3. A cut stream queues its messages until the cut heals. If the keepalive expires first, the
+   messages are lost, and the pair connects again when it can.
+4. A member closes a stream that packet loss has kept silent for a lease, and connects again. It
+   does so as late as a real member may (`Link.look` in hadelect/had/network/peers.py).
 """
 
 from collections.abc import Callable, Iterable
@@ -29,7 +29,7 @@ FRESH_MS = 500  # A probe does not reopen a stream that is younger than this.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
 REDIAL_MS = 50  # The smallest backoff; a heartbeat is the largest.
 
-Link = tuple[Name, Name]  # From, to.
+Link = tuple[Name, Name]  # The sender and the receiver.
 CanTalk = Callable[[Name, Name], bool]
 
 
@@ -38,15 +38,17 @@ class Stream:
 
     def __init__(self, one: Name, other: Name) -> None:
         self.pair = (one, other)
-        self.ends: dict[Name, Daemon] = {}  # Empty: not connected.
+        self.ends: dict[Name, Daemon] = {}  # Empty while the pair is not connected.
         self.serial = 0
         self.opened_at = 0
         self.lives: tuple[Daemon, Daemon] | None = None  # The daemons that it last connected.
-        self.missed = False  # A later attempt to connect found one of two new ends frozen.
+        # After a daemon's restart, the pair could not connect because one daemon was frozen.
+        self.missed = False
         self.dialling = False
         self.ready: dict[Name, int] = {}  # When the last message arrives, by receiver.
         self.blocks: list[tuple[Name, int, int]] = []  # Stalls: receiver, start and end.
-        self.held: list[tuple[Name, Name, Message]] = []  # From, to: waits for the cut to heal.
+        # The messages that wait for a cut to heal, with their senders and receivers.
+        self.held: list[tuple[Name, Name, Message]] = []
 
     def give_up(self) -> None:
         """Close the connection; what is under way is lost."""
@@ -59,7 +61,7 @@ class Stream:
 class Network:
     def __init__(self, world: "World") -> None:
         self.world = world
-        self.cuts: dict[Link, int] = {}  # Cut since when.
+        self.cuts: dict[Link, int] = {}  # When each link was cut.
         self.healed_at = 0
         self.longer: dict[Link, int] = {}  # Extra delay in milliseconds, for distant sites.
         self.deaf: dict[Name, bool] = {}  # Members that death notices do not reach.
@@ -101,7 +103,7 @@ class Network:
         world.at(arrives, self._deliver, stream, stream.serial, stream.ends[to], source, message)
 
     def _blocked(self, stream: Stream, to: Name, until: int) -> None:
-        """A packet was lost: what is sent after it waits, too."""
+        """Note that a lost packet blocks the stream, and close the stream if that lasts long."""
         world, receiver = self.world, stream.ends[to]
         last_heard = max(world.now, stream.ready.get(to, 0))
         gives_up = last_heard + max(receiver.rules.lease_ms, receiver.state.lease_ms) + TWO_LOOKS_MS
@@ -203,7 +205,7 @@ class Network:
         return stream is not None and stream.ends.get(daemon.name) is daemon
 
     def drop_if_uncounted(self, daemon: "Daemon", peer: Name) -> None:
-        """End this daemon's stream if the pool counts another machine under that name."""
+        """End this daemon's stream if the pool has given that peer's vote to another machine."""
         other = (
             self._streams[daemon.name, peer].ends.get(peer) if self.is_end(daemon, peer) else None
         )
@@ -273,7 +275,7 @@ class Network:
     # -- cuts ------------------------------------------------------------------------------------
 
     def cut(self, links: Iterable[Link]) -> None:
-        """These directions carry nothing until they heal."""
+        """Cut these links, each in one direction, until `heal` is called."""
         now = self.world.now
         for source, to in links:
             if (source, to) not in self.cuts:
@@ -321,7 +323,7 @@ class Network:
         return any(self.cuts[link] <= since for link in links if link in self.cuts)
 
     def blocked_for(self, length_ms: int) -> dict[Link, int]:
-        """The directions that one lost packet has blocked for so long by now, and until when."""
+        """Return the links that a lost packet has blocked for `length_ms`, with the end times."""
         now = self.world.now
         return {
             link: until

@@ -183,6 +183,6 @@ class OperatorDay:
 
 
 def milder(faults: Faults) -> Faults:
-    """Make faults rare enough for most commands to work, and leave these to the operator."""
+    """Make faults rare enough for most commands to work. Only the operator gives commands."""
     own = replace(faults, hold=0, members=0, handover=0, reload=0, drain=0)
     return replace(own, gap_ms=(500, 12_000), wipe=0, files_late=False)

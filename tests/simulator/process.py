@@ -1,4 +1,4 @@
-"""What every pretended process has in common: it can be stopped (SIGSTOP), continued and killed.
+"""What every simulated process has in common: it can be stopped (SIGSTOP), continued and killed.
 
 1. A dead process does nothing; work that was meant for it is lost.
 2. A stopped process does nothing; work that was meant for it waits, in order, until SIGCONT.
@@ -66,7 +66,7 @@ class Process:
         self.went_on_at = self.world.now
         waiting, self.waiting = self.waiting, []
         for place, (work, args) in enumerate(waiting):
-            if self.stopped:  # Stopped again by its own work.
+            if self.stopped:  # The last piece of work has stopped the process again.
                 self.waiting = waiting[place:] + self.waiting
                 return
             self.run(work, *args)
@@ -88,7 +88,8 @@ class Sleeper(Process, ABC):
         self.machine = machine
         self._due = Millis(0)  # On its machine's clock.
         self._rings_at = NEVER  # The true time at which the timer fires.
-        self._rung = (0, 0)  # True time, number of wakes in that instant.
+        # The true time of the last wake-up, and the number of wake-ups at that time.
+        self._rung = (0, 0)
 
     @abstractmethod
     def next_wake_time(self) -> Millis:

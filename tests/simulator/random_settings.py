@@ -30,7 +30,7 @@ TIMINGS = (  # heartbeat, lease, margin
 )
 AIMED_TIMINGS = ((250, 1000, TIGHT_MS), (500, 3000, TIGHT_MS), (250, 2500, TIGHT_MS))
 AIMED_SIZES = ((3, 0), (2, 1), (5, 0), (4, 1), (5, 0))  # Members, witnesses.
-LATER = (  # Drawn by dice of their own.
+LATER = (  # These events are drawn with a separate random generator.
     *("reload", "restore", "members", "restart_controllee"),
     *("files_hang", "files_cut"),
 )
@@ -62,7 +62,7 @@ def draw_pool(dice: Random, arbitration: Arbitration | None) -> tuple[Rules, ...
 
 
 def draw_timings(dice: Random, rules: tuple[Rules, ...]) -> tuple[Rules, ...]:
-    """Now and then every member is configured with a timing of its own (a reload half done)."""
+    """Sometimes give each member its own timing, as in the middle of a reload of the pool."""
     if dice.random() < 0.7:
         return rules
     return with_timings(rules, [dice.choice(TIMINGS) for _ in rules])
@@ -226,7 +226,7 @@ def draw_brief_pool(dice: Random) -> tuple[Rules, ...]:
 
 
 def draw_brief_faults(dice: Random) -> Faults:
-    """Changes and faults follow each other as fast as the writes of one change do."""
+    """Draw changes and faults so close together that they can interrupt a change's writes."""
     changes: dict[str, Any] = {name: dice.choice((0, 2, 6)) for name in CHANGES}
     blows: dict[str, Any] = {name: dice.choice((0, 1)) for name in BRIEF_BLOWS}
     return replace(

@@ -54,7 +54,7 @@ class RefereeOfMoves:
     # -- flushes ---------------------------------------------------------------------------------
 
     def flushed(self, name: Name, successor: Name | None) -> None:
-        """Judge a daemon's word that the successor, or else any member, has its last writes."""
+        """Check a daemon's claim that the successor, or else any member, has its last writes."""
         pool, mine = self._pool, self._history.present.get(name)
         others = [other for other in pool.members if other != name]
         if not others or pool.stores[name].held is None:

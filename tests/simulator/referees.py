@@ -1,9 +1,9 @@
-"""The referees see everything at once, as nobody in the pool can, and judge by the design.
+"""The referees of the election, which see all machines at once and check the promises.
 
 A tree is the process tree of one scheduler. Safety is judged whenever a tree, a role or a disk
 changes:
 1. In modes majority and lock, two trees never run at one instant, on whatever machine and in
-   whatever life of a daemon they were started.
+   whatever run of a daemon they were started.
    A tree in state D that has had its SIGKILL no longer counts.
 2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. If
    only their own link is cut and others hear both, they get `resolve_ms` in all (partitions.py).
@@ -14,8 +14,7 @@ changes:
    The report counts these exceptions.
 5. No tree runs without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign is sent, only when nothing is left of that tree.
-Stability is judged after `settle`: no leader changes and no tree ends unless the ledger names a
-cause.
+Stability is judged after `settle`: no leader changes and no tree ends without a cause (causes.py).
 Three limits that the manual states are exceptions to 1 and 2; they are counted (limits.py).
 """
 
@@ -217,7 +216,7 @@ class Referees:
             self._led.setdefault(state.term, []).append(daemon.name)
             first = self._led[state.term][0]
             self._won_by[state.term] = daemon.rules
-            # Mode none: the other side of a split may remove a leader, and give its seat away.
+            # In mode none, the other side of a split may remove a leader and reuse its term offset.
             is_known = self.majority or daemon.rules.term_offset(first) == state.term % TERM_STRIDE
             if first != daemon.name and is_known:
                 self.broken(f"term {state.term} is led by {first} and {daemon.name}")
@@ -328,7 +327,7 @@ class Referees:
             return
         if not self.causes.recent():
             for machine in self.world.machines.values():
-                machine.judge_pause()  # The lease may have been shortened since it began.
+                machine.judge_pause()  # The lease may have been shortened during the freeze.
         if not self.causes.recent():
             self.broken(f"without a cause: {what}")
 

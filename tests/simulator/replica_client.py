@@ -69,7 +69,7 @@ class ReplicaClient:
         self._side = side
         self._stand_in_is_coming = False
         self._stand_in: ReplicationDaemon | None = None
-        self._lingers = False  # As HAD's core was told last.
+        self._lingers = False  # The value that HAD's core was last told.
         self._had: Daemon | None = None
         self._replication_daemon: ReplicationDaemon | None = None
         self._serial = 0  # Counts the streams.
@@ -77,7 +77,7 @@ class ReplicaClient:
         self._answers = False
         self._told: LeaderUpdate | None = None
         self._daemons: Daemons | None = None
-        self._replica = UNKNOWN_YET  # As HAD heard it last.
+        self._replica = UNKNOWN_YET  # The last report that HAD has received.
         self._doubted: Replica | None = None  # The last report, while the next is overdue.
         self._asked: dict[int, Run] = {}
         self._to_had, self._from_had = Pipe(world), Pipe(world)
@@ -225,7 +225,8 @@ class ReplicaClient:
 
     def run(self, had: "Daemon", run: Run) -> None:
         self._asked[run.id] = run
-        if run.action is ActionKind.COMPARE_STATE:  # It only saves time: the policy is not asked.
+        # The comparison only saves time later, so the simulator does not pass it to the policy.
+        if run.action is ActionKind.COMPARE_STATE:
             outcome = Outcome.DONE if self._answers else Outcome.UNKNOWN
             had.later(
                 COMPARE_MS if self._answers else SILENT_MS, self._end, had, run.id, outcome, ""

@@ -15,13 +15,13 @@ LARGEST = 5  # Larger pools do not replicate, because their messages would slow 
 
 @frozen_struct
 class ReplicaFaults:
-    # Configured.
+    # The settings from the configuration.
     max_lag_ms: Millis = Millis(300_000)
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
     comparison_ms: Range | None = None  # The length of a background comparison, if it has any.
     # The scheduler; times in milliseconds.
-    write_ms: Range = (500, 500)  # Between two of its writes; (0, 0): it writes nothing.
+    write_ms: Range = (500, 500)  # The time between two writes. With (0, 0), it never writes.
     # Work on files.
     look_ms: Range = (5, 5)
     snapshot_ms: Range = (10, 10)
@@ -45,8 +45,10 @@ class ReplicaFaults:
     gutted: int = 0  # Nearly all files are deleted.
     rolled_back: int = 0  # A backup is copied over the files.
     swapped: int = 0  # Another disk is mounted, or the first one again.
-    accident_in_a_pause: int = 0  # One of these, on a leader whose scheduler was ended.
-    accident_in_a_stop: int = 0  # One of these, or an order, while all HADs are stopped.
+    # One of the accidents above happens on a paused leader whose scheduler was ended.
+    accident_in_a_pause: int = 0
+    # One of the accidents above, or an operator's command, happens while all HADs are stopped.
+    accident_in_a_stop: int = 0
     blackout: int = 0  # All machines lose power.
     no_room_to_save: int = 0
     store_wiped: int = 0

@@ -67,7 +67,8 @@ class ReplicaReferees:
     def replaced(self, machine: "SimulatedMachine", old: Content) -> None:
         """Note that the live files were switched from `old` to the held version."""
         self.copies.live_replaced(machine.name, old)
-        if not isinstance(self.pool.sides[machine.name].work, Restore):  # `restored` follows.
+        # After a restore, `restored` makes this check.
+        if not isinstance(self.pool.sides[machine.name].work, Restore):
             self.moves.check_owed()
 
     def failed(self, name: Name) -> None:

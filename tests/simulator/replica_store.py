@@ -54,7 +54,8 @@ class Catalog:
     # The contents that can be read without the live files and the shadow.
     packed: dict[Content, bool] = dataclasses.field(default_factory=dict)
     asides: list[Content] = dataclasses.field(default_factory=list)
-    concerns: list[Concern] = dataclasses.field(default_factory=list)  # Of each of `asides`.
+    # The concern of each saved copy in `asides`.
+    concerns: list[Concern] = dataclasses.field(default_factory=list)
     number: int = 1  # The store's identity, which changes with a wipe.
     provenance: Provenance | None = None
     persisted_at: int = 0
@@ -79,10 +80,10 @@ class ReplicaStore:
         self.switched_at = 0
         self.obvious: BreakCause | None = None  # An accident that a snapshot would recognise.
         self.no_room_to_save = False
-        self.wiped: Content = NOTHING  # What was held when it was wiped last.
-        self.full = False  # The disk is full.
+        self.wiped: Content = NOTHING  # The content that the store held before its last wipe.
+        self.full = False
         self.switching = False  # The lock is held exclusively.
-        self.waived = False  # The next start may find nothing.
+        self.waived = False  # The next start is allowed even without the state's files.
 
     # -- what is there ---------------------------------------------------------------------------
 
@@ -97,7 +98,7 @@ class ReplicaStore:
 
     @property
     def locked(self) -> bool:
-        """An init holds the lock from before the exec until nothing is left of its tree."""
+        """Whether an init holds the state's lock, as it does while any scheduler process exists."""
         return any(tree.started for tree in self._machine.trees)
 
     def look(self) -> tuple[bool, str]:
@@ -185,7 +186,7 @@ class ReplicaStore:
         return lineage, saved
 
     def _refilled(self, image: Content) -> Content:
-        """The emptied files are those of the held version again; newer ones stay empty."""
+        """Repair a crash image from the held version if possible. Newer files stay empty."""
         if self.locked or self.live != image or not self.is_whole(self.content):
             return image
         self.live = self._contents.write(NOTHING, self._machine.world.now)
@@ -217,7 +218,7 @@ class ReplicaStore:
         self._keep(kept)
 
     def install(self, effect: effects.Install, *, is_late: bool = False) -> Copies:
-        """Raises Trouble. `is_late` means that the policy had not heard of the last write."""
+        """Install a version, or raise Trouble. With `is_late`, the policy missed the last write."""
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
         lineage, held, received = effect.lineage, self.catalog.held, self.catalog.received
@@ -234,7 +235,7 @@ class ReplicaStore:
         stay = (wanted.content, self.content if held_stays else NOTHING)
         if not any(self._contents.contains(content, self.live) for content in stay):
             saved = self._save(self.live, effect.save_live, unsaved=effect.unsaved) + saved
-            if is_late and effect.save_live is None:  # As store/late_writes.py.
+            if is_late and effect.save_live is None:  # store/late_writes.py does the same.
                 saved = self._save(self.live, WRITTEN_LATE, unsaved=True) + saved
         self._switch(wanted)
         return saved
@@ -264,7 +265,7 @@ class ReplicaStore:
         return kept.lineage, saved
 
     def _save_held(self, how: Save | None, *, unsaved: bool) -> Copies:
-        """Nothing can be saved of a version that this disk has lost."""
+        """Save the held version, unless this disk can no longer rebuild it."""
         whole = self.is_whole(self.content)
         return self._save(self.content, how, unsaved=unsaved) if whole else ()
 
@@ -316,7 +317,7 @@ class ReplicaStore:
 
     @property
     def unmounted(self) -> Content:
-        """Return what the files on the disk hold that is not mounted now."""
+        """Return the content of the disk that is not mounted now."""
         return self._unmounted[0]
 
     def swap(self) -> None:

@@ -22,7 +22,7 @@ LATE_MS = 1_000  # The referees treat a stream as down while a message is later 
 class Stream:
     def __init__(self, one: Name, other: Name) -> None:
         self.pair = (one, other)
-        self.ends: dict[Name, ReplicationDaemon] = {}  # Empty: not connected.
+        self.ends: dict[Name, ReplicationDaemon] = {}  # Empty while the pair is not connected.
         self.serial = 0
         self.since = 0
         self.late_until = 0  # When the last late message arrives.

@@ -46,7 +46,7 @@ class SimulatedWatcher:
             self._arm()
 
     def begin_checks(self) -> None:
-        """A scheduler may run from now on."""
+        """Start the periodic checks, because a scheduler may run from now on."""
         if not self._checking:
             self._checking = True
             self._daemon.later(1, self._check)

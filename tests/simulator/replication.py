@@ -116,7 +116,7 @@ class ReplicationSide(Replication):
         self.writer.power_lost()
 
     def kill(self) -> None:
-        """SIGKILL; the service manager starts it again."""
+        """Kill the replication daemon, which the service manager then starts again."""
         if self.daemon is not None:
             self.pool.world.say(self.machine.name, "its replication daemon is killed")
             self._end(silently=False)

@@ -23,12 +23,12 @@ WORD_MS = 1  # The delay of a message to HAD.
 FETCH_MS = 300
 FLUSH_MS = 40
 LIMIT_MS = 30_000  # REPLICATION_FLUSH_TIMEOUT.
-SILENT_MS = 3_000  # Then HAD says that it does not answer.
+SILENT_MS = 3_000  # After this time, HAD reports that the daemon does not answer.
 SILENT = "the replication daemon does not answer"
 
 
 def version_of(text: str) -> Version:
-    """`7.42`, or `7.42x` for another content at that place."""
+    """Parse a version such as `7.42`. `7.42x` has the same number, but another content."""
     term, sequence = text.rstrip("x").split(".")
     return Version(Term(int(term)), int(sequence), f"content of {text}")
 
@@ -51,8 +51,10 @@ class ReplicationByScript(Replication):
     # -- told by the trace -----------------------------------------------------------------------
 
     def set(self, words: list[str]) -> None:
-        """`silent`, or `version=T.S known=T.S ready=yes|no lag=SECONDS problem=WORDS_LIKE_THIS
-        unreachable=MEMBER,…`: whose replication daemons it cannot talk to.
+        """Set what the daemon reports, or make it silent with the word `silent`.
+
+        The other words are `version=T.S`, `known=T.S`, `ready=yes|no`, `lag=SECONDS`,
+        `problem=WORDS_LIKE_THIS` and `unreachable=MEMBER,…`.
         """
         self._is_silent = "silent" in words
         given = dict(word.split("=") for word in words if "=" in word)
@@ -127,7 +129,7 @@ class ReplicationByScript(Replication):
         self._answer(daemon, run, (Outcome.DONE, ""))
 
     def _others(self) -> list["ReplicationByScript"]:
-        """The daemons that it can talk to."""
+        """Return the replication daemons that this daemon can reach."""
         machines = [m for m in self._machine.world.machines.values() if m.up]
         others = [m.replication for m in machines if m is not self._machine]
         lost = [name for name, _ in self._replica.unreachable]

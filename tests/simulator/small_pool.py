@@ -140,14 +140,13 @@ class SmallPool:
         return replace(node, members=members, flying=flying, crashes=node.crashes + 1)
 
     def wipe(self, node: Node, place: int) -> Node:
-        """It crashes, and its machine gets a new disk."""
+        """Crash the member, and give its machine an empty disk."""
         dead = self.crash(node, place)
         blank = replace(dead.members[place], record=None)
         members = _put(dead.members, place, blank)
         return replace(dead, members=members, crashes=node.crashes, wipes=node.wipes + 1)
 
     def order(self, node: Node, place: int, command: Order) -> Node:
-        """An operator asks this member."""
         return self._feed(replace(node, orders=node.orders + 1), place, command)
 
     def next_instant(self, node: Node) -> Millis | None:

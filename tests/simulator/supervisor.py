@@ -46,13 +46,13 @@ class Supervisor(Process):
         self.daemon: Daemon | None = None
         self.init = self._start_spare_init()
         self.actions = Actions(self)
-        self.term: Term = NO_TERM  # Of the leadership that started here and is not released.
+        self.term: Term = NO_TERM  # The term that has started here and is not released yet.
         self.released: Term = NO_TERM
-        self._waits_for_lock: dict[int, int] = {}  # Pid of an init -> since when.
+        self._waits_for_lock: dict[int, int] = {}  # Since when each init has waited, by pid.
         self._secret = ""
         self._last_secret = ""
         self._serial = 0
-        self._stopping = False  # An asked stop is under way.
+        self._stopping = False  # A requested stop is under way.
         self._daemon_since = 0
         self._restarting = False
         self._restarts = 0
@@ -70,7 +70,7 @@ class Supervisor(Process):
         self._make_ready(self.daemon)
 
     def _make_ready(self, daemon: Daemon) -> None:
-        """Nothing from the last run may run when the daemon is told `ready`."""
+        """Tell the daemon `ready`, after killing any scheduler that the last run has left."""
         if daemon is not self.daemon:
             return
         left = [tree for tree in self.machine.trees if tree.started]

@@ -50,7 +50,8 @@ from tests.simulator.world import REAL_CORE, Core, World
 LOOK_MS = 50  # How often a wait checks its condition.
 CALM_MS = 15_000
 CONSENT_MS = 20_000  # How long an operator waits before consenting to a loss.
-REPAIR_SECONDS = 25  # A day of the verdict that is not OK so long after the repair has no trial.
+# A `verdict` day has no trial unless `status` is OK within this time after the repair.
+REPAIR_SECONDS = 25
 FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
 DEACTIVATED = 16  # One of so many bad days ends with `boot_after_deactivate`.
 LOCKED = 1 / 4  # This share of the bad and harmless days tries mode lock.
@@ -100,7 +101,7 @@ def bad_day(
         if kind == "bad" and seed % DEACTIVATED == DEACTIVATED - 1:
             boot_after_deactivate(world, dice)
     except LimitReached:
-        pass  # It is counted, and the log says so.
+        pass  # limits.py has counted and logged this day.
     except BrokenPromise as broken:
         broken.add_note(f"seed {seed}, a {kind} day of {describe(rules)}")
         broken.add_note(f"faults: {faults}; of replication: {replica}")
@@ -215,7 +216,8 @@ def run_verdict_day(world: World, dice: Random) -> None:
     if day.is_over:
         return
     heal(world)
-    world.faults, day.pool.faults = faults, of_replication  # As slow as before.
+    # Bring back the delays that `heal` has removed.
+    world.faults, day.pool.faults = faults, of_replication
     for _ in range(REPAIR_SECONDS):
         if not day.is_over:
             end_maintenance(world)

@@ -1,7 +1,7 @@
-"""An operator at a terminal: types commands on any machine, and reads `status` there.
+"""A simulated operator, who types commands and reads `status` on any machine.
 
-A command goes its way as `had/admin/commands.py` and `cli/` send it: to the leader if this
-member follows one, and with a dry run before a handover that is only its first step.
+As in `had/admin/commands.py` and `cli/`, a command goes to the leader if the member follows one.
+If a handover is only the first step of a command, a dry run comes before the handover.
 """
 
 import re
@@ -107,7 +107,7 @@ class Operator:
         raise ValueError(" ".join(words))
 
     def begins(self, at: Name, words: list[str]) -> None:
-        """Send the first order of this command, and turn to another terminal at once."""
+        """Send the first request of this command, and do not wait for the answer."""
         self._waits = False
         self.types(at, words)
         self._waits = True

@@ -40,7 +40,7 @@ def test_many_days_end_with_a_summary(
 def test_a_long_run_says_how_far_it_is(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """So a run that is cut short still proves something."""
+    """If the run is interrupted, its output still shows how many days have passed."""
     monkeypatch.setattr(swarm_command, "PROGRESS", 2)
     assert call(monkeypatch, "--seeds", "3", "--from", "5", "--jobs", "1", "--kind", "brief") == 0
     first = capsys.readouterr().out.splitlines()[0]

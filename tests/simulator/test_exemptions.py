@@ -339,7 +339,7 @@ def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
 
 
 def test_the_writes_on_a_disk_that_comes_back_are_lost_only_since_its_return() -> None:
-    """They left the state with the first mount, and another referee requires their saved copy."""
+    """The first mount removed these writes. Another referee checks that they were saved."""
     pool = settled_pool()
     accidents.strike(pool.sides[CM1], accidents.swapped)
     pool.world.run_for(10_000)

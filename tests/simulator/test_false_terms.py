@@ -46,7 +46,7 @@ def test_an_impossibly_high_term_does_not_raise_the_terms_of_others(
     world.run_for(SETTLE_MS)
     assert (world.leaders(), term_of(world)) == ([Name("cm2")], 65)
     told = [line for line in world.log if f"impossibly high term {term}," in line]
-    assert len(told) == 2  # Once by each of the others.
+    assert len(told) == 2  # Each of the two other members logs the false term once.
 
 
 @pytest.mark.parametrize("arbitration", [Arbitration.NONE, Arbitration.MAJORITY])

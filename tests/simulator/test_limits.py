@@ -59,7 +59,7 @@ def after_a_hold(kind: str = "disable", size: int = 3) -> Script:
 
 
 def restore_the_hold(script: Script) -> None:
-    """cm1 gets the newest backup in which its hold is in force."""
+    """Restore cm1 from the newest backup in which its hold is in force."""
     machine = script.machine("cm1")
     configs = [record.config for record, _ in reversed(machine.disk._copies)]
     machine.restore(next(age for age, config in enumerate(configs) if config.now.hold))
@@ -203,7 +203,7 @@ def test_an_overlap_that_outlasts_the_losses_is_no_limit() -> None:
 
 
 def test_limits_are_reported_and_need_not_happen() -> None:
-    """They are too rare for the rows that must happen in a thousand days."""
+    """The limits are too rare to be required in every run of a thousand days."""
     report = "\n".join(coverage.table(Counter()))
     assert all(f"0  {limit}" in report for limit in LIMITS)
     assert not set(LIMITS) & set(coverage.missing(Counter()))

@@ -49,7 +49,7 @@ RULE = "----"
 STEADY = Faults(delay_ms=(2, 2), start_ms=(200, 200))  # Fixed delays keep traces comparable.
 COPIES = ReplicaFaults(write_ms=(5_000, 5_000))
 APART_MS = 50  # Between the boots of two members.
-FOREVER_MS = 1 << 40  # A SIGSTOP without an end in sight.
+FOREVER_MS = 1 << 40  # The length of a freeze whose end is not known.
 
 
 class Script:
@@ -161,7 +161,7 @@ class Script:
             self.machine(name).resume()
 
     def stop(self, words: list[str]) -> None:
-        """SIGTERM for the service."""
+        """Send SIGTERM to the member's service."""
         for name in words:
             self.machine(name).command(Shutdown("SIGTERM"))
 
@@ -293,7 +293,7 @@ class Script:
     # -- the network -----------------------------------------------------------------------------
 
     def cut(self, words: list[str]) -> None:
-        """`cut MEMBER …`: these from all others."""
+        """`cut MEMBER …`: cut these members off from all others."""
         inside = [self.machine(name).name for name in words]
         pairs = permutations(self.world.names, 2)
         self.world.cut([pair for pair in pairs if (pair[0] in inside) != (pair[1] in inside)])
@@ -319,7 +319,7 @@ class Script:
             self.world.network.deaf[self.machine(name).name] = True
 
     def network(self, words: list[str]) -> None:
-        """`network loss=0.05 delay=50ms`: from now on."""
+        """`network loss=0.05 delay=50ms`: set the packet loss and the delay of all links."""
         given = dict(word.split("=") for word in words)
         faults = self.world.faults
         loss = float(given.get("loss", faults.loss))
@@ -343,7 +343,7 @@ class Script:
     # -- operators -------------------------------------------------------------------------------
 
     def on(self, words: list[str]) -> None:
-        """`on MEMBER status|COMMAND… [--dry-run]`: typed there; time passes until the answer."""
+        """`on MEMBER status|COMMAND… [--dry-run]`: type a command there, and await its answer."""
         at, *typed = words
         if typed == ["status"]:
             for line in self.operator.status(self.machine(at).name):
@@ -397,7 +397,7 @@ class Script:
         self._drain(words, drained=False)
 
     def members(self, words: list[str]) -> None:
-        """`members LEADER MEMBER … [witness MEMBER …] [force]`: the pool shall have these."""
+        """`members LEADER MEMBER … [witness MEMBER …] [force]`: change the list of members."""
         self._commands += 1
         leader, force = self.machine(words[0]), "force" in words
         names = [Name(word) for word in words[1:] if word != "force"]
@@ -409,13 +409,13 @@ class Script:
         leader.command(ChangePool(self._commands, members, others, why, seen, force=force))
 
     def force(self, words: list[str]) -> None:
-        """`force MEMBER LOST …`: the others are gone for good."""
+        """`force MEMBER LOST …`: tell MEMBER that the LOST members are gone for good."""
         self._commands += 1
         lost = tuple(Name(word) for word in words[1:])
         self.machine(words[0]).command(ForcePool(self._commands, lost, "the room burnt"))
 
     def hold(self, words: list[str]) -> None:
-        """`hold LEADER pause|disable [SECONDS]`: it keeps the scheduler."""
+        """`hold LEADER pause|disable [SECONDS]`: let only this member lead."""
         self._commands += 1
         seconds = int(words[2]) if len(words) > 2 else 0
         new = Hold(Name(words[0]), words[1] == "pause", "an operator asks", 0, seconds)

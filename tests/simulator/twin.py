@@ -1,4 +1,4 @@
-"""A second machine under a witness's name: two login nodes that boot one image.
+"""A second machine with a witness's name, as when two login nodes boot the same image.
 
 1. Each member has one stream for that name, and it leads to either machine. The other machine calls
    now and then, and is refused.

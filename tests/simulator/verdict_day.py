@@ -6,7 +6,7 @@ for its head node. This is the day's trial, and the day ends with it.
 
 No verdict can know everything, so there are three allowances:
 
-1. Nobody reads `status` for `notice_ms` after a fault. So long, silence proves nothing.
+1. Nobody reads `status` for `notice_ms` after a fault. Members need that time to notice it.
 2. The loss may exceed the shown lag by `stale_ms`, because the lag's report may be on its way.
 3. A full HAD_STATE_DIR gets room at the trial if it has not refused a write yet.
 
@@ -46,7 +46,7 @@ NEAR_LIMIT = "trials near the limit of the lag"
 UNREPAIRED = "trials before any repair"
 # A run proves little unless these shares of its days had such a trial.
 LEAST_SHARES = {TRIALS: 0.8, TURNED_OK: 0.25, NEAR_LIMIT: 0.1, UNREPAIRED: 0.1}
-ENOUGH = 100  # Days after which every share is required, and not only the first.
+ENOUGH = 100  # A run with fewer days needs only the share of TRIALS.
 
 POOLS = (  # Head nodes, witnesses and mode. Each of these survives a failure.
     *[(2, 1, Arbitration.MAJORITY)] * 3,
@@ -130,7 +130,7 @@ class VerdictDay:
         self.pool = world.replicas
         self.dice = dice
         self.is_over = False
-        self._was_ok = False  # At the last look.
+        self._was_ok = False  # Whether `status` was OK at the last check.
         self._is_unrepaired = False
 
     # -- what leads to the trial -----------------------------------------------------------------

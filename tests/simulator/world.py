@@ -57,7 +57,7 @@ def pool_of(
 
 
 class World:
-    """`rules`: one per machine. All machines are off until somebody calls `power_on`."""
+    """A world has one machine for each of `rules`. A machine is off until its `power_on`."""
 
     def __init__(
         self, rules: tuple[Rules, ...], seed: int, faults: Faults, core: Core = REAL_CORE
@@ -71,7 +71,7 @@ class World:
         self.tell: Callable[[str], None] | None = None  # Called with each new line of the log.
         self.steps = 0
         self.log: list[str] = []
-        self.answers: dict[int, Answer] = {}  # To operators, by the number of the command.
+        self.answers: dict[int, Answer] = {}  # The answers to operators' commands, by their ids.
         self.counters: Counter[str] = Counter()
         self._queue: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._count = 0
@@ -113,13 +113,12 @@ class World:
         return f"{self.now / 1000:8.3f}s  {who:<4} {what}"
 
     def cut(self, links: Iterable[Link]) -> None:
-        """These directions of links carry nothing from now on."""
+        """Cut these links, each in one direction."""
         new = list(links)
         self.say("", "cut: " + ", ".join(f"{source}->{to}" for source, to in new))
         self.network.cut(new)
 
     def heal(self) -> None:
-        """Every link carries everything again."""
         self.say("", "all links are whole")
         self.network.heal()
 

@@ -29,7 +29,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 Content = frozenset[int]
 A, B, C = (Name(f"cm{number}") for number in (1, 2, 3))
 EMPTY: Content = frozenset()
-CHECK_MS = 500  # Between two checks of a leader's files.
+CHECK_MS = 500  # The time between two checks of a leader's files.
 
 
 def digest_of(content: Content) -> str:
@@ -64,7 +64,8 @@ class Disk:
     other_directory: bool = False
     changed_at: Millis = Millis(0)  # When the live files last changed.
     boot: int = 0
-    provenance: tuple[Provenance, Millis, int] | None = None  # With its time and boot.
+    # The provenance, with the time and the boot in which it was stored.
+    provenance: tuple[Provenance, Millis, int] | None = None
     note: effects.Note = field(default_factory=lambda: effects.Note(None, UNKNOWN_MS))
     noted_at: Millis = Millis(0)
     number: int = field(default_factory=count(1).__next__)  # The number of the store.
@@ -190,12 +191,10 @@ class Daemon:
             self.settle()
 
     def delete_files(self) -> None:
-        """Delete the live files."""
         self.disk.put(None, self.pool.now)
         self.feed(events.Changed(settled=True))
 
     def replace_files(self, *numbers: int) -> None:
-        """Replace the live files."""
         self.disk.put(frozenset(numbers), self.pool.now)
         self.feed(events.Changed(settled=False))
         self.feed(events.Changed(settled=True))

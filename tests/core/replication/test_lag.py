@@ -165,7 +165,7 @@ def test_a_member_that_was_off_takes_the_lag_of_a_peer_with_the_same_version() -
     pool.connect(B, C)
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.run()
-    assert lag(pool, C) >= 10_250  # It lacks what was written while it was away.
+    assert lag(pool, C) >= 10_250  # C lacks the writes from the time when it was off.
     pool.daemons[C].fails.clear()
     pool.wait(2_000)
     assert pool.live(C) == [1, 2]
@@ -344,7 +344,7 @@ def test_the_lag_is_unknown_after_an_own_leadership_whose_store_is_lost() -> Non
 
 
 def test_a_daemon_that_was_frozen_includes_the_freeze_in_the_age_of_its_version() -> None:
-    """It learns of the start and of the write at once, long after they have happened."""
+    """The daemon learns of the start and of the write long after both have happened."""
     pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
@@ -383,7 +383,7 @@ def test_an_old_leader_that_has_missed_a_later_one_does_not_shorten_the_lag() ->
 
 
 def test_an_old_leaders_confirmation_is_void_once_a_later_leadership_is_known() -> None:
-    """C has lost its note, and believes A until its HAD learns of the last leader."""
+    """C has lost its stored lag, and believes A until C's HAD learns of the last leader."""
     pool = another_led_and_is_gone()
     pool.disks[C].note = Note(None, UNKNOWN_MS)
     pool.start(A, C)
@@ -634,7 +634,7 @@ def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
         pool.wait(1_000)
     pool.running.discard(B)
     pool.tell_leader(None)
-    # A new run that hears no peer cannot know that nobody has led meanwhile.
+    # A restarted daemon that reaches no peer cannot know whether another member has led.
     assert (lag(pool, B) == 0) == then.endswith("lead")
     pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
     assert lag(pool, B) >= pool.now - written_at
@@ -775,7 +775,7 @@ def test_an_earlier_leader_does_not_confirm_the_version_of_the_present_one() -> 
     """B's daemon is restarted, and does not know at first that its member leads."""
     pool = led_without_a_version()
     pool.stop(B)
-    pool.disks[B].provenance = None  # As an earlier release leaves it.
+    pool.disks[B].provenance = None  # An earlier release stores no provenance.
     pool.start(B)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.tell_leader(B, SECOND)
@@ -884,7 +884,7 @@ def test_a_new_term_does_not_confirm_writes_that_nobody_has_checked() -> None:
 
 
 def test_a_stored_lag_about_another_lineage_is_not_used() -> None:
-    """The run ended between an installation and its note."""
+    """The daemon ended after it had installed a version, and before it stored the new lag."""
     pool = pool_with_leader()
     pool.wait(12_000)
     pool.stop(B)
@@ -927,7 +927,7 @@ def test_a_record_on_another_clock_has_the_same_ages_and_unknown_stays_unknown()
 
 
 def test_a_later_leadership_is_stored_at_once() -> None:
-    """The next run of the last leader must not believe that it wrote last."""
+    """After a restart, the old leader's daemon must not believe that its scheduler wrote last."""
     pool = pool_with_leader()
     pool.end()
     for number in (SECOND, THIRD):
@@ -936,7 +936,7 @@ def test_a_later_leadership_is_stored_at_once() -> None:
 
 
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
-    """Our HAD has not named that term to this run, but our scheduler may have written in it."""
+    """B's daemon has not heard of that term from HAD, but B's scheduler may have written in it."""
     pool = pool_with_leader()
     pool.silenced.update((A, C))
     pool.wait(20_000)

@@ -37,7 +37,7 @@ def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
 
 
 def test_a_standby_without_a_copy_needs_consent() -> None:
-    """It says so before the first start, because its next report would come too late."""
+    """The standby reports this before the first start, because a later report would be too late."""
     pool = PolicyPool(A, B)
     pool.start()
     assert pool.daemons[B].replica.needs_consent

@@ -130,7 +130,8 @@ def test_a_version_is_fetched_from_the_leader_rather_than_from_a_standby() -> No
     pool.write(B, 2)
     pool.begun.clear()
     pool.start(C, connect=False)
-    pool.daemons[C].feed(events.Changed(settled=True))  # It is busy while both are heard.
+    # C is busy while the adverts of A and B arrive.
+    pool.daemons[C].feed(events.Changed(settled=True))
     pool.connect(A, C)
     pool.connect(B, C)
     while pool.deliver():
@@ -293,7 +294,7 @@ def test_endless_writes_to_a_copy_make_only_three_saved_copies_in_a_row() -> Non
 
 
 def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> None:
-    """It has stopped repairing its files, but it is not unfit: nobody else may be left."""
+    """The standby no longer repairs its files. It stays fit, because it may be the last member."""
     pool = pool_with_leader()
     for number in range(10, 20):
         pool.daemons[C].write(number)

@@ -245,7 +245,7 @@ def test_a_loss_above_the_limit_needs_consent() -> None:
     assert because in logged_warnings(pool.daemons[B])
     pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
     assert pool.daemons[B].answers[-1].ok
-    assert pool.daemons[B].replica.problem.text == ""  # With the consent, it may lead.
+    assert pool.daemons[B].replica.problem.text == ""  # With the consent, B may lead.
     ok, because = ask_for_permit(pool, B, 2)
     assert ok
     assert "accepted: cm1 burnt (ann)" in because
@@ -296,7 +296,7 @@ def test_the_last_leaders_confirmation_spares_the_consent() -> None:
 
 
 def test_a_last_leader_that_has_lost_its_disk_confirms_nothing() -> None:
-    """It has only the winner's own copy, also after another restart."""
+    """A has only the copy that it fetched from the winner, even after another restart."""
     pool = parted_for_long()
     pool.stop(A)
     pool.disks[A] = Disk()
@@ -372,7 +372,7 @@ def test_a_start_without_the_first_leaders_unversioned_writes_needs_consent() ->
 
 
 def test_a_winner_without_a_copy_waits_for_members_that_may_have_one() -> None:
-    """Its disk may have had no room for a copy, and none for the note that a state exists."""
+    """The winner's disk may have been too full to store even the fact that a state exists."""
     pool = pool_with_leader()
     for name in ALL:
         pool.stop(name)
@@ -400,7 +400,7 @@ def test_consent_to_a_loss_ends_only_when_nothing_is_missing_any_more() -> None:
     pool.write(A, 2)
     pool.wait(LONG)
     pool.daemons[C].fails.clear()
-    pool.wait(11_000)  # C has it, B has not.
+    pool.wait(11_000)  # C now has the write 2, and B still lacks it.
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 3)
     pool.daemons[B].feed(events.Accept(5, "so be it", loss=True))
@@ -659,7 +659,7 @@ def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
     pool.disks[B].live = frozenset({1, 8})
     pool.start(B)
     assert not pool.daemons[B].replica.ready
-    pool.wait(2_000)  # C tells it that A's leadership has ended.
+    pool.wait(2_000)  # C tells B that A's leadership has ended.
     assert ask_for_permit(pool, B, 2)[0]
     assert (pool.live(B), pool.disks[B].saved_copies) == ([1], [{1, 8}])
 
@@ -850,7 +850,7 @@ def test_a_second_restore_is_refused_while_the_first_one_waits() -> None:
 
 
 def test_a_waiting_restore_is_dropped_when_a_scheduler_starts() -> None:
-    """Otherwise it would undo all writes at the end of that leadership."""
+    """Otherwise the restore would run when that leadership ends, and undo all its writes."""
     pool = pool_with_leader()
     pool.running.clear()
     pool.tell_leader(None)

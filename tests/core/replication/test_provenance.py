@@ -140,7 +140,7 @@ def test_a_flush_that_is_asked_twice_saves_nothing() -> None:
 
 
 def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
-    """HAD says that the scheduler has ended just before it asks for them."""
+    """HAD reports the scheduler's end just before it asks for the last writes."""
     pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.write(2, seen=False)
@@ -252,7 +252,7 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
 
 
 def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
-    """The catalog tells who took the held version. The leader's scheduler writes meanwhile."""
+    """The catalog says who made the held version. The scheduler writes during the upgrade."""
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     for name in (C, B, A):
@@ -373,7 +373,7 @@ def test_what_a_scheduler_writes_after_its_files_vanished_is_a_break() -> None:
 @pytest.mark.parametrize("writes_first", [False, True])
 @pytest.mark.parametrize("what", ["daemon", "HAD"])
 def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_first: bool) -> None:
-    """The scheduler runs on, but the daemon sees the files missing while it does not know that."""
+    """The daemon finds the files missing while it does not know that the scheduler still runs."""
     pool = pool_with_leader()
     pool.daemons[A].delete_files()
     pool.run()
@@ -392,7 +392,7 @@ def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_fir
 
 
 def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
-    """HAD has decided by an earlier report."""
+    """HAD starts the scheduler because of a report from before the files were replaced."""
     pool = stopped_pool()
     pool.daemons[A].fails[Install] = Failure.DISK
     pool.daemons[A].delete_files()
@@ -451,7 +451,7 @@ def test_an_empty_start_raises_no_alarm_although_its_first_version_fails() -> No
 
 
 def power_cut_after(silent_ms: int, content: frozenset[int]) -> PolicyPool:
-    """Return a pool in which A made no version for so long, and a power cut left these files."""
+    """Return a pool in which A made no version for `silent_ms`, and a power cut left `content`."""
     pool = pool_with_leader()
     pool.wait(12_000)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
@@ -472,7 +472,7 @@ def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None
 
 
 def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
-    """A full disk takes no note, and the daemon is restarted before it has repaired the files."""
+    """The disk is too full to store the lag, and the daemon restarts before the repair."""
     pool = power_cut_after(2_000, frozenset({2}))
     note = pool.disks[A].note
     pool.start(A, connect=False)
@@ -485,7 +485,7 @@ def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
 
 
 def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_one() -> None:
-    """A full disk takes no note during the whole leadership between the two power cuts."""
+    """The disk is too full to store the lag during the leadership between the two power cuts."""
     pool = power_cut_after(100, frozenset({2}))
     pool.start(A)
     pool.wait(500)

@@ -117,7 +117,7 @@ def test_a_low_limit_of_the_lag_makes_the_notes_more_frequent() -> None:
 
 
 def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_writes() -> None:
-    """A's daemon was stopped before its scheduler. After the restart it needs long for them."""
+    """A's daemon stopped before its scheduler. After the restart, its snapshots fail for 10 s."""
     pool = pool_with_lone_leader()
     pool.daemons[A].write(2, seen=False)
     pool.stop(A)

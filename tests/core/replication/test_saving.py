@@ -37,7 +37,7 @@ def test_only_a_break_that_nobody_ordered_alarms() -> None:
 
 
 def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
-    """Return a pool in which A wrote 2 so long after it was cut off. B leads, and A is back."""
+    """Return a pool in which B leads and A is back. A made the write 2 `apart_ms` after a cut."""
     pool = pool_with_leader()
     pool.wait(40_000)
     for name in (B, C):
@@ -166,7 +166,7 @@ def test_a_leader_restores_in_a_pause_and_goes_on_from_there() -> None:
 
 
 def test_a_winner_with_a_lower_term_starts_on_what_was_adopted() -> None:
-    """Its versions follow when HAD has raised the term."""
+    """The winner's writes reach the standbys only after HAD has raised the term."""
     pool = stopped_pool()
     pool.daemons[C].replace_files(9)
     assert pool.restore(C, None).ok
@@ -317,7 +317,7 @@ def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
 
 
 def test_a_crash_image_that_a_restore_replaces_is_no_leftover() -> None:
-    """A leftover would be deleted early, although it has the most of that state."""
+    """A leftover is deleted early, but the crash image has the most writes of the old state."""
     pool = pool_with_leader()
     old = pool.disks[A].held.version
     pool.write(A, 2)

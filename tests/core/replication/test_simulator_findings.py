@@ -163,7 +163,7 @@ def test_an_empty_start_is_remembered_until_it_has_a_version(then: str) -> None:
 
 
 def test_an_empty_start_is_forgotten_when_the_files_come_back() -> None:
-    """They equal the held version again, so the next version continues it."""
+    """The files equal the held version again, so the next version continues that version."""
     pool = started_with_empty_state()
     pool.running.discard(B)
     pool.tell_leader(None)
@@ -215,7 +215,7 @@ def test_what_was_deleted_under_a_leader_comes_back_at_its_restart() -> None:
 def test_a_write_after_the_snapshot_at_the_end_of_a_leadership_is_still_copied() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2)
-    pool.disks[A].live = frozenset({1, 2, 3})  # Nobody has noticed this one yet.
+    pool.disks[A].live = frozenset({1, 2, 3})  # The daemon has not noticed the write 3 yet.
     pool.running.discard(A)
     assert isinstance(pool.daemons[A].work[0], Snapshot)
     pool.daemons[A].fails[Snapshot] = Failure.DISK

@@ -88,7 +88,7 @@ def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) 
 
 @pytest.mark.parametrize(("state_id", "starts"), [(UNREPLICATED, True), (ID, False), ("", False)])
 def test_the_last_leader_may_start_on_files_that_were_never_replicated(state_id, starts) -> None:
-    """Replication was switched on just now. With another mark, these may be stray files."""
+    """Replication was just switched on. Unless the mark says so, the files may be unrelated."""
     pool = PolicyPool()
     pool.disks[A].put(frozenset({1}), pool.now)
     pool.start()
@@ -194,7 +194,7 @@ def test_our_own_mark_adds_no_lag_while_we_know_that_nothing_was_started() -> No
 @pytest.mark.parametrize(("end", "concern"), [(FIRST, Concern.ALARM), (NO_TERM, Concern.LEFTOVER)])
 def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_taken) -> None:
     pool = marked_pool()
-    pool.wait(12_000)  # Its note says by now how much the others have.
+    pool.wait(12_000)  # By now, A has stored which version the others have.
     for name in (B, C):
         pool.cut(A, name)
     pool.daemons[A].write(2, seen=is_taken)
@@ -271,7 +271,7 @@ def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() ->
 
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
-    """cm2 starts on older files behind a split. Its new copy says nothing about those."""
+    """B led on older files during a split. The copy on B's new disk says nothing about them."""
     pool = marked_pool()
     for name in (A, C):
         pool.cut(B, name)
