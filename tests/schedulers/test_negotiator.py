@@ -297,3 +297,17 @@ def test_a_lack_of_idle_jobs_moves_the_negotiator_only_from_a_new_collector(head
     install_tool(head.home, "condor_status", '[ "$2$3" = cm1:9619-submitters ] || echo one')
     better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
     assert better == [MEMBERS[1]] * moves
+
+
+@pytest.mark.parametrize(
+    ("known", "moves"), [("echo ann", False), ("echo bob", True), ("false", False)]
+)
+def test_a_new_collector_that_knows_the_waiting_user_keeps_the_negotiator(head, known, moves):
+    """Jobs that are idle for a few seconds may show in one query, and not in the one before it."""
+    started = head.home / ".collector_address"
+    started.touch()
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    answers = f"*cm1*IdleJobs*) ;; *cm1*-submitters*) {known} ;; *) echo ann ;;"
+    install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
+    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    assert better == [MEMBERS[1]] * moves

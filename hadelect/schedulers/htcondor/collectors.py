@@ -19,9 +19,10 @@ from hadelect.schedulers.htcondor.tools import Tools
 
 ENOUGH = 0.8  # For each kind of ad, a collector needs this share of what the fullest one has.
 ANSWER_SECONDS = 20.0
+WAITING_USERS = ("-submitters", "-constraint", "IdleJobs > 0")
 # These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
 # because that lists one ad for each machine, which arrives long after the machine's slots.
-KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "IdleJobs > 0")}
+KINDS = {"slots": (), "users with idle jobs": WAITING_USERS}
 # These options list the daemons that send each kind of ad. The command that `lacks_ads` advises
 # reconfigures only these daemons, because two collectors that are reconfigured at once block each
 # other. `condor_reconfig -all -startd` would not work, because it needs the ad of each machine,
@@ -63,7 +64,8 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     The other collectors are asked only in these two cases. In any other case, return [].
 
     - The collector of `me` knows no slots.
-    - The collector of `me` has just started, and knows no idle jobs.
+    - The collector of `me` has just started, and knows no idle jobs. The other collector must then
+      know idle jobs of a user who is unknown here.
 
     If the collector of `me` does not answer, the result is [], too: users' queries may keep it
     busy, and the negotiator then asks another collector.
@@ -75,7 +77,22 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
         return []
     others = [member for member in members if member.host != me.host]
     counts = _ask_all(tools, collectors, "-limit", "1")
-    return [member for member in others if _can_match(counts[member.host])]
+    better = [member for member in others if _can_match(counts[member.host])]
+    if not ours["slots"]:
+        return better
+    return [member for member in better if _lacks_user(tools, own, collectors[member.host])]
+
+
+def _lacks_user(tools: Tools, own: str, other: str) -> bool:
+    """Return whether `own` has no ad at all of a user whose idle jobs `other` knows.
+
+    Different numbers of idle jobs prove nothing, because jobs come and go between two queries.
+    """
+    status, names = ("condor_status", "-pool"), ("-af", "Name", "ScheddName")
+    waiting = tools.run(*status, other, *WAITING_USERS, *names, seconds=ANSWER_SECONDS)
+    known = tools.run(*status, own, "-submitters", *names, seconds=ANSWER_SECONDS)
+    lacking = set(waiting.output.splitlines()) - set(known.output.splitlines())
+    return waiting.code == known.code == 0 and bool(lacking)
 
 
 def _is_filling(tools: Tools, collector: str) -> bool:
