@@ -116,12 +116,13 @@ class Daemon(Sleeper):
         self.world.referees.topology_changed()
         self.arm()
 
-    def feed(self, event: Event) -> None:
-        """One step of the core."""
+    def feed(self, event: Event, arrived_at: int = 0) -> None:
+        """Run one step of the core. A message may have waited since `arrived_at`."""
         world = self.world
         before = self.state
         if world.replicas is not None and type(event) is Received:
-            world.replicas.referees.evidence.delivered(self, event.sender, event.message)
+            evidence = world.replicas.referees.evidence
+            evidence.delivered(self, event.sender, event.message, arrived_at or world.now)
         decision = self._step(self.own, before, event, self.now())
         state = self.state = decision.state
         if type(event) is Reloaded:

@@ -62,12 +62,13 @@ class Evidence:
 
     # -- what happens to the machines ------------------------------------------------------------
 
-    def delivered(self, had: "Daemon", sender: Name, message: Message) -> None:
+    def delivered(self, had: "Daemon", sender: Name, message: Message, arrived_at: int) -> None:
         if isinstance(message, (Alive, Leader)):
             leadership = self._history.leadership(sender, message.term)
             self._remember(had, leadership).until = leadership.heard_at = self._world.now
         elif isinstance(message, Report):
-            self._contact(had, sender).last_at = self._world.now
+            # A report that has waited in a frozen HAD says nothing about the time of that wait.
+            self._contact(had, sender).last_at = arrived_at
         elif isinstance(message, Vote):
             self._contact(had, sender).voted_at = self._world.now
 

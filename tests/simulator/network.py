@@ -140,7 +140,7 @@ class Network:
         self, stream: Stream, serial: int, target: "Daemon", source: Name, message: Message
     ) -> None:
         if stream.serial == serial:
-            target.run(target.feed, Received(source, message))
+            target.run(target.feed, Received(source, message), self.world.now)
 
     # -- connections -----------------------------------------------------------------------------
 

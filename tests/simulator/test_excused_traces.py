@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import saving, work
+from hadelect.core.replication import lag, saving, work
 from hadelect.core.replication.effects import Concern
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.sample_replicas import CM2, judge_start
@@ -45,6 +45,19 @@ def test_the_note_of_the_replication_daemon_is_enough_for_the_alarm() -> None:
     )
     assert "(alarm)" in script.obey("state cm1 show")[0]
     assert not script.obey("excused")
+
+
+def test_the_lag_must_count_a_leader_that_a_frozen_had_hears_afterwards(monkeypatch) -> None:
+    trace = "lag_after_reports_that_waited_in_a_frozen_had"
+    later_cut = {
+        "cut cm1": "state cm1 disk-full",
+        "pause cm2 daemon supervisor": "resume cm1; run 3s; pause cm2 daemon supervisor",
+        "resume cm1": "cut cm1; state cm1 disk-works; run 12s",
+    }
+    assert not play(trace, later_cut).obey("excused")
+    monkeypatch.setattr(lag, "lag_ms", lambda *_: 0)
+    with pytest.raises(BrokenPromise, match="it said lag 0 ms"):
+        play(trace, later_cut)
 
 
 def test_writes_into_a_deleted_state_are_excused_only_with_an_alarm(monkeypatch) -> None:
