@@ -45,6 +45,7 @@ from hadelect.core.replication.state import (
 from hadelect.core.replication.versions import (
     Lineage,
     TermEnd,
+    Version,
     continues,
     is_marked_state,
     newer,
@@ -325,17 +326,21 @@ def proof_of(
     if advert.wrote and advert.wrote >= max(state.terms.last_start, heard_of):
         source = Source.FINAL if advert.is_final else Source.LAST_LEADER
         return LagProof(peer.name, lineage, sent_at, sent_at, advert.wrote, source)
-    complete_at = sent_at if advert.sure and not has_lost_store(state, peer, lineage) else LONG_AGO
+    is_complete = advert.sure and not may_lack_own_writes(state, peer, advert, lineage.version)
+    complete_at = sent_at if is_complete else LONG_AGO
     knows = max(advert.highest_foreign, lineage.version.term)
     return LagProof(peer.name, lineage, complete_at, current_at, knows, Source.HEARSAY)
 
 
-def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
-    """Return whether the peer reports an older version than one that it took as the leader."""
-    known = state.known
-    # The copy of such a peer says nothing about what its scheduler had written.
-    is_peers = known is not None and known.term == state.lag.match(peer.name).led
-    return is_peers and newer(known, lineage.version)
+def may_lack_own_writes(state: State, peer: Peer, advert: Advert, version: Version) -> bool:
+    """Return whether the peer's `version` is older than the files that its last scheduler left.
+
+    The peer may have lost its store, or may have replaced those files by another lineage. Its copy
+    then says nothing about what that scheduler had written.
+    """
+    known, led = state.known, state.lag.match(peer.name).led
+    took_newer = known is not None and known.term == led and newer(known, version)
+    return took_newer or max(version.term, advert.wrote) < led
 
 
 def is_held(state: State, lineage: Lineage) -> bool:
