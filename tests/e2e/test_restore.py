@@ -174,7 +174,7 @@ def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(keyed: Replicate
         while b"Go on?" not in shown:
             shown += os.read(keyboard, 1000)
         asking.send_signal(signal.SIGHUP)
-    os.close(keyboard)
+        os.close(keyboard)
     assert not pool.saved(leader)
 
 
