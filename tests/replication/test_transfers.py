@@ -3,6 +3,7 @@
 import asyncio
 import os
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,7 @@ from hadelect.replication.network.peers import (
     transcript,
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
+from hadelect.replication.store.incoming import IncomingVersion
 from tests.certificates import certify
 from tests.had.reloading import with_texts
 from tests.replication.daemons import RunningDaemon, ScriptedHad, Settings, pool
@@ -161,6 +163,27 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         breaks = await fetch_with_retries(leader, standby) + len(standby.state.failures)
         # Each failed attempt wastes the bytes in transit. A busy machine needs several attempts.
         assert standby.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
+
+
+@pytest.mark.full
+async def test_a_transfer_ends_although_the_standbys_own_work_outlasts_its_limit(
+    tmp_path, monkeypatch
+):
+    """With many changed files, each attempt would otherwise end before its first block."""
+    missing = IncomingVersion.missing
+
+    def slowly(incoming):
+        time.sleep(1.2)
+        return missing(incoming)
+
+    monkeypatch.setattr(IncomingVersion, "missing", slowly)
+    async with (
+        pool(tmp_path, transfer_lifetime=1.0) as (leader, standby),
+        ScriptedHad(leader.daemon) as had,
+    ):
+        (leader.root / "job").write_bytes(b"new")
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.content() == leader.content() != {})
 
 
 @pytest.mark.full

@@ -585,7 +585,9 @@ class Rows:
                 return
             path, bound = page[-1][2], ">"
 
-    def only_in(self, number: int, other: int, *, last_first: bool = False) -> Iterator[Row]:
+    def only_in(
+        self, number: int, other: int, *, last_first: bool = False, only_missing: bool = False
+    ) -> Iterator[Row]:
         """Yield the entries of version `number` that are missing or different in version `other`.
 
         They are sorted by root and path, in descending order if `last_first` is true.
@@ -597,7 +599,12 @@ class Rows:
         else:
             between = f"died > ? AND died <= ? AND {DEAD} AND born <= ?"
             values = (number, other, number)
-        query = f"SELECT id FROM entries WHERE {between} ORDER BY {order}"
+        if only_missing:
+            between += (
+                " AND NOT EXISTS (SELECT 1 FROM entries o INDEXED BY entries_path WHERE"
+                f" o.root = e.root AND o.path = e.path AND o.died > {other} AND o.born <= {other})"
+            )
+        query = f"SELECT id FROM entries e WHERE {between} ORDER BY {order}"
         yield from self._load(query, values)
 
     def doubtful(self) -> Iterator[tuple[int, bytes]]:

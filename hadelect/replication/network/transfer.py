@@ -331,7 +331,9 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 #    entries by the version's digest, and each block by its own digest. Any error stops the
 #    transfer.
 # 2. An interrupted transfer resumes where it stopped.
-# 3. A transfer stops after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
+# 3. A transfer stops after IDLE_SECONDS of silence. The entries and the blocks may each take
+#    MAX_TRANSFER_LIFETIME. Our own work between them has no limit, because every attempt would
+#    repeat that work, and might never reach the blocks.
 # 4. Only a few messages are in memory, whatever the size of the state.
 # 5. A running update of the shadow copy (Store.catch_up) is finished first. Otherwise its files
 #    would have to be read again.
@@ -382,7 +384,7 @@ class Downloads:
         self.progress = Progress(source, lineage.version, began)
         result = "failed"
         try:
-            await self._fetch_within_lifetime(source, lineage)
+            await self._fetch(source, lineage)
             result = "ok"
         except (InvalidFromPeer, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
@@ -405,11 +407,12 @@ class Downloads:
             self._deps.metrics.transfer("in", result)
             self.changed()
 
-    async def _fetch_within_lifetime(self, source: Name, lineage: Lineage) -> None:
+    @contextlib.asynccontextmanager
+    async def _within_lifetime(self, source: Name, lineage: Lineage) -> AsyncIterator[None]:
         limit = self._deps.lifetime()
         try:
             async with asyncio.timeout(limit):
-                await self._fetch(source, lineage)
+                yield
         except TimeoutError:
             raise PeerError(
                 f"the transfer of {lineage.version} from {source} took longer than"
@@ -427,9 +430,12 @@ class Downloads:
             while await worker.do(self._deps.store.catch_up):
                 pass
         async with self.channels.to(source, life) as channel:
-            incoming = await self._entries(channel, asker, lineage)
+            async with self._within_lifetime(source, lineage):
+                incoming = await self._entries(channel, asker, lineage)
             try:
-                await self._fetch_missing_blocks(channel, asker, incoming, lineage)
+                wanted = await worker.do(lambda: BlockRequests(incoming))
+                async with self._within_lifetime(source, lineage):
+                    await self._fetch_missing_blocks(channel, asker, incoming, wanted)
                 await worker.do(incoming.complete)
             finally:
                 await asyncio.shield(worker.do(incoming.close))
@@ -493,13 +499,12 @@ class Downloads:
         channel: grpc.aio.Channel,
         asker: pb.Asker,
         incoming: IncomingVersion,
-        lineage: Lineage,
+        wanted: "BlockRequests",
     ) -> None:
-        worker = self._deps.worker
-        wanted = await worker.do(lambda: BlockRequests(incoming))
         assert self.progress is not None
         self.progress.of = incoming.bytes_missing
-        request = pb.BlocksRequest(asker=asker, version=put_version(lineage.version), zstd=True)
+        version = put_version(incoming.lineage.version)
+        request = pb.BlocksRequest(asker=asker, version=version, zstd=True)
         async with aclosing(read_ahead(self._blocks(channel, request, wanted))) as parts:
             async for part in parts:
                 await self._put(incoming, part)

@@ -167,9 +167,9 @@ class ReadOnlyStore:
 
     def _changes(self, number: int, base: int) -> Iterator[EntryChange]:
         rows, self._listed = self._reader.rows, {}
-        for row in rows.only_in(base, number):
-            if rows.at(number, row.root, row.path) is None:
-                yield EntryChange(row.root, row.path, EntryKind.GONE)
+        # The peer hears nothing during this search, so SQLite must skip the changed entries.
+        for row in rows.only_in(base, number, only_missing=True):
+            yield EntryChange(row.root, row.path, EntryKind.GONE)
         for row, old in _with_old_rows(rows, number, base):
             if row.kind != EntryKind.FILE:
                 yield change_of(row)
