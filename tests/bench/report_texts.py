@@ -136,6 +136,7 @@ METHOD = """- Each machine is a network namespace on one kernel. A real network 
   In one run of `make bench BENCH='--only jobs --jobs 10000'` on two quiet cores, a restore took
   38 s. No scheduler ran for 0.24 s, which is 0.11 times `cp -a`. The backup took 6.1 times as long
   as tar, and the first copy 5.5 times as long as rsync. A daemon needed at most 134 MB.
+  With 100,000 jobs, it needed 197 MB for the first copy and the backup.
 - **Locked memory** (`/proc/PID/smaps_rollup`, with Python 3.11). The supervisor, the init and the
   daemon have 21, 21 and 73 MB resident, against 13, 11 and 58 MB without the lock. Most of the
   difference is shared code."""
