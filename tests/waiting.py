@@ -6,7 +6,7 @@ import inspect
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 # The tests of mutants set a shorter time.
@@ -41,8 +41,8 @@ def _pause(waited: float, check_took: float) -> float:
     return min(max(longest / 25, 9 * check_took), longest)
 
 
-async def async_wait_until(condition: Callable[[], object], within: float = 30.0) -> None:
-    """Wait without blocking the event loop, on which the members under test run.
+async def async_wait_until(condition: Callable[[], object], within: float = 30.0) -> Any:
+    """Return the first true result of `condition`, without blocking the members' event loop.
 
     The condition may be an async function.
     A FileNotFoundError counts as false, because a member may be replacing that file.
@@ -54,6 +54,6 @@ async def async_wait_until(condition: Callable[[], object], within: float = 30.0
             if inspect.iscoroutine(found):
                 found = await found
             if found:
-                return
+                return found
         assert time.monotonic() < deadline, f"after {within:.1f} s: the condition is still false"
         await asyncio.sleep(0.005)

@@ -1,13 +1,14 @@
 """The pulse is the daemon's regular check. It uses the core's ticks, or else its own timer."""
 
 import asyncio
+import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from hadelect.had import driver
 from hadelect.had.driver import Pulse
-from tests.waiting import async_wait_until
+from tests.waiting import async_wait_until, wait_until
 
 
 async def test_the_pulse_beats_without_ticks_of_the_core() -> None:
@@ -38,8 +39,8 @@ async def test_a_blocked_event_loop_is_seen_from_another_thread_and_logged_after
     pulse.beat()
     assert not warnings
     with ThreadPoolExecutor(1) as other:
-        while other.submit(lambda: pulse.beats).result():  # Blocks the loop on purpose.
-            pass
+        # This wait blocks the event loop on purpose.
+        wait_until(lambda: not other.submit(lambda: pulse.beats).result(), math.inf)
     await async_wait_until(lambda: pulse.beats)
     pulse.stop()
     assert warnings[0].startswith("this daemon did not run for 0.")

@@ -311,11 +311,12 @@ async def test_a_backup_is_refused_as_stale_if_the_standby_has_lost_the_leader(
             await had.report_leading(64)
             await its.say(told=pb.Told(leader=members[0].name, term=64))
             await async_wait_until(lambda: standby.daemon.driver.replica.version)
-            async with asyncio.timeout(60):
-                while (
-                    await run_state_command(standby, "backup", str(tmp_path / "fresh.tar"))
-                ).exit_code:
-                    pass
+
+            async def backup_succeeds() -> bool:
+                done = await run_state_command(standby, "backup", str(tmp_path / "fresh.tar"))
+                return done.exit_code == 0
+
+            await async_wait_until(backup_succeeds, 60)
         await its.say(told=pb.Told(term=64))
         await async_wait_until(lambda: standby.daemon.driver.age_ms > 5000, 60)
         refusal = await assert_backup_refused(standby, file)

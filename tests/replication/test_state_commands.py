@@ -1,6 +1,5 @@
 """`hadelect state` against a daemon that runs."""
 
-import asyncio
 import json
 import os
 import re
@@ -66,15 +65,16 @@ async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
     ):
         (leader.root / "job").write_bytes(os.urandom(16 * MIB))
         await had.report_leading(7)
-        progress: Any = {"bytes": 0}
-        async with asyncio.timeout(60):
-            while "16.0 MiB in " not in (await run_state_command(standby)).stdout:
-                await asyncio.sleep(0)
-            while not progress["bytes"]:
-                said = json.loads(
-                    (await run_state_command(standby, "list", "--format", "json")).stdout
-                )
-                progress = said.get("progress", progress)
+
+        async def text_shows_size() -> bool:
+            return "16.0 MiB in " in (await run_state_command(standby)).stdout
+
+        async def progress_with_bytes() -> Any:
+            said = json.loads((await run_state_command(standby, "list", "--format", "json")).stdout)
+            return said["progress"] if "progress" in said and said["progress"]["bytes"] else None
+
+        await async_wait_until(text_shows_size, 60)
+        progress = await async_wait_until(progress_with_bytes, 60)
         assert progress["version"]["term"] == 7
         assert progress["from"] == leader.daemon.driver.rules.me
         assert 0 < progress["bytes"] < progress["of_bytes"] == 16 * MIB

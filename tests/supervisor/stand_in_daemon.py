@@ -6,6 +6,7 @@ It is real where it matters: a process of its own that speaks through Supervisor
 import asyncio
 import ctypes
 import json
+import math
 import os
 import signal
 import sys
@@ -26,6 +27,7 @@ from hadelect.startup.supervisor_settings import next_program
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import boottime_ms
 from tests.configs import config_in, replicating
+from tests.waiting import async_wait_until
 
 SYS_EXIT = {"x86_64": 60, "aarch64": 93}
 
@@ -164,8 +166,7 @@ class StandIn:
 
     async def settle(self) -> None:
         """Report when the supervisor and the init have acknowledged all orders."""
-        while self.client._acks._unacknowledged:
-            await asyncio.sleep(0.005)
+        await async_wait_until(lambda: not self.client._acks._unacknowledged, math.inf)
         self.say(event="settled")
 
 

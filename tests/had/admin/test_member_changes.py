@@ -164,8 +164,11 @@ async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
         assert not (await send(survivor, request)).ok
         for one in lost:
             await one.vanish()
-        async with asyncio.timeout(LONG_LEASE):
-            while not (reply := await send(survivor, request)).ok:
-                await asyncio.sleep(0.5)
+
+        async def accepted_reply():
+            reply = await send(survivor, request)
+            return reply if reply.ok else None
+
+        reply = await async_wait_until(accepted_reply, LONG_LEASE)
         assert reply.text == f"would go on without {lost[0].name} {lost[1].name}"
         assert len(survivor.member.status().agreed.now.members) == 3
