@@ -151,8 +151,17 @@ async def test_a_rate_limited_sender_does_not_time_out(
 
 
 @pytest.mark.full
-async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path: Path) -> None:
+async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """MAX_TRANSFER_LIFETIME ends each attempt."""
+    store_block, stored_sizes = IncomingVersion.block, []
+
+    def store_and_count(incoming, ref, data):
+        store_block(incoming, ref, data)
+        stored_sizes.append(len(data))
+
+    monkeypatch.setattr(IncomingVersion, "block", store_and_count)
     slow: Settings = {"transfer_lifetime": 1.0, "rate_limit": 6 * MIB}
     async with pool(tmp_path, **slow) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(9 * MIB))
@@ -161,8 +170,10 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(tmp_path:
         because = standby.state.failures[0].because
         assert "longer than MAX_TRANSFER_LIFETIME" in because
         breaks = await fetch_with_retries(leader, standby) + len(standby.state.failures)
-        # Each failed attempt wastes the bytes in transit. A busy machine needs several attempts.
-        assert standby.daemon.metrics.bytes_in < (9 + 5 * breaks) * MIB
+        assert sum(stored_sizes) == 9 * MIB
+        # A break wastes at most two messages: one waits for the store, and one was read ahead.
+        wasted, headers = breaks * 2 * wire.PART_BYTES, (breaks + 1) * (16 << 10)
+        assert standby.daemon.metrics.bytes_in < 9 * MIB + wasted + headers
 
 
 @pytest.mark.full
