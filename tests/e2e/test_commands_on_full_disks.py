@@ -70,13 +70,13 @@ class TightPool:
 
     def try_all(self, free: int, version: str) -> None:
         pool, beside = self.pool, self.disk.path / "backup.tar"
-        self.attempt(free, "list")
+        assert not self.attempt(free, "list")
         self.attempt(free, "show", self.stored()[0][-1], advice="stored versions")
-        self.attempt(free, "backup", str(self.host.home / "second.tar"))
+        assert not self.attempt(free, "backup", str(self.host.home / "second.tar"))
         assert bool(self.attempt(free, "backup", str(beside))) != beside.exists()
         beside.unlink(missing_ok=True)
         assert self.attempt(free, "adopt", *WHY, advice="stop the HADs")
-        self.attempt(free, "accept", "--accept-directory", *WHY)
+        assert not self.attempt(free, "accept", "--accept-directory", *WHY)
         assert self.attempt(free, *self.restore, advice="make room|add --yes")
         self.attempt(free, "restore", version, *WHY, "--yes", advice="make room|stored versions")
         for remote in (False, True):
