@@ -58,8 +58,9 @@ class LossReport:
             doubted = {name for name, job in lost.items() if job["state"] == "UNKNOWN"}
             assert now["incomplete"] or not doubted
             # A record may reach slurmdbd only when the old leader's cable is back. The job is then
-            # named from that leader's disk, where an array has only its plain id.
-            arrays = {name for name in void if "_[" in name and name.partition("_")[0] in lost}
+            # named from that leader's disk, where an array has only its plain id and no state.
+            from_disk = {name for name, job in lost.items() if not job["state"]}
+            arrays = {name for name in void if "_[" in name and name.partition("_")[0] in from_disk}
             named = {name: {*lost, *arrays} if void[name] in ACTIVE else finished for name in void}
             return {name: void[name] for name in void.keys() - doubted if name not in named[name]}
 
