@@ -163,7 +163,10 @@ class Replicas:
         self.lab.start(*hosts)
 
     def start_and_wait(self, scripts: int = 0, leader: Host | None = None) -> Host:
-        """Start all with a long lease. Return the leader once all copies have `scripts` scripts."""
+        """Start the pool with a long lease, and return the leader once all copies are current.
+
+        `scripts` is the number of job scripts that each copy must have by then.
+        """
         self.start_all()
         self.lab.switch_to_long_lease(lease=5)
         found = self.wait_for_current_copies()

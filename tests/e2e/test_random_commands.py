@@ -1,6 +1,6 @@
-"""A random operator against real members, while machines, links, files and mounts go wrong.
+"""An operator types random commands while machines, links, files and mounts fail.
 
-`HADELECT_BAD_DAY=SECONDS` makes the day longer, `HADELECT_SEED=N` picks another one.
+`HADELECT_BAD_DAY=SECONDS` sets the test's duration. `HADELECT_SEED=N` picks other random events.
 """
 
 import contextlib

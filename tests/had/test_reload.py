@@ -129,7 +129,7 @@ async def test_a_broken_file_is_reported_and_the_old_configuration_stays(tmp_pat
 async def test_what_must_be_equal_is_refused_as_a_whole(
     tmp_path: Path, change: Callable[[Config], Config]
 ) -> None:
-    """Another mode, pool or scheduler refuses the whole file, including its new lease."""
+    """If the file changes the mode, pool or scheduler, its new lease is not applied either."""
     async with pool_of(tmp_path, 1, with_texts) as (running,):
         await wait_for_stable_leader([running])
         running.file = lambda: replace(change(running.config), lease=9.0)

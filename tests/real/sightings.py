@@ -65,7 +65,8 @@ def _arrived(sock: socket.socket) -> Iterator[tuple[float, bytes]]:
 def watched(site: Site) -> Iterator[tuple[Sightings, Sightings]]:
     """Yield the sightings of each run of the scheduler, and of each holder of the address.
 
-    A kernel answers ARP for all its addresses on each card, even while no process can run.
+    Holders are found by ARP, because a kernel answers for all its addresses on each network card,
+    even while no process can run.
     """
     runs, holders = Sightings(), Sightings()
     judge, service = socket.inet_aton(JUDGE), socket.inet_aton(SERVICE_ADDRESS)

@@ -30,8 +30,8 @@ from tests.replication.stores import (
 )
 from tests.waiting import async_wait_until, wait_until
 
-# Appends to two logs, and then overwrites a third file. At every instant, `first` is at most one
-# line ahead.
+# This program appends each number to `first` and `second`, and then overwrites `last` with it.
+# So `first` is never more than one number ahead of the other two files.
 LOGS_THEN_FILE = """
 import os, sys, time
 os.chdir(sys.argv[1])

@@ -96,7 +96,7 @@ def test_a_newer_record_is_refused_and_left_alone(source: Member) -> None:
 
 
 def test_a_record_is_stale_after_an_earlier_release_has_led(source: Member) -> None:
-    """That release takes versions of a later term, and does not touch the file."""
+    """An earlier release makes versions in a later term without updating the provenance file."""
     source.snap()
     source.store.persist(ENDED)
     source.store.mark(source.lineage_of(5))

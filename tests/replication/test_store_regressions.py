@@ -78,7 +78,7 @@ def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_shadow(
 ) -> None:
     """A write to mapped memory may leave the file's time unchanged."""
     former, leader = pair
-    # Otherwise the search for rot would read the whole state.
+    # Limit the routine check for disk damage, which would otherwise find the change by itself.
     monkeypatch.setattr(shadow, "AT_ONCE", BLOCK)
     data = former.spool / "db"
     data.write_bytes(b"o" * 3 * BLOCK)

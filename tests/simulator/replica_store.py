@@ -2,8 +2,9 @@
 
 1. The versions outlive every process, and each call is atomic.
 2. Nothing is installed while a scheduler may run here.
-3. Once the live files are changed, a version needs the second copy, called the shadow. So a version
-   is lost if it is installed and then overwritten before the next snapshot.
+3. A version is readable while its content is in the live files, in their second copy (the shadow),
+   or in a pack. A newly installed version may be only in the live files. That version is lost if
+   the live files change before the next snapshot.
 """
 
 import dataclasses

@@ -1,6 +1,6 @@
 """Stands in for hadelect.daemon: obeys JSON lines on stdin, prints each event as a JSON line.
 
-It is real where it matters: a process of its own that speaks through SupervisorClient.
+Like the real daemon, it is a separate process that uses SupervisorClient.
 """
 
 import asyncio

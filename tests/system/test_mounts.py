@@ -1,4 +1,4 @@
-"""The mount table, in which any user may choose the name of a mount."""
+"""Mount points are parsed whatever their characters, because any user can name a FUSE mount."""
 
 import os
 from pathlib import Path

@@ -282,7 +282,7 @@ def test_a_scheduler_continues_a_restore_whose_result_arrives_after_its_start() 
 
 
 def lead_first_term_again(pool: PolicyPool, writes: int) -> Content | None:
-    """Let A lose its disk and lead FIRST again alone, as in mode none. Return its files."""
+    """Wipe A's disk, let A reuse the term FIRST as mode none allows, and return A's files."""
     for name in (B, C):
         pool.stop(name)
     pool.running.clear()
