@@ -37,19 +37,6 @@ def day_failure(seed: str, kind: str) -> str:
     return ""
 
 
-def replicated_day_failure(seed: str) -> str:
-    """Return the promise that this simulated day with replication breaks."""
-    from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
-    from tests.simulator.swarm import bad_day  # noqa: PLC0415
-    from tests.simulator.world import REPLICATING  # noqa: PLC0415
-
-    try:
-        bad_day(int(seed), REPLICATING)
-    except BrokenPromise as broken:
-        return f"seed {seed}: {broken}"
-    return ""
-
-
 def search_failure(depth: str) -> str:
     """Return the invariant that an exhaustive search to this depth finds broken."""
     from tests.simulator.explore import POOLS, search  # noqa: PLC0415
@@ -80,8 +67,6 @@ def first_failure(kind: str, names: list[str]) -> str:
             return next(filter(None, map(trace_failure, names)), "")
         case "aimed" | "verdict":
             return next(filter(None, (day_failure(name, kind) for name in names)), "")
-        case "replicated":
-            return next(filter(None, map(replicated_day_failure, names)), "")
         case "explored":
             return next(filter(None, map(search_failure, names)), "")
         case "test":

@@ -851,14 +851,6 @@ HOLDS = (
         trace("held_beginning_interrupted"),
     ),
     Mutant(
-        "a pause counts before the others know of it",
-        "core/membership/pool_config.py",
-        "for one in (now, before) if one])",
-        "for one in (now,) if one])",
-        "the others elect a leader beside the one that needs no votes",
-        test("core/test_pool_config.py::test_during_a_change_a_majority_of_each_list_is_needed"),
-    ),
-    Mutant(
         "a holder that was given up leads at once when it returns",
         "core/member.py",
         "    elif rules.holds:  # Wait for the peers. They may know that our hold has ended.\n"

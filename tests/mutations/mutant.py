@@ -50,11 +50,6 @@ def verdict_days(first: int, count: int) -> Catcher:
     return Catcher("verdict", tuple(str(seed) for seed in range(first, first + count)))
 
 
-def replication_days(*seeds: int) -> Catcher:
-    """One of these days with replication must break a promise."""
-    return Catcher("replicated", tuple(str(seed) for seed in seeds))
-
-
 def explored(depth: int) -> Catcher:
     """A search through every order of so many events must find a broken invariant."""
     return Catcher("explored", (str(depth),))

@@ -137,7 +137,7 @@ def assert_no_harm(users: Users, disturbances: Sequence[Disturbance]) -> None:
     """Disturb the cluster while its users work, and then give the verdict."""
     users.machines[0].sh(f"install -d -m 1777 {RUNS}")
     users.begin()
-    lives, ledger = [users.process_identity(one) for one in users.schedulers], Ledger()
+    identities, ledger = [users.process_identity(one) for one in users.schedulers], Ledger()
     with contextlib.ExitStack() as working:
         for scheduler in users.schedulers:
             working.enter_context(repeated(scheduler.look, LOOK_SECONDS * 5))
@@ -160,7 +160,7 @@ def assert_no_harm(users: Users, disturbances: Sequence[Disturbance]) -> None:
     )
     harm = [
         f"{scheduler.program} was restarted or moved: {before}, and then {after}"
-        for scheduler, before in zip(users.schedulers, lives, strict=True)
+        for scheduler, before in zip(users.schedulers, identities, strict=True)
         if (after := users.process_identity(scheduler)) != before
     ]
     harm += [f"job {name} does not end" for name in left]

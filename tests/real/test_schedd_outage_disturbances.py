@@ -44,14 +44,10 @@ class ScheddQueue(Queue):
         return sorted(new)
 
     def ended_unheard(self) -> set[str]:
-        lives = defaultdict[str, str](str)
+        events_by_job = defaultdict[str, str](str)
         for cluster, line in EVENT.findall(self.witness.sh(f"cat /shared/alice/{EVENTS}")):
-            lives[f"{cluster}.0"] += line
-        return {
-            job_id
-            for job_id, process_identity in lives.items()
-            if UNHEARD_END.search(process_identity)
-        }
+            events_by_job[f"{cluster}.0"] += line
+        return {job_id for job_id, events in events_by_job.items() if UNHEARD_END.search(events)}
 
     def repair(self) -> None:
         """`status` may be OK for a minute before it names the slot of a lost job."""
