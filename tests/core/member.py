@@ -172,7 +172,7 @@ def log_text(effects: tuple[Effect, ...]) -> str:
 
 
 def say_alive(name: Name, term: int, sent_at: int = 7, **changes: object) -> Alive:
-    """Return a heartbeat of that leader."""
+    """Return a heartbeat that `name` sends as the leader of `term`."""
     own = Term(term)
     leads: dict[str, Any] = {"term": own, "leader": name, "known_term": own, **changes}
     return Alive(

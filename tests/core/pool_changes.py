@@ -25,7 +25,7 @@ def accept_offers(member, *peers):
 
 
 def leader_with_config(rules, *voters):
-    """Return a leader whose pool has agreed on the members in its file."""
+    """Return a leader whose pool has agreed on the members in `rules`."""
     member = leader_of(rules, *voters)
     accept_offers(member, *voters)
     return member

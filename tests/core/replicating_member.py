@@ -102,7 +102,6 @@ def running_leader(own: Replica, **kinds: Any) -> Member:
 
 
 def only_run(effects: tuple[Effect, ...]) -> Run:
-    """Return the one Run among these effects."""
     (run,) = of_type(effects, Run)
     return run
 
@@ -117,12 +116,15 @@ def answer_request(
 
 
 def store_record(member: Member) -> tuple[Effect, ...]:
-    """Complete the write of the member's record, which has its mark."""
+    """Complete the write of the member's record, which includes the state mark."""
     return member.feed(Persisted(member.state.record.serial))
 
 
 def permit_start(member: Member) -> tuple[Effect, ...]:
-    """Permit the start, and store the mark. A voter that reports no mark is not waited for."""
+    """Permit the start, and store the state mark.
+
+    The leader does not wait for a voter that reports no mark.
+    """
     return answer_request(member, DONE, "") + store_record(member)
 
 

@@ -191,7 +191,7 @@ FOUND = st.one_of(st.none(), st.just(Record(clean=True)), st.just(Record(term=Te
 
 
 def made_possible(event: Event, state: State) -> Event:
-    """Correct an event about a record that the core has not asked to write yet."""
+    """Limit the serial in a disk's answer to the records that the core has asked to write."""
     if isinstance(event, Persisted | PersistFailed):
         return replace(event, serial=min(event.serial, state.record.serial))
     return event

@@ -1,4 +1,4 @@
-"""The members agree on HAD_ARBITRATION, so one member's file cannot change it."""
+"""The members agree on HAD_ARBITRATION, so one member's configuration file cannot change it."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def keeps_other_mode(member):
 
 @pytest.mark.parametrize(("new", "old"), [(NONE, "lock"), (NONE, "majority"), (LOCK, "none")])
 def test_a_member_whose_file_alone_has_a_new_mode_never_leads(new, old):
-    """Its record keeps the old mode, so it is enough to correct the file."""
+    """The member's record still has the old mode, so correcting the configuration is enough."""
     member = restarted(new, old)
     member.wait(10 * LONGEST_LEASE_MS)
     assert (member.role(), member.state.record.mode) == (Role.PASSIVE, old)
@@ -71,7 +71,7 @@ def test_all_members_must_confirm_a_new_mode(not_yet):
 
 
 def test_a_member_with_an_unconfirmed_mode_gives_no_vote_and_no_lease():
-    """Otherwise a member that has left a majority could come back to it."""
+    """Otherwise a member that has left mode majority could vote in that mode again."""
     member = restarted(MAJORITY, NO_MODE)
     (reply,) = sent(member.hear(B, PreVote(Millis(1), None, None, peer_state())), PreVoteReply)
     assert reply.refusal is VoteDenial.MUTE

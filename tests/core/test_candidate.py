@@ -136,7 +136,10 @@ def test_a_silent_leader_is_probed_three_times_before_the_pre_vote() -> None:
 
 
 def test_a_leader_that_answers_a_probe_is_left_alone() -> None:
-    """Only its stream may have stalled. An answer must fit the probe, and is valid only once."""
+    """Perhaps only the leader's stream has stalled.
+
+    An answer must match a recent probe, and is valid only once.
+    """
     member = follower()
     member.wait(2960)
     for sender, sent_at, leads in ((C, 2900, 64), (A, 2809, 64), (A, 2951, 64), (A, 2900, 0)):
@@ -299,7 +302,7 @@ def test_an_unanswered_vote_request_is_repeated_for_a_lease_and_then_withdrawn()
 
 
 def test_a_candidate_with_a_working_disk_waits_three_leases_for_reachable_voters() -> None:
-    """Their disks may be slow."""
+    """The voters' disks may be slow."""
     member = candidate_after_silence()
     request_votes(member)
     member.feed(Persisted(member.state.record.serial))
@@ -323,7 +326,7 @@ def test_a_peers_report_from_over_a_lease_ago_does_not_make_the_leader_alive() -
 
 
 def test_a_candidate_that_reaches_too_few_voters_withdraws_early() -> None:
-    """It cannot win, and the voters should be free for another candidate."""
+    """The candidate cannot win, and the voters should be free for another candidate."""
     member = candidate_after_silence()
     request_votes(member)
     member.feed(Persisted(member.state.record.serial))
@@ -373,7 +376,8 @@ def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
     voter = Member(rules_of(C), found=None)
     voter.hear(A, Report(peer_state()))
     voter.hear(B, Report(peer_state()))
-    voter.now = Millis(750)  # Until then, the voter waits for members that its file does not name.
+    # Until 750 ms, the voter waits for members that its HAD_LIST does not name.
+    voter.now = Millis(750)
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     assert sent(voter.hear(A, asked), PreVoteReply)[0].refusal is None
 
@@ -603,7 +607,7 @@ def test_after_a_stall_of_a_lease_mode_none_listens_for_a_lease() -> None:
 
 
 def test_mode_none_a_candidate_that_was_frozen_for_a_lease_withdraws() -> None:
-    """It could not receive the answers, so their absence proves nothing."""
+    """The frozen candidate could not receive answers, so the peers' silence proves nothing."""
     member = candidate_after_silence(NONE)
     effects = member.stall(9000)
     assert member.state.role is Role.PASSIVE
@@ -736,7 +740,7 @@ def test_a_member_does_not_wait_for_a_leadership_that_is_proven_to_be_over() -> 
 
 
 def test_a_member_without_a_record_that_reaches_nobody_is_no_candidate() -> None:
-    """It does not know the terms of the others."""
+    """The member does not know which terms the others have used."""
     member = Member(rules_of(A), found=None)
     member.wait(20_000)
     assert member.role() is Role.PASSIVE

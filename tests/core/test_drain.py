@@ -55,7 +55,7 @@ def test_an_answer_to_an_earlier_question_decides_nothing():
 
 
 def test_an_unanswered_drain_succeeds_after_a_lease_or_at_a_shutdown():
-    """A member of an earlier release never answers the question."""
+    """A member of an earlier release never answers AskState."""
     assert of_type(draining_standby().wait(3000), Answer)[0].ok
     assert of_type(draining_standby().feed(Shutdown("SIGTERM")), Answer)[0].ok
 

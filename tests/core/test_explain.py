@@ -358,7 +358,7 @@ def test_gone_refused_drained_and_unfit_peers_have_their_own_sentences() -> None
     assert "cm2:51450 could not lead: it is not fit" in lines(member)
     nothing = replace(member.state.peer(B), peer_state=None)
     member.state = with_peer(member.state, nothing)
-    assert not any("cm2" in line for line in lines(member))  # Its state is not known yet.
+    assert not any("cm2" in line for line in lines(member))  # cm2 has not reported yet.
 
 
 def test_members_say_whether_the_scheduler_moves_back_to_the_first_head_node() -> None:

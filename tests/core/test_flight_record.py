@@ -212,7 +212,7 @@ def test_an_exception_in_the_replay_of_another_release_is_reported_once() -> Non
 
 
 def with_unknown_field(line: RecordLine, name: str) -> str:
-    """Return the encoded line, with an unknown field in the value of that name."""
+    """Return the encoded line, with an unknown field added under the key `name`."""
     plain = json.loads(encode_line(line))
     plain[name]["more"] = 1
     return json.dumps(plain)

@@ -27,7 +27,7 @@ def explained(member: Member) -> str:
 
 
 def test_the_first_text_of_a_warning_that_hinders_is_reported() -> None:
-    """Such a warning hinders even before it is shown, but the copy stays ready."""
+    """The warning hinders a planned move even while it is not shown. The copy stays ready."""
     daemon, *_ = stopped_pool().daemons.values()
     daemon.feed(Warned.about("saved", ("a copy",)))
     assert daemon.replica.hindrance == ""

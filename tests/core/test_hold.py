@@ -311,7 +311,7 @@ def test_a_scheduler_starts_again_though_a_refused_hello_ends_the_pause():
 
 
 def test_a_paused_holder_that_boots_asks_a_majority():
-    """An operator may have declared it lost while it was off."""
+    """An operator may have declared the holder lost while its machine was off."""
     member = Member(rules_of(), Record(config=config_with_hold(PAUSE, A, B, C)), current=False)
     member.wait(10 * LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE

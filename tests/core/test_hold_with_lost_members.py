@@ -322,7 +322,7 @@ def test_after_force_a_member_without_a_record_does_not_wait_for_the_lost_member
 
 
 def test_an_expired_pause_is_ended_after_the_change_that_it_was_left_in():
-    """The end of that change must not be taken for the end of the pause."""
+    """The leader first finishes a change of the lease, and must then still end the pause."""
     config = config_with_hold(replace(TIMED_PAUSE, holder=C), A, B, C)
     config = replace(config, before=replace(config.now, lease_ms=2000))
     leader = leader_of(rules_of(), B, found=Record(config=config, clean=True, hold_expired=True))

@@ -158,7 +158,7 @@ def test_a_pre_start_that_outlasts_the_deadline_starts_nothing_and_runs_again() 
 def test_a_handover_runs_pre_stop_the_stop_post_stop_and_the_resignation_in_order() -> None:
     member = running_with(*ALL)
     ack(member, B)
-    finish_hook(member, DONE)  # HAD_ON_LEADER_CHANGE has run for its own election.
+    finish_hook(member, DONE)  # Finish the HAD_ON_LEADER_CHANGE of this leader's election.
     effects = member.feed(Handover(1, B, "an upgrade"))
     (run,) = of_type(effects, Run)
     assert (run.action, run.cause, run.old, run.new) == (
@@ -489,7 +489,7 @@ def test_a_leader_that_is_heard_again_is_not_fenced() -> None:
 
 
 def test_a_leader_that_is_back_and_runs_nothing_is_not_fenced() -> None:
-    """Only hadelect was killed and restarted there. The machine is healthy."""
+    """Only hadelect was restarted on the old leader, whose machine is healthy."""
     member = fencing_candidate()
     candidacy = member.state.candidacy
     assert candidacy
@@ -619,7 +619,7 @@ def test_a_scheduler_that_ends_while_the_hook_runs_is_not_ended_again() -> None:
 
 
 def test_a_hook_that_ends_the_scheduler_for_its_restart_causes_no_failure() -> None:
-    """Some schedulers are stopped by a command of their own, which runs as a part of that hook."""
+    """HAD_PRE_STOP may stop the scheduler with the scheduler's own command."""
     member = running_with(ActionKind.PRE_STOP)
     restart(member)
     assert "ended for its restart" in log_text(report_scheduler(member, ControlleeState.STOPPED))

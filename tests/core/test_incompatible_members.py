@@ -173,7 +173,7 @@ def test_a_former_leader_calls_itself_a_candidate_until_its_scheduler_is_dead() 
 
 
 def test_a_leader_with_another_list_might_lead_beside_us() -> None:
-    """If only some files get a new list, there can be two majorities."""
+    """If HAD_LIST is changed on only some members, there can be two majorities."""
     others = rules_of(members=(A, B)).identity
     assert might_lead(rules_of(), Hello(others, "0.1.0", "x", role=Role.LEADER))
     assert not might_lead(rules_of(), Hello(others, "0.1.0", "x", role=Role.PASSIVE))

@@ -218,7 +218,7 @@ def test_mode_none_a_leader_takes_a_term_above_that_of_a_failed_candidacy() -> N
 
 
 def test_mode_none_a_leader_goes_above_the_terms_of_those_who_follow_nobody() -> None:
-    """A leader that has lost its record may reuse a term that is over for the others."""
+    """A leader that has lost its record may reuse a term that the others regard as ended."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
     assert not of_type(member.hear(B, Report(peer_state(known_term=Term(64)))), Persist)
     assert of_type(member.hear(B, Report(peer_state(known_term=Term(65)))), Persist)
@@ -357,7 +357,7 @@ def test_a_relapse_doubles_the_cooldown() -> None:
         member.feed(stop_event(term))
         assert member.state.fitness.until is not None
         cooldowns.append(member.state.fitness.until - member.now)
-        while member.role() is Role.PASSIVE:  # Its peer has fallen silent, so it leads again.
+        while member.role() is Role.PASSIVE:  # B has fallen silent, so A leads again.
             member.wait(100)
         member.feed(Persisted(member.state.record.serial))
         assert member.role() is Role.LEADER
@@ -657,7 +657,7 @@ def test_the_primary_asks_for_a_handover_after_the_preempt_delay_unless_drained(
 
 
 def test_an_overdue_request_for_a_handover_is_not_taken_for_a_stall() -> None:
-    """The request was planned before a pause. A stall would double the wait for a dead leader."""
+    """The request was due during a pause. Taking it for a stall could double the failover time."""
     primary = Member(primary_rules(A))
     primary.follow(B, 65)
     primary.state = replace(primary.state, ask_at=Millis(primary.now - 5000))
@@ -666,7 +666,7 @@ def test_an_overdue_request_for_a_handover_is_not_taken_for_a_stall() -> None:
 
 
 def test_a_primary_whose_promise_is_not_written_yet_does_not_ask() -> None:
-    """Its disk may hang. Then it could not vote for itself, and the move would be in vain."""
+    """If the primary's disk hangs, it cannot vote for itself, and the handover would be useless."""
     primary = Member(primary_rules(A))
     primary.hear(B, say_alive(B, 65))
     assert not sent(primary.wait(1100), AskHandover)
@@ -685,7 +685,7 @@ def test_the_leader_obeys_only_the_fit_primarys_first_request_for_the_present_te
     assert leader.hear(A, asked) == ()
 
 
-# --- the rest of the world ---
+# --- other messages and events ---
 
 
 def test_a_probe_is_answered_with_the_term_only_by_a_leader_before_its_deadline() -> None:

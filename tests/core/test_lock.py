@@ -58,7 +58,7 @@ LISTS = PoolSettings((A, B), (), (0, 1), LEASE)
 
 
 def granted(term: int, sent_at: int = 0) -> Vote:
-    """Without replication, taking the lock counts as a start."""
+    """Return the lock's vote. Without replication, the lock marks each new term as a start."""
     return Vote(Term(term), Millis(sent_at), mark=StateMark(Term(term)))
 
 
@@ -140,7 +140,10 @@ def test_a_rename_that_succeeded_but_was_reported_as_failed_still_wins_the_lock(
 
 
 def test_an_earlier_rename_gives_no_time_to_a_later_heartbeat():
-    """The first rename succeeded but returned an error. The name it set stands for an old time."""
+    """The first rename succeeded but returned an error.
+
+    Its name must not confirm the second heartbeat, because the name's lease began earlier.
+    """
     files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.ask(ours, lock_request(64))
     answers = ours.answer(alive(A, 64, 500))
@@ -232,7 +235,10 @@ def test_a_rolled_back_lock_is_free_for_its_holder_at_once_and_for_others_after_
 
 
 def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
-    """Otherwise the holder would get no new time, and a read-only mount would seem to work."""
+    """The lock learns the time only from the file system's answers.
+
+    A holder that stopped trying would also never notice a read-only mount.
+    """
     files, ours = LockFiles(), Lock(A, RUN_MARK[A])
     files.ask(ours, lock_request(64))
     older = files.claim

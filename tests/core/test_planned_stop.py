@@ -31,7 +31,7 @@ def test_the_last_copy_waits_only_for_a_head_node_that_may_be_restarting() -> No
 
 
 def test_a_leader_whose_voters_were_stopped_stops_its_scheduler_in_order() -> None:
-    """It does so at once, so that the scheduler can save its state before the deadline."""
+    """The stop begins at once, so that the scheduler can save its state before the deadline."""
     leader = leader_of(rules_of(), B, C)
     ack(leader, C)
     assert not of_type(leader.hear(B, Goodbye("clean stop")), EndLeadership)

@@ -79,7 +79,7 @@ def test_a_change_is_done_only_when_its_own_list_is_agreed():
 
 
 def test_a_member_that_lost_its_record_also_talks_to_the_members_in_its_file():
-    """Its configuration may be outdated, and those members may have a newer one."""
+    """The stored configuration may be outdated, and a member in HAD_LIST may have a newer one."""
     found = Record(started_without_record=True, config=config_of(A, B))
     member = Member(rules_of(), found)
     assert [peer.name for peer in member.state.peers] == [B, C]
@@ -192,7 +192,7 @@ def test_mode_none_a_change_of_a_list_that_another_leader_has_changed_is_dropped
 
 
 def test_no_lease_is_agreed_on_while_a_member_of_the_first_release_is_there():
-    """Such a member could not lead a changed pool, and could not read that pool's record."""
+    """Release 0.1.0 could neither lead a pool with a changed configuration nor read its record."""
     leader = leader_with_config(rules_of(), B, C)
     identity = leader.rules.identity
     leader.hear(C, Hello(identity, "0.1.0", "its life", agrees=False))
@@ -311,7 +311,7 @@ def test_a_member_that_a_change_makes_the_primary_asks_for_a_handover():
     assert member.state.ask_at is not None
 
 
-# --- The lease of a file ---
+# --- The lease in a member's configuration file ---
 
 
 def test_a_start_with_a_changed_file_proposes_its_lease():
@@ -444,7 +444,7 @@ def test_a_candidate_that_receives_a_new_list_withdraws():
 
 
 def test_a_member_trusts_unknown_members_once_its_own_list_was_silent_for_a_lease():
-    """All other members may have been replaced while it was off."""
+    """All other members may have been replaced while this member was off."""
     member = follower_of(A, B, C)
     newer = Hello(member.rules.identity, "1", "x", config=config_of(A, D, number=7))
     member.feed(PeerRefused(D, "it is no member", newer))
@@ -511,7 +511,7 @@ def backup_of_a_pool_of_one():
 
 
 def test_a_backup_from_before_the_pool_grew_joins_it_under_a_vote_embargo():
-    """Its file still names only itself, so it could lead beside the others."""
+    """The restored HAD_LIST names only this member, so it could lead beside the others."""
     member = backup_of_a_pool_of_one()
     member.wait(2000)
     assert member.role() is Role.PASSIVE
@@ -531,7 +531,7 @@ def test_a_pool_of_one_leads_after_a_reboot_when_nobody_calls():
 
 
 def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
-    """The others may have started with the new file while this member was off."""
+    """The others may have started with the longer HAD_LIST while this member was off."""
     member = Member(rules_of(), Record(config=config_of(A), clean=True))
     assert [peer.name for peer in member.state.peers] == [B, C]
     member.wait(2500)

@@ -49,7 +49,7 @@ def test_a_resignation_that_a_third_member_passes_on_needs_the_secret() -> None:
 
 
 def test_a_stored_promise_lasts_its_full_length_again_after_a_reboot() -> None:
-    """The stored end was read from the clock of the earlier boot."""
+    """The promise's stored end is a time on the clock of the earlier boot."""
     record = Record(clean=True, promised_to=A, promised_term=Term(64), promised_until=Millis(1))
     state = boot(rules_of(C), record, same_boot=False, now=Millis(500)).state
     assert state.promise == Promise(Term(64), A, Millis(500 + 3030))

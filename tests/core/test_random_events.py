@@ -55,7 +55,7 @@ def assert_valid_step(rules: Rules, old: Any, new: Any, effects: tuple[Any, ...]
         if isinstance(effect, Start):
             assert effect.deadline > new.now
             assert new.role is Role.LEADER
-            assert new.gate.run is None  # Nothing is started while its state is waited for.
+            assert new.gate.run is None  # No start while a request to replication is pending.
     if old.leading and not new.leading and not old.leading.closed:
         asked = any(isinstance(effect, EndLeadership) for effect in effects)
         assert asked or new.controllee.state.value == "stopped"

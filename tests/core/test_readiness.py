@@ -57,7 +57,7 @@ def test_a_member_that_is_not_ready_does_not_object_to_a_ready_lower_priority():
 
 @pytest.mark.parametrize(("because", "stands"), [("", False), (EMPTY, True)])
 def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, stands):
-    """B objects to C only once. If B then waited, it would vote for A, which is not ready."""
+    """B can object to C only once. If B then waited for A, the unready A would be elected."""
     member = Member(rules_of(B))
     member.wait(LISTEN_MS - 1)
     member.hear(A, Report(peer_state(vote_embargoed=True, unready=unnamed_fault(because))))

@@ -171,12 +171,13 @@ def test_a_longer_lease_is_acked_once_the_agreed_configuration_is_on_disk() -> N
     assert at_once(member, longer) == at_once(member, longer) == [12_000]
     member = offered()
     member.feed(Persisted(member.state.record.serial))
-    member.hear(A, OffersConfig(replace(new, number=3, before=None)))  # Its write is under way.
+    # The write of this second configuration is still under way.
+    member.hear(A, OffersConfig(replace(new, number=3, before=None)))
     assert at_once(member, longer) == [12_000]
 
 
 def test_a_long_agreed_lease_is_still_promised_after_a_shorter_one_and_two_crashes() -> None:
-    """The long lease may have been acked while the record still had the lease before it."""
+    """The member may have acked the long lease while `longest_lease_ms` was still the old one."""
     short = config_of(A, B, C, number=3)
     long = replace(short, number=1, now=replace(short.now, lease_ms=Millis(12_000)))
     found = Record(promised_term=64, promised_to=A, longest_lease_ms=3000, config=long)
@@ -524,7 +525,7 @@ def test_an_added_on_leader_change_runs_only_at_the_next_change() -> None:
 
 
 def test_a_reload_with_another_identity_fails_an_assertion() -> None:
-    """The daemon refuses such a file before the core sees it."""
+    """The daemon refuses a configuration with another identity before the core sees it."""
     member = Member(rules_of())
     other: Rules = rules_of(members=(A, B))
     with pytest.raises(AssertionError):
@@ -532,7 +533,10 @@ def test_a_reload_with_another_identity_fails_an_assertion() -> None:
 
 
 def test_a_leader_reports_a_longer_lease_only_while_it_may_rely_on_it() -> None:
-    """For the reported lease, peers regard a dead member as reachable, and may hand over to it."""
+    """Peers regard a dead member as reachable for as long as the lease that it reported.
+
+    During that time, they may hand over to the dead member.
+    """
     member = leader_of(rules_of(arbitration=NONE), B)
     record = replace(member.state.record, longest_lease_ms=Millis(30_000))
     member.state = replace(member.state, record=record)

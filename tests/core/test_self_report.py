@@ -1,4 +1,4 @@
-"""A member's report about itself has a stable name beside each sentence."""
+"""In a member's report about itself, each fault has a stable name beside its text."""
 
 from typing import Any
 

@@ -101,7 +101,7 @@ from tests.unnamed_faults import unnamed_fault
 
 @pytest.mark.parametrize(("first", "usual", "jump"), [(2000, 2100, 3100), (0, 1000, 2000)])
 def test_peers_hear_at_once_of_a_lag_that_has_jumped(first: int, usual: int, jump: int) -> None:
-    """After a freeze, HAD reads old reports of its daemon, and may have passed the first one on."""
+    """After a freeze, HAD reads old reports of its daemon, and may have sent an outdated lag."""
     member = standby(copy_of(5, lag_ms=Millis(first)))
     member.wait(100)
     member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(usual))))
@@ -127,7 +127,7 @@ def test_the_replication_daemon_gets_the_latest_plausible_term_that_a_peer_knows
 
 
 def test_a_leader_makes_its_versions_in_a_term_above_all_known_versions() -> None:
-    """In mode majority it is the latest leader, even if the voters have forgotten a higher term."""
+    """In mode majority, this leader is the latest one even if a version has a higher term."""
     member = running_leader(Replica(ready=True))
     for known, under in ((64, 64), (65, 128), (128, 128), (129, 192)):
         member.feed(ReplicaChanged(copy_of(5, known=version(known, 1))))
@@ -270,7 +270,7 @@ def test_a_winner_whose_copy_may_be_behind_logs_what_it_waits_for(
 
 
 def test_the_request_for_a_permit_says_who_led_last() -> None:
-    """A daemon of an earlier release knows no marks, and may not have heard of that leader."""
+    """A daemon of an earlier release has no state marks, and may not know of the last leader."""
     member, effects = elected(copy_of(5), copy_of(5), led=Term(65))
     assert prepare(RULES, member.state, only_run(effects)).after == 65
 
@@ -471,7 +471,7 @@ def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
 
 
 def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
-    """The leader stays: the standby's copy is older than its files."""
+    """The leader does not hand over, because its files are newer than the standby's copy."""
     member = running_leader(copy_of(5), said=copy_of(5))
     member.feed(
         ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
@@ -486,7 +486,10 @@ def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None
 @pytest.mark.parametrize("silence", [(), (SILENCE,)])
 @pytest.mark.parametrize("by_restart", [False, True])
 def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> None:
-    """A backup may have been copied over the files. A daemon may be frozen and not yet missed."""
+    """A backup may have been copied over the files during the pause.
+
+    The daemon's last report is not enough, because the daemon may have been frozen since.
+    """
     member = leader_with_hold(PAUSE)
     member.state = replace(member.state, replica=copy_of(5))
     member.feed(exit_of(member))
@@ -531,7 +534,7 @@ def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
 
 
 def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
-    """Otherwise it would start on its own files, and replace the newer ones."""
+    """Otherwise the leader would start on its own files, and replace the newer state."""
     member, _ = elected(copy_of(5))
     permit_start(member)
     member.hear(C, Report(peer_state(fit=False)))
@@ -547,7 +550,7 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
 
 
 def test_a_newer_version_during_the_preparation_causes_one_more_request() -> None:
-    """The daemon did not know of that version when it answered."""
+    """The daemon did not know of the newer version when it answered the first request."""
     member, _ = elected(Replica())
     member.hear(B, Report(peer_state(replica=copy_of(9))))
     effects = answer_request(member, DONE)
@@ -619,7 +622,7 @@ def test_a_daemon_that_falls_silent_after_a_refusal_permits_no_start() -> None:
     assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
 
 
-# --- the end ---
+# --- the end of a leadership ---
 
 
 def test_a_successor_that_is_removed_during_the_move_is_forgotten() -> None:

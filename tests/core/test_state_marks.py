@@ -175,7 +175,7 @@ def test_a_planned_stop_is_written_down_before_the_scheduler_has_ended() -> None
 
 
 def test_a_leader_is_certain_who_started_last() -> None:
-    """The votes that elected it have carried the marks of a majority."""
+    """The votes for the leader have carried the state marks of a majority."""
     member = waiting_for_voters()
     assert leader_update(RULES, member.state).is_certain
 
@@ -203,7 +203,7 @@ def test_a_follower_reports_the_mark_once_it_is_on_its_disk() -> None:
 
 
 def test_a_follower_that_may_not_vote_yet_stores_the_mark_all_the_same() -> None:
-    """It may be the only one left who knows that the pool has a state."""
+    """This follower may later be the only member that knows that the pool has a state."""
     member = Member(RULES, found=None)
     (write,) = of_type(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
     assert write.record.mark == mark(65)
@@ -247,7 +247,7 @@ def test_a_winner_learns_the_mark_from_a_vote() -> None:
     ],
 )
 def test_a_start_that_may_be_missing_in_the_record_is_presumed(rules, found, expected, planned_end):
-    """This happens after an upgrade, and after a crash of a leader in mode none."""
+    """The record may lack a start after an upgrade, or after a leader's crash in mode none."""
     record = Member(rules, found).state.record
     assert (record.mark, record.planned_end) == (expected, planned_end)
 
@@ -282,7 +282,7 @@ def test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started()
 
 
 def test_after_a_change_of_the_configuration_its_leader_is_taken_as_started() -> None:
-    """The change may have ended a hold whose holder was lost, and that holder needed no voters."""
+    """The change may have ended a hold, whose holder could start without a mark on the voters."""
     config = PoolConfig(Term(65), 3, PoolSettings((A, B, C), (), (0, 1, 2), Millis(3000)))
     assert last_start(member_with_marks(config=config)) == StateMark(Term(65))
 

@@ -128,7 +128,7 @@ def test_the_term_of_the_own_copy_is_proven_but_that_of_a_known_version_is_not(
 
 
 def test_a_member_without_a_record_does_not_learn_the_terms_from_an_implausible_report() -> None:
-    """The wrong number may hide the last term that this member has led."""
+    """The implausible term may hide the last term that this member has led."""
     member = Member(rules_of(A), found=None)
     learned = [
         Report(peer_state(never_saw_leader=False, known_term=Term(known))) for known in (128, 2**52)
@@ -221,7 +221,7 @@ def test_mode_none_a_follower_changes_to_a_reported_leader_only_with_a_plausible
         assert member.state.leader == leader
 
 
-# --- the last of all terms ---
+# --- the highest possible term ---
 
 
 def test_a_member_is_no_candidate_and_names_the_remedy_if_no_term_is_left() -> None:

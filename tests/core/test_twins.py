@@ -108,7 +108,7 @@ def only_the_twin_calls(leader, **b_says):
 
 
 def test_the_twin_gets_the_vote_when_nobody_reaches_the_first_machine():
-    """In between neither machine has the vote, so the other voters must agree without it."""
+    """During the switch neither machine may vote, so the other voters must agree on their own."""
     leader = leader_with_chosen_twin()
     only_the_twin_calls(leader, hears=(A,))
     offered = leader.state.leading.offer.config
@@ -132,7 +132,7 @@ def test_a_silent_machine_keeps_the_vote_while_no_twin_connects():
 
 
 def test_the_messages_of_the_machine_without_the_vote_are_ignored():
-    """Its stream began before this member learned of the choice."""
+    """The twin connected before the leader learned which machine has the vote."""
     leader = leader_with_chosen_twin()
     leader.hear(C, hello("d"))
     leader.hear(C, Report(peer_state(drained=True)))

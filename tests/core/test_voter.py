@@ -78,7 +78,7 @@ def test_a_voter_grants_nobody_else_before_its_promise_ends() -> None:
 
 
 def test_a_second_daemon_under_the_same_name_is_another_candidate() -> None:
-    """It may run on another machine, while the first daemon relies on our promise."""
+    """The second daemon may run on another machine, while the first one relies on the promise."""
     voter = Member(rules_of(C))
     voter.hear(A, hello("first"))
     voter.hear(A, vote_request(A, 64))
@@ -203,7 +203,7 @@ def test_a_member_without_a_record_gives_no_vote_for_a_lease() -> None:
 
 
 def test_a_member_without_a_record_votes_only_after_it_has_learned_the_terms() -> None:
-    """The member must hear a majority of the others, or fewer if they have never seen a leader."""
+    """The member needs reports from a majority of the others, or from fewer in a new pool."""
     voter = Member(rules_of(C), found=None, now=Millis(0))
     voter.now = LONGEST_SILENCE
     assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
@@ -253,7 +253,7 @@ def test_a_record_of_another_boot_is_trusted_again_after_the_next_promise(asks: 
 
 
 def test_mode_none_trusts_a_record_of_another_boot() -> None:
-    """In this mode, a candidate asks all reachable members, and a leader refuses by itself."""
+    """In mode none, a candidate asks all reachable members, and a live leader refuses its vote."""
     voter = Member(rules_of(C, Arbitration.NONE), found=Record(), current=False)
     assert voter.state.embargo_until < 0
 
@@ -315,7 +315,7 @@ def test_a_restart_honours_the_stored_promise(found: Record, until: int) -> None
 
 @pytest.mark.parametrize("clean", [True, False])
 def test_a_restarted_voter_remembers_to_which_daemon_it_has_promised(clean: bool) -> None:
-    """Otherwise a clone of the leader would only have to be quicker than the leader."""
+    """Otherwise a clone of the leader would get the vote by connecting before the leader."""
     before = Member(rules_of(C))
     before.hear(A, hello("first"))
     effects = before.follow(A, 64)
@@ -336,7 +336,7 @@ def test_a_restarted_voter_accepts_a_death_proof_by_the_stored_hash() -> None:
 
 
 def test_a_member_in_pre_grants_nothing() -> None:
-    """A scheduler of its last run may still be alive."""
+    """A scheduler from HAD's last run may still be alive."""
     voter = Member(rules_of(C), ready=False)
     assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
 
@@ -407,7 +407,7 @@ def test_an_ack_names_the_leader_only_after_the_promise_is_on_disk() -> None:
 
 
 def test_a_voter_stores_that_its_candidate_has_led() -> None:
-    """A witness may be the only member that can tell the next winner that its copy is outdated."""
+    """Only a witness may be left to tell the next leader that the leader's copy is outdated."""
     voter = Member(rules_of(C))
     voter.hear(A, vote_request(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
@@ -536,7 +536,7 @@ def test_a_standby_that_restarts_acks_the_leader_its_record_names() -> None:
 
 
 def test_mode_none_a_member_that_has_just_started_waits_for_the_reports_of_its_peers() -> None:
-    """Otherwise it would reach nobody yet, and win alone."""
+    """Otherwise the member would win alone, because it reaches nobody yet."""
     found = Record(promised_term=Term(64), promised_to=A, promised_hash=hash_of(SECRETS[A]))
     voter = Member(rules_of(C, Arbitration.NONE), found=found)
     voter.feed(DeathNotice(proof_of(A, 64)))
@@ -568,7 +568,7 @@ def test_a_long_lease_is_not_acked_while_a_shorter_one_is_being_written() -> Non
 
 
 def test_mode_none_a_term_that_is_over_is_followed_again_with_another_secret() -> None:
-    """Its leader has lost its record. A late Alive of the first leadership is still ignored."""
+    """A has lost its record, and reuses the term. A late Alive with the old secret is ignored."""
     voter = Member(rules_of(C, Arbitration.NONE))
     voter.follow(A, 64)
     voter.feed(DeathNotice(proof_of(A, 64)))

@@ -26,7 +26,7 @@ from tests.simulator.world import REAL_CORE, REPLICATING, Core
 
 ON_DEMAND = ("brief", "operator", "verdict")
 CHUNK = 20  # Seeds for one worker at a time.
-PROGRESS = 1000  # Days between two lines that say how far a run is.
+PROGRESS = 1000  # The number of days between two progress lines.
 
 
 @frozen_struct

@@ -1,4 +1,4 @@
-"""What administrators and disks do to the live files: on leader and standby, at any time."""
+"""Accidents in which an administrator or a disk changes the live files of any head node."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -26,8 +26,8 @@ class Damage:
         self._side = side
         self._looks_like: BreakCause | None = None
         self._happened_at = -UNSEEN_MS
-        self._ended_at: int | None = None  # Its last scheduler ended at this time.
-        self._is_edited = False  # An accident has happened since its last scheduler started.
+        self._ended_at: int | None = None  # When this machine's last scheduler ended.
+        self._is_edited = False  # An accident has happened since the last start of a scheduler.
 
     def happened(self, looks_like: BreakCause | None) -> None:
         if looks_like is not None and not self._is_surely_a_stranger():

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 ROUNDS = 6  # Attacks on one day.
-LOOK_MS = 20  # How often "systemctl restart" looks whether the stop is over.
+LOOK_MS = 20  # How often `systemctl restart` checks whether the service has stopped.
 BLOWS = ("isolate", "lure", "freeze", "unbacked", "freeze_both", "crash", "hang")
-# From this pool size on, wiped voters are drawn more often. In smaller pools they are seldom
+# From this pool size on, voters are wiped more often. In a smaller pool, a wiped voter is seldom
 # dangerous.
 FORGETFUL = 5
 TURNS = ("moves", "crashes", "restarts", "reboots", "is restored", "is wiped")
@@ -125,7 +125,10 @@ class Aim:
     # -- steps of the attacks --------------------------------------------------------------------
 
     def _leave_bare_majority(self) -> list[Name]:
-        """Leave the leader a bare majority, wait for other candidates, and return its voters."""
+        """Cut the leader off from all but a bare majority, and return the peers that it reaches.
+
+        The world then runs until the other members have become candidates.
+        """
         backing = self.others[: self.rules.majority - 1]
         self._part(self.others[self.rules.majority - 1 :])
         length = self.rules.lease_ms + self.dice.randint(0, 2 * self.rules.round_ms)

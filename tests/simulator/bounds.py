@@ -69,7 +69,8 @@ def resolve_ms(rules: Rules, faults: Faults) -> int:
 def mute_ms(world: "World") -> int:
     """Return how much longer a member without a record may be unable to vote.
 
-    If its file names a removed machine, it never hears all others, and waits for the longest lease.
+    If its HAD_LIST names a removed machine, the member never gets an answer from all its peers.
+    It then waits for the longest possible lease.
     """
     daemons = [machine.daemon for machine in world.machines.values() if machine.daemon]
     some_removed = any(len(daemon.rules.voters) < len(world.names) for daemon in daemons)
@@ -77,7 +78,7 @@ def mute_ms(world: "World") -> int:
 
 
 def cooldown_ms(world: "World", *, everybody: bool = False) -> int:
-    """Return the time until one head node has no cooldown, or with `everybody`, until none has."""
+    """Return the time until the first head node has no cooldown (`everybody`: the last one)."""
     left = []
     for name in world.names:
         machine = world.machines[name]

@@ -45,7 +45,7 @@ class Causes:
             self.note(f"{name} {what}", lasts_ms)
 
     def needs(self, name: Name) -> bool:
-        """Whether the pool can notice the loss of this member."""
+        """Return whether the loss of this member may move the scheduler."""
         world = self._world
         machine = world.machines[name]
         leaders = world.leaders()
@@ -73,7 +73,7 @@ class Causes:
             if not rules.has_majority(self._reached_by(leaders[0])):
                 self.note("the leader has lost its majority")
         else:
-            # A removed member relays no news.
+            # A removed member does not tell its peers who leads.
             daemons = [world.machines[name].daemon for name in world.names]
             living = [daemon.name for daemon in daemons if daemon and daemon.rules.is_voter]
             reach, is_whole = world.network.reach, world.network.is_whole

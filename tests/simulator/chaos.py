@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 NOBODY = 0  # The id of a command whose answer nobody waits for.
-RETRY_MS = 100  # How often `systemctl restart` looks whether the stop is over.
+RETRY_MS = 100  # How often `systemctl restart` checks whether the service has stopped.
 
 
 def change_members(world: "World", dice: Random) -> None:
@@ -52,7 +52,7 @@ def change_members(world: "World", dice: Random) -> None:
 
 
 def change_hold(world: "World", dice: Random) -> None:
-    """Begin or end a pause or a disable. A pause whose holder is off is ended with `--lost`."""
+    """Begin or end a pause or a disable. Use `--lost` if the paused leader's machine is off."""
     for machine in world.machines.values():
         daemon = machine.daemon
         hold = daemon.rules.hold if daemon else None
@@ -216,7 +216,7 @@ class Chaos:
             self.cut()
 
     def lure(self) -> None:
-        """Leave the leader a bare majority, and then restart its voters on the other side.
+        """Leave the leader a bare majority, then restart its voters and cut them off from it.
 
         This is the hardest case for a voter's promise.
         """
@@ -308,7 +308,7 @@ class Chaos:
         self.world.at(self.world.now + RETRY_MS, self._start_again, machine, self.world.now)
 
     def _start_again(self, machine: SimulatedMachine, since: int) -> None:
-        """Start the service once it has stopped, as `systemctl restart` does, within 90 s."""
+        """Wait up to 90 s for the service to stop, and then start it, like `systemctl restart`."""
         if machine.supervisor is None:
             machine.start_service()
         elif self.world.now - since < 90_000:

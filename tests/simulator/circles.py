@@ -18,7 +18,7 @@ TROUBLED = "rounds with trouble on leaders"
 
 
 def loses_address(machine: SimulatedMachine) -> None:
-    """Ask to make way for each other member in turn, as the keeper of the service address does."""
+    """Ask the leader to make way for another member, as HAD does without the service address."""
     daemon = machine.daemon
     assert daemon is not None
     daemon.run(daemon.feed, ReadinessChanged(NO_ADDRESS, is_unable=True))

@@ -19,7 +19,6 @@ class BootClock:
         self._rate = MILLION + drift_ppm
 
     def read(self, true_now: int) -> Millis:
-        """Return what this clock shows at a true instant."""
         return Millis(self._reading + (true_now - self._since) * self._rate // MILLION)
 
     def when(self, reading: int) -> int:

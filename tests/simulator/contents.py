@@ -40,13 +40,13 @@ class Contents:
             content = self._older[content]
 
     def older(self, content: Content, steps: int) -> Content:
-        """Return what `content` was so many writes ago, but at least its first write."""
+        """Return the content of `steps` writes ago, but go back no further than the first write."""
         while steps and self._older[content] != NOTHING:
             content, steps = self._older[content], steps - 1
         return content
 
     def before(self, write: Content) -> Content:
-        """Return the content onto which that write was made."""
+        """Return the content onto which `write` was made."""
         return self._older[write]
 
     def contains(self, content: Content, older: Content) -> bool:

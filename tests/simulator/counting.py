@@ -1,4 +1,4 @@
-"""What a daemon adds to the world's counters: how it started, how it won and left its roles."""
+"""Counts for the report how each daemon started, and why its role changed."""
 
 from collections import Counter
 

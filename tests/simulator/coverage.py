@@ -14,7 +14,7 @@ from tests.simulator.faults import EVENTS
 from tests.simulator.limits import LIMITS
 from tests.simulator.replica_faults import REPLICA_EVENTS
 
-ENOUGH = 1000  # Days after which everything must have happened.
+ENOUGH = 1000  # In a run of this many days, every row of SECTIONS must happen.
 COLUMNS = 2
 WIDTH = 46
 
@@ -107,7 +107,6 @@ def missing(totals: Counter[str]) -> list[str]:
 
 
 def table(totals: Counter[str]) -> Iterator[str]:
-    """Yield the lines of the report."""
     known = {name for _, names in SECTIONS for name in names}
     known.update([exemption.counter for exemption in Exemption])
     others = tuple(sorted(name for name in totals if name not in known and name not in LIMITS))

@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from tests.simulator.machine import SimulatedMachine
     from tests.simulator.supervisor import Supervisor
 
-SLACK_MS = 50  # The init kills at the deadline; we look a little later.
+SLACK_MS = 50  # The init kills at the deadline. The daemon checks this much later.
 
 
 class Daemon(Sleeper):
@@ -77,7 +77,8 @@ class Daemon(Sleeper):
     def __init__(self, machine: "SimulatedMachine", supervisor: "Supervisor") -> None:
         super().__init__(machine)
         self.name = machine.name
-        self.own = machine.rules  # The rules in its own file. `rules` has the agreed ones.
+        # From this member's configuration file. `rules` has the agreed ones.
+        self.own = machine.rules
         self.supervisor = supervisor
         self.state: State
         self.booted_at = 0  # True time.
@@ -191,7 +192,10 @@ class Daemon(Sleeper):
         self.feed(event)
 
     def _heard_of_killed(self, over: ControlleeChanged) -> None:
-        """Pass on the supervisor's answer, or only its new hash if the core knows of the end."""
+        """Pass on the supervisor's report that the killed init has ended.
+
+        If the core already knows of the end, it gets only the hash of the next secret.
+        """
         if over.next_secret_hash:
             doubted, self._ending = self._ending is None, None
             self.feed(SupervisorReady(over.next_secret_hash) if doubted else over)
@@ -248,14 +252,14 @@ class Daemon(Sleeper):
         return self._asked
 
     def acknowledge(self, number: int) -> None:
-        """Deliver the supervisor's acknowledgement of that extend."""
+        """Deliver the supervisor's acknowledgement of the Extend with this number."""
         self.later(self._from_supervisor.delay(), self._acknowledged, number)
 
     def _acknowledged(self, number: int) -> None:
         self._acked = max(self._acked, number)
 
     def _unanswered(self, number: int) -> None:
-        """Check the deadline a moment later, so that the daemon first reads queued answers."""
+        """Check for the answer a moment later, so that the daemon first reads its queue."""
         self.later(1, self._judge, number)
 
     def _judge(self, number: int) -> None:
@@ -285,7 +289,7 @@ class Daemon(Sleeper):
 
     def _kill_init(self, init: "Init") -> None:
         self._init = None
-        if not init.term:  # Our start has not reached it.
+        if not init.term:  # The request to start has not reached the init.
             init.term, init.owner = self.state.term, self
         term = init.term
         self._killed, self._ending = (term,), init

@@ -24,7 +24,7 @@ class Disk:
         self._newest = True  # The record is the last one that was written.
         self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Possible backups.
         self._free_at = 0
-        self.begun = 0  # The number of the last write that it was given.
+        self.begun = 0  # The number of the last write that has begun.
         self.last_written: dict[Daemon | None, int] = {}  # The number of each daemon's last write.
         self.full = False
         self.has_refused = False  # Its last write has failed.
@@ -39,7 +39,7 @@ class Disk:
 
     @property
     def is_ready(self) -> bool:
-        """Return whether the disk takes writes, and has ended all that it was given."""
+        """Return whether the disk has room, and no write is pending."""
         return not self.full and self._free_at <= self._machine.world.now
 
     def wipe(self) -> None:

@@ -113,10 +113,10 @@ class Evidence:
     # -- what a member can know ------------------------------------------------------------------
 
     def known_until(self, name: Name, leadership: Leadership, but: Name | None = None) -> int:
-        """Return until when the records in the member's reach show that leader alive.
+        """Return the last time at which the leader was alive, by the records that `name` can reach.
 
-        The result is NO_RECORD if no record of the leadership is in reach. The HAD of `but` is not
-        asked.
+        The result is NO_RECORD if no record of the leadership is in reach. The HAD of the member
+        `but` is not asked.
         """
         if leadership in self._in_lock and self._holds_lock(name):
             return NEVER
@@ -151,7 +151,7 @@ class Evidence:
         return found
 
     def _last_write(self, content: Content, leadership: Leadership) -> int:
-        """Return when that leader made the last of its writes that `content` has."""
+        """Return the time of this leadership's last write in `content`, or NO_RECORD."""
         contents = self._contents
         missing = contents.first_missing(content, leadership.content)
         shared = leadership.content if missing == NOTHING else contents.before(missing)
@@ -159,7 +159,7 @@ class Evidence:
         return NO_RECORD if is_older else contents.written_at(shared)
 
     def can_fetch(self, name: Name, other: Name) -> bool:
-        """Return whether the two replication daemons could talk about the other's present copy."""
+        """Return whether `name` has been connected long enough to learn of the copy on `other`."""
         since, network = self._pool.streams.up_since(name, other), self._world.network
         if since is None or network.is_cut(name, other):
             return False

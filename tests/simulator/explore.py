@@ -38,7 +38,7 @@ POOLS = {"3 members": (3, 0), "2 members and a witness": (2, 1)}
 TIMING = {"heartbeat_ms": 200, "lease_ms": 800, "margin_ms": 30, "round_ms": 100, "stagger_ms": 30}
 CRASHES, WIPES, ORDERS = 2, 1, 1  # The most events of each kind on one path.
 FRONTIER = 250_000  # If a depth has more nodes, the search continues from a random sample.
-STARTS_AFTER = 400  # Rounds of the fair schedule within which a pool must have settled.
+STARTS_AFTER = 400  # The pool must settle within this many rounds of `run_fairly`.
 
 
 class Unsettled(Exception):
@@ -52,8 +52,8 @@ class Found:
     pool: str
     states: int
     transitions: int
-    depth: int  # All orders of so many events were tried.
-    deepest: int  # A sample of the orders of so many events was tried.
+    depth: int  # All orders of events were tried up to this depth.
+    deepest: int  # A sample of the orders was tried up to this depth.
     seconds: float
     violation: str = ""
 
@@ -189,7 +189,7 @@ def broken_invariant(rules: tuple[Rules, ...], node: Node) -> str:
     return "two leaders of one term" if len(set(led)) < len(led) else ""
 
 
-# --- where it begins ---
+# --- the states in which the search begins ---
 
 
 def starts(small: SmallPool) -> Iterator[Node]:

@@ -139,7 +139,7 @@ class Day:
                 self._left = (self.pool.stores[name].live, self.world.now)
 
     def _await_start(self, fault: str) -> None:
-        """Note a question if the start needs consent. Fail if something else prevents the start."""
+        """Wait for a start. If none comes, accept the loss, and add a line to `questions`."""
         self._run_for(PATIENCE_MS + self.dice.randint(0, 15_000))
         if self._newest_scheduler():
             return

@@ -41,11 +41,11 @@ class Faults:
     unit_ms: Range = (1000, 1000)  # Until the service manager restarts a supervisor.
     # The file server of mode lock.
     files_ms: Range = (1, 2)  # The delay in each direction.
-    files_fail: float = 0.0  # A request that was carried out fails all the same.
+    files_fail: float = 0.0  # The chance that a request is carried out, but reports a failure.
     files_late: bool = False  # A listing may show an outdated name of the lock.
-    # What happens now and then.
+    # Random events.
     gap_ms: Range = (200, 5000)  # Between two of the events below.
-    pause_ms: Range = (50, 8000)  # How long a stopped process stays stopped.
+    pause_ms: Range = (50, 8000)  # How long a process stays frozen by SIGSTOP.
     power: int = 0
     reboot: int = 0
     kill_daemon: int = 0
@@ -66,7 +66,7 @@ class Faults:
     one_way: int = 0
     chain: int = 0  # One pair cannot talk, all others can.
     partition: int = 0
-    lure: int = 0  # The leader's last voters restart and join the other side.
+    lure: int = 0  # The leader's last voters restart and join the other side of a split.
     heal: int = 0
     drop_notices: int = 0
     disk_full: int = 0

@@ -54,7 +54,7 @@ class FileServer:
         self._before: list[tuple[int, LockState]] = []  # Former names, with their end times.
         self._configs: dict[ConfigId, PoolConfig] = {}
         self._known: dict[Name, int] = {}  # A machine never sees an older name than it saw before.
-        self._back_at: dict[Name, int] = {}  # When it answers this machine again.
+        self._back_at: dict[Name, int] = {}  # When the server answers each machine again.
 
     def hangs_for(self, names: tuple[Name, ...], until: int) -> None:
         """Stop answering these machines until the time `until`."""
@@ -84,7 +84,7 @@ class FileServer:
             copy.claim, copy._configs = self.claim, dict(self._configs)
 
     def restore(self, age: int) -> bool:
-        """The lock gets the name that it had so many renames ago."""
+        """Give the lock the name that it had `age` renames ago."""
         if not self._before:
             return False
         self.claim = self._before[-min(age, len(self._before))][1]

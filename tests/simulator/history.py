@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.simulator.init import Init
     from tests.simulator.replication import ReplicatedPool
 
-UNSEEN_MS = 1_000  # A replication daemon may need this long to notice a stranger's write.
+UNSEEN_MS = 1_000  # A replication daemon may need this long to notice another program's write.
 
 
 class Leadership:
@@ -34,7 +34,7 @@ class Leadership:
         self.first: Content = NOTHING  # The leadership began on this content.
         self.content: Content = NOTHING  # Its scheduler left this content.
         self.until = 0  # Its scheduler could write until this time.
-        self.boot = 0  # Its machine's boot.
+        self.boot = 0  # The id of the machine's boot in which the leadership began.
         self.heard_at = -1  # Another member last received one of its heartbeats at this time.
         self.said_ms = 0  # Its member reported this lag before the leadership began.
         # A later scheduler has started on a member that could know of this leadership.
@@ -47,7 +47,7 @@ class Leadership:
 
 @frozen_struct
 class Replacement:
-    """Somebody who is no scheduler has made `content` the state.
+    """An operator or an accident has made `content` the state.
 
     The content replaces the writes of all leaderships that began at or before `of_time`.
     """
@@ -63,7 +63,7 @@ class History:
         self._world = pool.world
         self._contents = contents
         self._by_term: dict[tuple[Name, Term], Leadership] = {}
-        self._changed_at: dict[Name, int] = {}  # A stranger last changed the files at this time.
+        self._changed_at: dict[Name, int] = {}  # When an accident last changed each member's files.
         # Since when each of these members' live files have been the state itself, and not a copy.
         self._owners: dict[Name, int] = {}
         self.begun: list[Leadership] = []
@@ -181,7 +181,7 @@ class History:
         return self._world.now - self._changed_at.get(name, -UNSEEN_MS) < UNSEEN_MS
 
     def replacement(self, content: Content, leadership: Leadership) -> Replacement | None:
-        """Return the replacement by which `content` took the place of that leadership's files."""
+        """Return the replacement, if any, that put `content` in place of the leadership's files."""
         for one in self.replacements:
             if one.content == content and one.of_time >= leadership.began_at:
                 return one

@@ -1,7 +1,7 @@
 """The scheduler's init: PID 1 of a namespace of its own, which holds the deadline.
 
-1. The tree runs from `started` to `gone`; SIGKILL of the init, or of its parent, ends all of it
-   within `kill_ms`, whether the init is stopped or not.
+1. The scheduler's process tree runs from `started` to `gone`. SIGKILL of the init or of its parent
+   ends the whole tree within `kill_ms`, even if the init is stopped by SIGSTOP.
 2. When its machine's clock passes the deadline, an init that is not stopped kills its tree.
 3. A tree in state D outlives its SIGKILL until `stuck_until`.
 """
@@ -29,7 +29,7 @@ class Init(Process):
         self.answers = Pipe(self.world)
         self.pid = machine.next_pid()
         self.term: Term = NO_TERM
-        self.owner: Daemon | None = None  # The daemon that had it started.
+        self.owner: Daemon | None = None  # The daemon that asked for the start.
         self.deadline = Millis(0)
         self.latest_asked = Millis(0)  # The latest deadline its daemon ever asked for.
         self.started = False

@@ -44,7 +44,8 @@ class Limits:
         # For a daemon that knows of the hold: since when, and until when, it has used the lock.
         self._uses_lock: dict[Daemon, tuple[int, int]] = {}
         self._lock_could_know = False
-        # When the stream works again, for each pair of a winner and a leader that it missed.
+        # The key is a new leader and a member that it could not hear. The value is the time at
+        # which their stream works again.
         self._splits: dict[tuple[Name, Name], int] = {}
 
     # -- an outdated disable ---------------------------------------------------------------------
@@ -66,7 +67,7 @@ class Limits:
             self._outdated[name] = hold
 
     def end_day_if_outdated(self, config: PoolConfig | None) -> None:
-        """Raise LimitReached if limit 1 explains why this configuration elects a second leader."""
+        """Raise LimitReached if an outdated disable in `config` explains a second leader."""
         world, hold = self._world, config.hold if config else None
         if hold is None or hold != self._outdated.get(hold.holder):
             return
@@ -100,7 +101,7 @@ class Limits:
         self._forgot.append(name)
 
     def end_day_if_forgotten(self, rules: Rules | None) -> None:
-        """Raise LimitReached if limit 3 explains a second leader beside one with these rules."""
+        """Raise LimitReached if `rules` has a hold that the rest of the pool has forgotten."""
         if rules is None or rules.hold is None or not self._forgot:
             return
         if rules.uses_lock:
@@ -136,7 +137,7 @@ class Limits:
                 self._splits[name, source] = until
 
     def excuses_overlap(self, one: "Init", other: "Init", resolve_ms: int) -> bool:
-        """Return whether limit 2 allows both schedulers to run, although no link is cut."""
+        """Return whether a split by packet loss allows both schedulers to run."""
         pairs = ((one.name, other.name), (other.name, one.name))
         ends = [self._splits[pair] for pair in pairs if pair in self._splits]
         if not ends or self._world.now > max(ends) + resolve_ms:

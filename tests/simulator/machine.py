@@ -45,11 +45,11 @@ class SimulatedMachine:
         self.daemon: Daemon | None = None
         self.trees: list[Init] = []
         self.stuck_until = 0  # A SIGKILL has no effect until this time.
-        self.exec_failures = 0  # So many of the next starts fail.
+        self.exec_failures = 0  # The number of coming starts that will fail.
         self.habits: dict[ActionKind, str] = {}  # "fails", "hangs" or "unknown".
-        # The supervisor cannot start a new init, because it cannot record it.
+        # The supervisor cannot write the record of a new init, and so starts none.
         self.cannot_start_init = False
-        self.slow_quits = 0  # So many of the next graceful stops are ignored by the scheduler.
+        self.slow_quits = 0  # The number of coming stops in which the scheduler ignores SIGTERM.
         self.paused: list[Process] = []  # Stopped by SIGSTOP, until `resume`.
         # The processes and the length of the last freeze.
         self._pause: tuple[tuple[str, ...], int] = ((), 0)
@@ -195,7 +195,10 @@ class SimulatedMachine:
             tree.hung = True
 
     def pause(self, what: tuple[str, ...], length_ms: int) -> None:
-        """Send SIGSTOP to these processes. `length_ms` only decides whether this is a cause."""
+        """Send SIGSTOP to these processes, until `resume` is called.
+
+        `length_ms` only decides whether the freeze may move the scheduler.
+        """
         processes = {"daemon": self.daemon, "supervisor": self.supervisor, "init": self.tree}
         chosen = [(name, processes[name]) for name in what]
         for name, process in chosen:
@@ -208,7 +211,7 @@ class SimulatedMachine:
         self.judge_pause()
 
     def judge_pause(self) -> None:
-        """Note the present pause as a cause if it is too long for the lease in force now."""
+        """Note the present freeze as a cause of a move, if it is too long for the present lease."""
         what, length_ms = self._pause
         if self.paused and length_ms > self._harmless_ms(what):
             self.world.referees.causes.happened_to(self.name, "is paused", length_ms)

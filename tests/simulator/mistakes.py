@@ -54,8 +54,10 @@ def found_second_pool(world: World, dice: Random) -> None:
 
 
 def boot_after_deactivate(world: World, dice: Random) -> None:
-    """A head node is off during `deactivate --lost`, and is then switched on. In mode majority it
-    must start no scheduler. This ends the day, because the pool stays deactivated.
+    """Switch on a head node that was off during `deactivate --lost`.
+
+    In mode majority, this head node must start no scheduler. The day cannot go on afterwards,
+    because the pool stays deactivated.
     """
     leader = world.machines[world.leaders()[0]]
     assert leader.daemon is not None
@@ -144,7 +146,7 @@ class Mistakes:
             twin.machine.power_off()
 
     def wrong_mode(self, machine: SimulatedMachine) -> bool:
-        """Change the mode in one member's file, if its disk has a record of the right mode."""
+        """Configure a wrong mode on a member that has stored the right mode in its record."""
         record, _ = machine.disk.found()
         if self.wrong_file or self.world.faults.restore or record is None or record.config is None:
             return False

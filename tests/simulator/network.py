@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 RETRANSMIT_MS = 200  # TCP's shortest timeout, which doubles with each loss.
 STALL_MS = 1500  # A stream delayed longer than this by losses has stalled.
-# A member looks for silent streams once a second, and ends one at the second look.
+# A member checks for silent streams once a second, and closes a stream at the second check.
 TWO_LOOKS_MS = 2000
 FRESH_MS = 500  # A probe does not reopen a stream that is younger than this.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
@@ -200,12 +200,12 @@ class Network:
         return self.world.machines[name].daemon
 
     def is_end(self, daemon: "Daemon", peer: Name) -> bool:
-        """Return whether that peer's stream leads to this daemon, and not to its twin."""
+        """Return whether the stream from `peer` leads to this daemon, and not to its twin."""
         stream = self._streams.get((daemon.name, peer))
         return stream is not None and stream.ends.get(daemon.name) is daemon
 
     def drop_if_uncounted(self, daemon: "Daemon", peer: Name) -> None:
-        """End this daemon's stream if the pool has given that peer's vote to another machine."""
+        """Close the stream to `peer` if the pool has given the peer's vote to another machine."""
         other = (
             self._streams[daemon.name, peer].ends.get(peer) if self.is_end(daemon, peer) else None
         )
@@ -217,14 +217,14 @@ class Network:
         self.world.at(self.world.now + gap_ms, self._answered, stream)
 
     def hang_up(self, daemon: "Daemon") -> None:
-        """A process ended: what it had sent still arrives, what was sent to it is lost."""
+        """Close a dead daemon's streams. The messages that it has sent still arrive."""
         for stream in self._streams_of(daemon.name):
             if stream.ends.get(daemon.name) is daemon:
                 stream.ends = {}
                 stream.held = []
 
     def leave(self, one: Name, other: Name) -> None:
-        """`other` is no peer of `one` any more: their stream ends after what was sent on it."""
+        """Close the pair's stream, and dial again. Messages that are under way still arrive."""
         stream = self._streams[one, other]
         stream.ends, stream.held = {}, []
         self.dial(one, other)
@@ -293,7 +293,7 @@ class Network:
         self._streams[source, to].give_up()
 
     def heal(self) -> None:
-        """All cuts are over; what the streams held arrives after a retransmission."""
+        """End all cuts. Queued messages arrive after a retransmission."""
         world = self.world
         self.healed_at = world.now
         healed = list(self.cuts)
@@ -323,7 +323,10 @@ class Network:
         return any(self.cuts[link] <= since for link in links if link in self.cuts)
 
     def blocked_for(self, length_ms: int) -> dict[Link, int]:
-        """Return the links that a lost packet has blocked for `length_ms`, with the end times."""
+        """Return the links that a lost packet has blocked for at least `length_ms`.
+
+        The value for each link is the time at which the block ends.
+        """
         now = self.world.now
         return {
             link: until
@@ -355,7 +358,7 @@ class Network:
 
 
 def _hold(stream: Stream, source: Name, to: Name, message: Message) -> None:
-    """A newer Alive replaces an older one that still waits; nothing else is replaced."""
+    """Queue a message until the cut heals. A new Alive replaces a queued Alive."""
     if isinstance(message, Alive):
         stream.held = [
             each

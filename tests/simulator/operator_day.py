@@ -55,7 +55,7 @@ class OperatorDay:
         return self.operator.idea(at, changes_members=self.mistakes.wrong_file is None)
 
     def work_in_pairs(self) -> None:
-        """Check rule 3: two operators type at two terminals of a healthy pool."""
+        """Check that two commands at the same moment leave a healthy pool with a scheduler."""
         world, dice = self.world, self.dice
         one, other = (dice.choice(world.names) for _ in range(2))
         first, second = self._idea_for_a_pair(one), self._idea_for_a_pair(other)
@@ -78,7 +78,7 @@ class OperatorDay:
         return ["restart"] if chance < 0.45 else self._idea(at)
 
     def check_twin_is_replaced(self) -> None:
-        """Check rule 4, after the twin has been off for a while."""
+        """Check that a member takes part again after its twin has been off for a while."""
         world = self.world
         for name in world.leaders():
             daemon = world.machines[name].daemon
@@ -89,7 +89,7 @@ class OperatorDay:
                     world.referees.broken(f"{member} runs alone under its name, and does not count")
 
     def work_in_trouble(self) -> None:
-        """Commands and mistakes, while other things go wrong."""
+        """Type commands and make mistakes while random faults happen."""
         world, dice = self.world, self.dice
         until = world.now + dice.randint(10_000, 40_000)
         Chaos(world, until)
@@ -110,7 +110,7 @@ class OperatorDay:
         world.run_for(REST_MS)
 
     def type_at_rest(self) -> None:
-        """Check rule 1, while nothing but the commands can affect a scheduler."""
+        """Check refusals and dry runs, while nothing but the commands can affect a scheduler."""
         world = self.world
         for _ in range(4):
             before = self._trees()
@@ -157,7 +157,7 @@ class OperatorDay:
         return burnt
 
     def follow_status(self, burnt: list[Name]) -> None:
-        """Check rule 2: follow the advice of `status` on one machine until a scheduler runs."""
+        """Check that the advice of `status` on one machine brings a scheduler back."""
         world, began = self.world, self.world.now
         world.run_for(5000)
         at = self._where_it_can_run()

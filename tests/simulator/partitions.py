@@ -54,7 +54,7 @@ class Partitions:
         """Update all pairs after any change of the links or the processes."""
         world, network = self._world, self._world.network
         daemons = {name: world.machines[name].daemon for name in world.names}
-        # A removed member relays no news.
+        # A removed member does not tell its peers who leads.
         living = [name for name, daemon in daemons.items() if daemon and daemon.rules.is_voter]
         awake = [name for name in living if not world.machines[name].is_frozen]
         for one in world.names:

@@ -59,7 +59,7 @@ class Process:
         self.stopped = True
 
     def sigcont(self) -> None:
-        """Go on with what waited, in the order in which it came."""
+        """Continue the process, and do the queued work in order."""
         if not self.stopped:
             return
         self.stopped = False

@@ -81,7 +81,10 @@ def timed(rules: Rules, timing: tuple[int, int, int]) -> Rules:
 
 
 def draw_later(dice: Random, kind: str, faults: Faults) -> Faults:
-    """Add reloads, restores and operators' commands. Separate dice keep other draws unchanged."""
+    """Add reloads, restores and operators' commands.
+
+    The caller passes a separate random generator, so that the day's other draws do not change.
+    """
     faults = replace(faults, reload=dice.choice((0, 0, 1, 3)))
     if kind == "aimed":
         faults = replace(faults, members=dice.choice((0, 1)), hold=dice.choice((0, 1)))
@@ -147,7 +150,10 @@ def draw_faults(dice: Random, rules: tuple[Rules, ...]) -> Faults:
 
 
 def draw_harmless(dice: Random, lease_ms: int) -> Faults:
-    """Draw only faults that must not move the scheduler. Packet loss needs a lease of 3 s."""
+    """Draw only faults that must not move the scheduler.
+
+    Packet loss is such a fault only with a lease of at least 3 s.
+    """
     faults = Faults(
         delay_ms=(1, dice.choice((2, 20, 50))),
         loss=dice.choice((0.0, 0.01, 0.05)) if lease_ms >= 3000 else 0.0,
@@ -218,7 +224,7 @@ def draw_operated_pool(dice: Random) -> tuple[Rules, ...]:
 
 
 def draw_brief_pool(dice: Random) -> tuple[Rules, ...]:
-    """A small pool with a short lease and no margin."""
+    """Draw a small pool with a short lease and a tight margin."""
     arbitration = dice.choice((*[Arbitration.MAJORITY] * 4, Arbitration.NONE))
     size = dice.choice((2, 3, 3, 3, 3, 4, 4, 5))
     pool = pool_of(size, 0, arbitration, unfit_cooldown_ms=8000)

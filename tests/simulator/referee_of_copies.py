@@ -33,9 +33,9 @@ class RefereeOfCopies:
         self._history = history
         self._contents = contents
         self._taken: dict[tuple[int, int], tuple[str, int]] = {}  # The value is (digest, time).
-        self._judged = NOTHING  # This content was held until the switch that is under way.
+        self._judged = NOTHING  # The old content that `held_replaced` has last checked.
         self.may_drop: dict[Name, bool] = {}  # An operator has allowed one unsaved replacement.
-        self.dropped: list[Content] = []  # These contents were replaced in that way.
+        self.dropped: list[Content] = []  # The contents that were replaced without a saved copy.
         self._dropped_at = -1
 
     def taken(self, name: Name, kept: "Kept") -> None:

@@ -3,8 +3,8 @@
 1. If a replication daemon says that its flush is done, the successor has the last writes.
 2. If a scheduler ended by a planned stop and a later one starts without its last writes, these
    writes end up in a saved copy with an alarm, however few seconds they cover. They may stay in the
-   old leader's files until then, also on a disk that is no longer mounted. They are not owed if an
-   operator replaced them, or if the disk that had them was lost.
+   old leader's files until then, also on a disk that is no longer mounted. No alarm is needed if an
+   operator replaced the writes, or if the disk that had them was lost.
 """
 
 from typing import TYPE_CHECKING
@@ -18,7 +18,7 @@ from tests.simulator.history import History, Leadership
 if TYPE_CHECKING:
     from tests.simulator.replication import ReplicatedPool, ReplicationSide
 
-SILENT_MS = 3_500  # A daemon trusts the last advert of a lost machine for so long.
+SILENT_MS = 3_500  # How long a daemon trusts the last advert of a lost machine.
 
 
 class Stop:
@@ -48,7 +48,8 @@ class RefereeOfMoves:
         self._history = history
         self._contents = contents
         self._dropped = dropped
-        self._owed: list[Leadership] = []  # A later scheduler lacks the last writes of these.
+        # The leaderships whose last writes a later scheduler lacks.
+        self._owed: list[Leadership] = []
         self._stops: dict[Leadership, Stop] = {}
 
     # -- flushes ---------------------------------------------------------------------------------
@@ -77,7 +78,10 @@ class RefereeOfMoves:
             mine.flushed_to = tuple(holding)
 
     def _has(self, name: Name, content: Content) -> bool:
-        """Include saved copies, because another lineage may arrive before the confirmation."""
+        """Return whether the member's version or one of its saved copies contains `content`.
+
+        Another lineage may replace the flushed version before the confirmation arrives.
+        """
         store = self._pool.stores[name]
         kept = [store.content, *store.catalog.asides]
         return any(self._contents.contains(one, content) for one in kept)
@@ -113,7 +117,7 @@ class RefereeOfMoves:
         self.check_owed()
 
     def check_owed(self) -> None:
-        """Judge the last writes that have left the files of their leader."""
+        """Require an alarm for missed writes once the old leader's files no longer have them."""
         for one in list(self._owed):
             if not one.ended_as_planned or not self._still_has(one):
                 self._owed.remove(one)

@@ -5,7 +5,7 @@
 2. A restart within one leadership lacks nothing. Nor does the start of a member that has confirmed
    the last leader's flush.
 3. A new leader starts with all writes that it holds itself or could fetch from another member.
-4. A member that starts without a version which it has reported as known says so.
+4. A member reports a loss if it knows of a newer version than the one on which it starts.
 """
 
 from typing import TYPE_CHECKING
@@ -30,7 +30,7 @@ class NextStart:
     def __init__(self) -> None:
         self.has_consent = False
         self.has_told_loss = False
-        self.failed_sources: list[Name] = []  # The member could not get the copies of these.
+        self.failed_sources: list[Name] = []  # The peers whose copies the member failed to get.
 
 
 class RefereeOfStarts:
@@ -42,7 +42,7 @@ class RefereeOfStarts:
         self._history = history
         self._evidence = evidence
         self._contents = contents
-        self.said = dict.fromkeys(pool.members, Replica())  # Each member reported this last.
+        self.said = dict.fromkeys(pool.members, Replica())  # Each member's last report.
         self.next = {name: NextStart() for name in pool.members}
 
     def judge(self, mine: Leadership, live: Content) -> None:
@@ -65,7 +65,7 @@ class RefereeOfStarts:
             self._count(name, live, last)
 
     def scheduler_runs(self, mine: Leadership) -> None:
-        """Note from which leaderships a first scheduler takes over. Call this after `judge`."""
+        """Note which earlier leaderships `mine` succeeds. Call this after `judge`."""
         if mine.has_run:
             return
         for one in self._history.begun:
@@ -78,7 +78,7 @@ class RefereeOfStarts:
     # -- the promises ----------------------------------------------------------------------------
 
     def _fault(self, mine: Leadership, live: Content, last: Leadership) -> str:
-        """Return which promise the start breaks if `last` has left the state, or "" for none."""
+        """Return the promise that a start on `live` after `last` breaks, or "" for none."""
         return (
             self._certain_loss(mine, live, last)
             or self._lag_fault(mine, live, last, last.until)
@@ -176,7 +176,10 @@ class RefereeOfStarts:
         return None
 
     def _earlier_ends(self, name: Name, last: Leadership) -> list[tuple[Exemption, int]]:
-        """Return until when the lag must last, if the member cannot know when `last` has ended."""
+        """Return earlier times that the member may take for the end of `last`.
+
+        Each time comes with the exemption that says why the member cannot know the true end.
+        """
         evidence, contents = self._evidence, self._contents
         ends: list[tuple[Exemption, int]] = []
         if self._may_split(name):
@@ -219,7 +222,7 @@ class RefereeOfStarts:
         return self._world.machines[name].rules.identity.arbitration is Arbitration.NONE
 
     def _count(self, name: Name, live: Content, last: Leadership) -> None:
-        """Count what the report must show to have happened."""
+        """Add this start to the counters of the coverage report."""
         counters, lost_ms = self._world.counters, self._lost_ms(live, last, last.until)
         others = [other for other in self._pool.members if other != name]
         counters["starts with a loss"] += lost_ms > 0

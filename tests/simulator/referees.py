@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from tests.simulator.init import Init
     from tests.simulator.world import World
 
-KILL_SLACK_MS = 10  # Kill and the init's look at its clock take some milliseconds.
+KILL_SLACK_MS = 10  # The init needs some milliseconds to notice the deadline and to kill.
 LOOK_MS = 250
 MANY = 6  # Larger pools have too many subsets for `_could_part`.
 LOSSY_LEASE_MS = 3000  # With a shorter lease, packet loss may move the scheduler.
@@ -63,7 +63,7 @@ class Referees:
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
         self._led: dict[Term, list[Name]] = {}
-        # The terms that were, at some time, higher than any that a disk or a daemon knew.
+        # Terms that may be used again, because all disks and daemons have forgotten them.
         self._forgotten: set[Term] = set()
         # The rules by which the votes of each term were counted.
         self._won_by: dict[Term, Rules] = {}
@@ -112,7 +112,7 @@ class Referees:
         self._check_token(init)
 
     def tree_killed(self, init: "Init") -> None:
-        """Note that SIGKILL was sent. A tree that then hangs in the kernel no longer counts."""
+        """Note a SIGKILL. A tree that then hangs in the kernel is treated as ended."""
         if init.machine.stuck_until > self.world.now:
             self._ended(init)
 
@@ -301,17 +301,16 @@ class Referees:
         return [name for name, its in held if its is not None and its.id <= config.id]
 
     def secret_revealed(self, proof: DeathProof) -> None:
-        """Check that no tree of that term still runs when its end is announced.
+        """Check that no tree of the proof's term still runs when its end is announced.
 
-        A death notice, the answer to a stop, or a leader's own word announces the end. The leader's
-        own word carries no secret.
+        The announcement is a death notice, the answer to a stop, or the leader's Resign.
         """
         for tree in self.world.machines[proof.leader].trees:
             forced = tree.killed and not proof.secret  # An operator has forced the move.
             if tree.running and tree.term == proof.term and not forced:
                 self.broken(f"{proof.leader} says that term {proof.term} is over, its tree lives")
 
-    # -- looking now and then --------------------------------------------------------------------
+    # -- stability and periodic checks -----------------------------------------------------------
 
     def settle(self) -> None:
         """Begin to judge stability.
@@ -342,10 +341,7 @@ class Referees:
             self._keep_looking()
 
     def look(self) -> None:
-        """Check what no single change shows.
-
-        That is a tree that outlives its authority, or an overlap that lasts.
-        """
+        """Check periodically that no tree outlives its authority, and no overlap lasts too long."""
         for tree in self.running:
             machine = tree.machine
             if machine.clock.read(self.world.now) > tree.latest_asked + machine.widest_margin_ms:

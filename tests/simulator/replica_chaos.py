@@ -1,4 +1,4 @@
-"""What happens to replication on a bad day, beside all that happens to the election."""
+"""The faults of replication on a bad day. They come on top of the faults in chaos.py."""
 
 from collections.abc import Callable
 from functools import partial
@@ -21,7 +21,10 @@ ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these 
 
 
 def blackout_far_ahead(pool: "ReplicatedPool") -> None:
-    """Prevent versions for a long time, and then cut all power. Random faults rarely do both."""
+    """Fill all disks so that no versions are made for a long time, and then cut all power.
+
+    Random faults rarely produce this combination.
+    """
     world = pool.world
     world.referees.settled = False
     pool.faults = replace(pool.faults, unsynced=1.0)
@@ -181,7 +184,7 @@ class ReplicaChaos:
 
 
 def accept(side: "ReplicationSide") -> None:
-    """An operator consents to whatever is lost at the next start there."""
+    """Accept any loss at this member's next start, as an operator would."""
     daemon = side.daemon
     if daemon is not None:
         side.accepted_at, why = side.pool.world.now, "an operator says so"
@@ -210,7 +213,7 @@ def restart_if_deleted(pool: "ReplicatedPool") -> None:
 
 
 def consent(world: "World") -> None:
-    """An operator reads why nothing is started, and consents."""
+    """Accept the loss on each member whose replication daemon prevents a start."""
     pool = world.replicas
     if pool is None:
         return

@@ -69,7 +69,7 @@ class ReplicaClient:
         self._side = side
         self._stand_in_is_coming = False
         self._stand_in: ReplicationDaemon | None = None
-        self._lingers = False  # The value that HAD's core was last told.
+        self._lingers = False  # Whether HAD's core was last told that only a stand-in runs.
         self._had: Daemon | None = None
         self._replication_daemon: ReplicationDaemon | None = None
         self._serial = 0  # Counts the streams.

@@ -1,4 +1,4 @@
-"""The faults of replication on one day. They are drawn with other dice than `Faults`.
+"""The faults of replication on one day, which have their own random generator.
 
 Each weight has a method of the same name in `replica_chaos.ReplicaChaos`.
 """
@@ -19,7 +19,7 @@ class ReplicaFaults:
     max_lag_ms: Millis = Millis(300_000)
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
-    comparison_ms: Range | None = None  # The length of a background comparison, if it has any.
+    comparison_ms: Range | None = None  # The length of a background comparison; None turns it off.
     # The scheduler; times in milliseconds.
     write_ms: Range = (500, 500)  # The time between two writes. With (0, 0), it never writes.
     # Work on files.
@@ -28,12 +28,12 @@ class ReplicaFaults:
     switch_ms: Range = (2, 2)
     transfer_ms: Range = (20, 20)
     transfer_fails: float = 0.0
-    unstable: float = 0.0  # Chance of a snapshot that a writer spoils.
+    unstable: float = 0.0  # The chance that a snapshot fails because the files keep changing.
     check_ms: Range = (500, 500)  # Between two checks of a leader's files.
     unsynced: float = 0.0  # Chance that a power cut empties files that were written lately.
     start_ms: Range = (300, 300)  # From the daemon's exec to its first message.
     busy_ms: Range = (0, 0)  # Until the daemon reads a message from HAD.
-    # What happens now and then.
+    # Random events.
     gap_ms: Range = (1_000, 10_000)
     pause_ms: Range = (100, 8_000)
     kill_replication: int = 0
@@ -41,7 +41,7 @@ class ReplicaFaults:
     pause_machine: int = 0
     replica_disk_full: int = 0
     emptied: int = 0  # The live files are deleted.
-    scribbled: int = 0  # Somebody writes to a copy.
+    scribbled: int = 0  # Another program writes to the live files.
     gutted: int = 0  # Nearly all files are deleted.
     rolled_back: int = 0  # A backup is copied over the files.
     swapped: int = 0  # Another disk is mounted, or the first one again.

@@ -6,7 +6,7 @@ They also hear what the product says: messages, reports, answers and log events.
 
 `history.py` knows what really happened, and `evidence.py` knows who could know of it.
 `referee_of_starts.py`, `referee_of_copies.py` and `referee_of_moves.py` judge. `exemptions.py`
-lists all that they let pass.
+lists the cases that these referees excuse.
 """
 
 from typing import TYPE_CHECKING
@@ -125,8 +125,8 @@ class ReplicaReferees:
     def start_announced(self, name: Name) -> None:
         """Note that the replication daemon hears of a start.
 
-        The start may still fail. But the daemon's versions are the state from now on, so what they
-        lack is lost.
+        The start may still fail. But this daemon's versions are the pool's state from now on, so
+        any write that these versions lack is lost.
         """
         mine = self.history.present.get(name)
         if mine is None or mine.has_begun:

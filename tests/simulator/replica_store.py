@@ -61,7 +61,7 @@ class Catalog:
     provenance: Provenance | None = None
     persisted_at: int = 0
     boot: int = 0  # The boot in which the provenance was written.
-    directory: int = 0  # Where `held` was installed or taken.
+    directory: int = 0  # The disk on which `held` was installed or taken.
     held_at: int = 0
     note: Note = NOTED_NOTHING
     noted_at: int = 0
@@ -109,7 +109,7 @@ class ReplicaStore:
 
     @property
     def is_elsewhere(self) -> bool:
-        """The live files are in another directory than the held version was."""
+        """Whether another disk is mounted than when the held version was installed or taken."""
         return self.held is not None and self.directory != self.catalog.directory
 
     @property
@@ -219,7 +219,10 @@ class ReplicaStore:
         self._keep(kept)
 
     def install(self, effect: effects.Install, *, is_late: bool = False) -> Copies:
-        """Install a version, or raise Trouble. With `is_late`, the policy missed the last write."""
+        """Install a version, or raise Trouble.
+
+        `is_late` means that the policy has not yet noticed the last write to the live files.
+        """
         if self.locked:
             raise Trouble(Failure.LOCKED, "a scheduler runs")
         lineage, held, received = effect.lineage, self.catalog.held, self.catalog.received
@@ -311,7 +314,7 @@ class ReplicaStore:
         if self.full:
             raise Trouble(Failure.DISK, "No space left on device: make room")
 
-    # -- what happens to it ----------------------------------------------------------------------
+    # -- writes and accidents --------------------------------------------------------------------
 
     def written(self, content: Content) -> None:
         self.live, self.changed_at = content, self._machine.world.now

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.simulator.replication import ReplicationDaemon
 
 IDLE_MS = 15_000  # A transfer fails after this much silence.
-LOOK_MS = 20  # How often a transfer looks whether its peer still sends.
+LOOK_MS = 20  # How often a transfer checks whether its peer still sends.
 
 Finish = Callable[[], events.Event]
 

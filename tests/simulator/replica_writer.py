@@ -6,7 +6,7 @@ if TYPE_CHECKING:
     from tests.simulator.init import Init
     from tests.simulator.replication import ReplicationSide
 
-UNSYNCED_MS = 30_000  # For so long a write may be only in memory.
+UNSYNCED_MS = 30_000  # How long a write may stay only in memory.
 
 
 class Writer:
@@ -50,7 +50,7 @@ class Writer:
         self.noticed()
 
     def power_lost(self) -> None:
-        """What the scheduler has not synced is lost. An installation is always on disk."""
+        """Damage the scheduler's recent files at random. Installed files are always synced."""
         side, world = self._side, self._side.pool.world
         store, contents = side.store, side.pool.referees.contents
         recent = world.now - self.wrote_at < UNSYNCED_MS and self.wrote_at >= store.switched_at

@@ -192,10 +192,10 @@ class ReplicationDaemon(Sleeper):
         self.notice = SimulatedWatcher(self)
         self.files = Files(self)
         self.replica = Replica()  # As last reported.
-        self.told = LeaderUpdate(None)  # HAD said this last.
-        self.told_loss_at = -1  # It last logged a loss at this time.
+        self.told = LeaderUpdate(None)  # The last update from HAD.
+        self.told_loss_at = -1  # When this daemon last logged a loss.
         self.booted_at = side.pool.world.now
-        self.stops = 0  # How often it was stopped.
+        self.stops = 0  # How often this daemon got SIGSTOP.
         self.state: Any = None
         self._policy = side.pool.policy
         self._serial = 0  # The number of the stream to HAD, or 0 without one.

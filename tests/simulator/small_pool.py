@@ -125,7 +125,7 @@ class SmallPool:
         return self._feed(node, place, Tick(max(due, state.now)))
 
     def boot(self, node: Node, place: int) -> Node:
-        """A daemon starts: no scheduler is left from its last run."""
+        """Start the member's daemon. No scheduler is left from an earlier run."""
         life = _Life(self, node, place)
         life.boots()
         return life.node(node)
@@ -208,7 +208,7 @@ class _Life:
     def node(self, before: Node) -> Node:
         machine = SmallMember(self._state, self._record, self._tree, self._deadline, self._secret)
         members = _put(before.members, self._place, machine)
-        # Sorting makes states equal that differ only in the order of sending.
+        # After sorting, two states that differ only in the order of sending are equal.
         flying = tuple(sorted(self._flying, key=hash))
         return replace(before, members=members, flying=flying)
 

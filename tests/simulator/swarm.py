@@ -53,7 +53,7 @@ CONSENT_MS = 20_000  # How long an operator waits before consenting to a loss.
 # A `verdict` day has no trial unless `status` is OK within this time after the repair.
 REPAIR_SECONDS = 25
 FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
-DEACTIVATED = 16  # One of so many bad days ends with `boot_after_deactivate`.
+DEACTIVATED = 16  # One bad day in this many ends with `boot_after_deactivate`.
 LOCKED = 1 / 4  # This share of the bad and harmless days tries mode lock.
 KINDS = {"bad": 7, "aimed": 3, "harmless": 2, "last": 1}  # How often each kind of day is drawn.
 
@@ -77,7 +77,7 @@ def bad_day(
     rules, faults = draw_day(dice, kind)
     if kind != "verdict":
         faults = draw_later(Random(f"reloads of {seed}"), kind, faults)
-    # Separate dice keep the day's other draws unchanged.
+    # A separate random generator leaves the day's other draws unchanged.
     locks = Random(f"lock of {seed}")
     if kind in ("bad", "harmless") and locks.random() < LOCKED:
         rules, faults = with_lock(locks, rules, faults, kindly=kind == "harmless")
@@ -273,7 +273,7 @@ def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
     This checks liveness: the day fails if the agreement takes longer than bounds.py allows.
     """
     start = world.now
-    # These may be the rules of a witness, which never replicates.
+    # `referees.slowest` may be the rules of a witness, which never replicates.
     slowest = replace(world.referees.slowest, replicates=world.replicas is not None)
     bound = bound_ms(slowest, world.faults) + cooldown_ms(world)
     longest = slowest.lease_ms

@@ -65,7 +65,7 @@ class Operator:
     # -- reading ---------------------------------------------------------------------------------
 
     def status(self, at: Name) -> list[str]:
-        """What `hadelect status` says there, without its table."""
+        """Return the lines of `hadelect status` on this machine, without the table."""
         daemon = self.world.machines[at].daemon
         if daemon is None:
             return []
@@ -179,7 +179,7 @@ class Operator:
         machine = self.world.machines[to]
         if not self._wait(lambda: machine.role is Role.LEADER and machine.tree is not None, 15_000):
             return Verdict.NOT_KNOWN
-        self.world.run_for(2000)  # The command looks whether the scheduler stays up.
+        self.world.run_for(2000)  # The real command waits to see whether the scheduler stays up.
         return Verdict.DONE
 
     # -- the way to a member, and back -----------------------------------------------------------

@@ -11,7 +11,7 @@ from scripts import sim_compiled
 @pytest.mark.full
 @pytest.mark.release
 def test_the_copy_for_mypyc_has_no_type_errors(tmp_path):
-    """Otherwise mypyc refuses it, and only a long run would find that out."""
+    """A type error stops mypyc. Without this test, only a long run would show that."""
     texts = sim_compiled.sources()
     for file, text in texts.items():
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)

@@ -27,7 +27,7 @@ def test_the_supervisors_report_ends_the_daemons_wait_for_a_killed_init() -> Non
 
 
 def test_a_leader_stores_that_it_has_led() -> None:
-    """After a power cut of all members, its vote must tell the winner of this leadership."""
+    """After a power cut of all members, the old leader's vote must report this leadership."""
     script = Script()
     script.obey("pool 3 majority")
     script.obey("run 10s")

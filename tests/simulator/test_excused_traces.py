@@ -1,4 +1,4 @@
-"""A day that is only similar to an excused trace still stops, or needs no exemption."""
+"""Variants of the traces that use an exemption. The referees must not excuse a variant."""
 
 from pathlib import Path
 

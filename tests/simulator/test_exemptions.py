@@ -77,7 +77,7 @@ def test_the_report_counts_every_exemption() -> None:
 
 
 def test_a_member_that_never_had_a_copy_still_has_a_record_after_a_reboot() -> None:
-    """Its HAD has followed the leader, so it can know that a start without files is a loss."""
+    """cm2's HAD has followed the leader, so cm2 can know that a start without files is a loss."""
     pool = settled_pool(size=2, witnesses=1)
     freeze_replication(pool, CM2)
     pool.stores[CM2].wipe(files=True)
@@ -155,7 +155,7 @@ def test_a_consent_covers_the_member_that_got_it() -> None:
 
 
 def test_a_restart_must_find_all_that_its_scheduler_left() -> None:
-    """A consent that the running leader has refused does not change that."""
+    """The operator's consent is no excuse here, because the running leader has refused it."""
     pool = settled_pool()
     accept(pool.sides[CM1])
     older = pool.referees.contents.before(pool.stores[CM1].live)
@@ -311,7 +311,7 @@ def test_a_restore_excuses_only_the_start_on_the_restored_files() -> None:
 
 
 def test_changed_files_are_the_state_only_on_the_last_leader() -> None:
-    """On a standby, they are excused for the second in which nobody can have noticed them."""
+    """A start on a standby's changed files is excused only until the daemon can notice them."""
     pool = settled_pool()
     pool.quiet = True
     freeze_replication(pool, CM1, CM2)
@@ -339,7 +339,7 @@ def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
 
 
 def test_the_writes_on_a_disk_that_comes_back_are_lost_only_since_its_return() -> None:
-    """The first mount removed these writes. Another referee checks that they were saved."""
+    """The first swap of the disks removed these writes. RefereeOfCopies judges that loss."""
     pool = settled_pool()
     accidents.strike(pool.sides[CM1], accidents.swapped)
     pool.world.run_for(10_000)

@@ -85,7 +85,7 @@ def test_an_outdated_disable_is_a_limit(size: int) -> None:
     ],
 )
 def test_a_holder_that_could_have_heard_is_no_limit(start: str) -> None:
-    """A link that works for a moment after its start must tell cm1 that the hold is over."""
+    """A link works for a moment after cm1's start, so cm1 must learn that the hold is over."""
     script = after_a_hold()
     restore_the_hold(script)
     script.world.core = deaf("cm1")
@@ -94,7 +94,7 @@ def test_a_holder_that_could_have_heard_is_no_limit(start: str) -> None:
 
 
 def test_an_outdated_pause_is_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a reboot the holder of a pause must ask a majority, though it is cut off."""
+    """After a reboot, the holder of a pause needs a majority, so it cannot lead while cut off."""
     script = after_a_hold("pause")
     restore_the_hold(script)
     monkeypatch.setattr(Rules, "paused", property(lambda _: False))
@@ -144,7 +144,7 @@ def test_a_lock_that_lacks_the_hold_is_a_limit_only_if_nobody_could_write_it(
     script = Script()
     obey(script, f"pool 2 lock; run 3s; files-hang {away}; run 10s; on cm1 disable --on cm2")
     obey(script, "run 2s; files-hang 1h cm2; cut cm2")
-    send = LockClient.send  # The bug: a standby tells the lock nothing.
+    send = LockClient.send  # The deliberate bug: no OffersConfig reaches the lock.
     monkeypatch.setattr(
         LockClient, "send", lambda to, said: isinstance(said, OffersConfig) or send(to, said)
     )
@@ -159,7 +159,7 @@ def test_a_lock_that_lacks_the_hold_is_a_limit_only_if_nobody_could_write_it(
 
 
 def beside_a_leader(size: int, stall_ms: int, core: Core) -> World:
-    """Mode none: cm2 leads. cm1 starts with this core, and the first packet from cm2 is lost."""
+    """Start cm1 with `core` while cm2 leads in mode none, and lose cm2's first packet to cm1."""
     world = World(pool_of(size, 0, Arbitration.NONE), 4, Faults())
     first, *others = world.machines.values()
     for machine in others:
@@ -186,7 +186,7 @@ def test_losses_for_less_than_a_lease_are_no_limit() -> None:
 
 
 def test_losses_that_a_third_member_bridges_are_no_limit() -> None:
-    """cm3 hears both and tells cm1 of the leader."""
+    """cm3 is connected to both members, and tells cm1 that cm2 leads."""
     world = beside_a_leader(3, LEASE_MS + 1500, deaf("cm1"))
     with pytest.raises(BrokenPromise, match=COULD_TALK):
         world.run_for(SETTLE_MS)

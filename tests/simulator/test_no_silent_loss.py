@@ -16,7 +16,7 @@ MODES = (Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK)
 
 @pytest.mark.parametrize("mode", MODES)
 def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitration) -> None:
-    """Its replication daemon hangs from the beginning. Then both head nodes lose power."""
+    """cm2's replication daemon hangs from the beginning. Then both head nodes lose power."""
     faults, witnesses = ReplicaFaults(), int(mode is Arbitration.MAJORITY)
     world = World(replicated(pool_of(2, witnesses, mode), faults), 4, Faults())
     pool = replicate(world, faults)

@@ -56,7 +56,7 @@ def test_an_overlap_that_outlasts_the_split_is_a_violation() -> None:
 
 
 def test_an_overlap_is_excused_only_while_the_frozen_leader_could_not_be_reached() -> None:
-    """cm1 is frozen whenever cm2 dials, and is then killed, so cm2 cannot know of it."""
+    """cm1's daemon is frozen whenever cm2 dials, and then dies. So cm2 never learns who leads."""
     world = World(pool_of(2, 0, Arbitration.NONE), 4, Faults())
     first, second = world.machines.values()
     first.power_on()
@@ -316,7 +316,7 @@ def test_a_primary_that_waits_may_return_after_the_pool_has_settled() -> None:
 
 
 def test_a_lost_disk_excuses_one_fall_of_the_fencing_token() -> None:
-    """The token may fall below a term that a lost disk knew, but not below the next term."""
+    """The token may fall below a term that the lost disk knew, but may not fall again."""
     world = settled_world()
     third = world.machines[Name("cm3")]
     third.power_off()

@@ -1,4 +1,4 @@
-"""Timings that change while the pool runs, and referees that see what would go wrong."""
+"""Timings are reloaded while the pool runs, and the referees notice an unsafe change."""
 
 import pytest
 
@@ -62,7 +62,7 @@ def short_promises(rules: Rules, state: State, event: Event, now: Millis) -> Dec
 def test_a_reload_of_a_cut_off_leader_never_gives_two_schedulers(
     old: tuple[int, int, int], new: tuple[int, int, int]
 ) -> None:
-    """The referees check this. An acknowledgement is valid only for the lease that it promised."""
+    """An ack is valid only for the lease that it promised. The referees detect an overlap."""
     cut_off_and_reloaded(REAL_CORE, old, new)
 
 
@@ -73,7 +73,7 @@ def test_two_schedulers_run_only_if_a_voter_forgets_its_longer_promise() -> None
         leader = world.leaders()[0]
         for name in world.names:
             reload(world, name, SHORT)
-        world.run_for(200)  # They agree on the new lease.
+        world.run_for(200)  # The members agree on the new lease.
         world.cut((leader, name) for name in world.names if name != leader)
         world.run_for(30_000)
 

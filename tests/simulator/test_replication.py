@@ -64,7 +64,7 @@ def test_a_power_cut_of_the_leader_loses_at_most_the_last_write() -> None:
 
 @pytest.mark.parametrize("frozen_ms", [1_300, 2_100])
 def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None:
-    """HAD has not declared the daemon dead yet, but the leader has written since its report."""
+    """HAD has not declared the frozen daemon dead yet, but the daemon's report is outdated."""
     pool = settled_pool()
     for name in (CM1, CM2, CM3):
         pool.daemon_of(name).sigstop()
@@ -143,7 +143,7 @@ def test_a_policy_that_does_not_save_a_changed_copy_is_caught() -> None:
 
 
 def policy_with_changed(kind: type, **fields: object) -> Policy:
-    """The real policy, but its effects of that kind have these fields."""
+    """Return the real policy, with `fields` replaced in each effect of the type `kind`."""
 
     def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
         decided = policy.step(rules, state, event, now)
@@ -373,7 +373,7 @@ def test_writes_that_are_deleted_before_any_version_has_them_are_excused() -> No
 def test_a_returning_member_saves_its_state_if_the_wiped_others_reused_its_term() -> None:
     pool = settled_pool()
     world, machines = pool.world, pool.world.machines
-    for name in (CM1, CM2):  # Then cm1 leads again, in a second term of its own.
+    for name in (CM1, CM2):  # After these two failovers, cm1 leads again in a later term.
         machines[name].power_off()
         world.run_for(SETTLE_MS)
         machines[name].power_on()

@@ -1,4 +1,4 @@
-"""If `status` is OK, a scheduler starts without the leader and without consent (verdict_day.py)."""
+"""If `status` is OK and the leader is lost, a scheduler starts without consent (verdict_day.py)."""
 
 from collections import Counter
 from random import Random
@@ -28,7 +28,7 @@ def test_a_pool_whose_status_is_ok_survives_the_loss_of_its_leader(first: int) -
 
 
 def test_a_standby_that_cannot_reach_the_witness_spoils_the_verdict() -> None:
-    """Chance seldom cuts just this link. If the verdict were OK, the trial would fail."""
+    """Random days seldom cut only this link. Without the link, the standby cannot take over."""
     faults = ReplicaFaults()
     world = World(replicated(pool_of(2, 1), faults), 1, Faults())
     replicate(world, faults)

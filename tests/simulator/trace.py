@@ -89,8 +89,8 @@ class Script:
         """`pool SIZE [none|majority|lock] [primary] [replicates|copies] [witness] [off] [lease=T]
         [actions=NAME,…]`.
 
-        The first boots last. `replicates`: the replication daemons say what `replica` tells them.
-        `copies`: they run the real policy, and the scheduler writes every five seconds.
+        cm1 boots last. With `replicates`, the command `replica` sets what the replication daemons
+        report. With `copies`, they run the real policy, and the scheduler writes every 5 s.
         """
         timing: dict[str, Any] = {
             "unfit_cooldown_ms": 60_000,
@@ -174,7 +174,7 @@ class Script:
             self.machine(name).wipe()
 
     def restore(self, words: list[str]) -> None:
-        """`restore MEMBER WRITES`: a backup of its state directory, so many writes old."""
+        """`restore MEMBER WRITES`: restore its state directory as it was WRITES writes ago."""
         self.machine(words[0]).restore(int(words[1]))
 
     def configure(self, words: list[str]) -> None:
@@ -205,11 +205,11 @@ class Script:
             self.machine(name).disk.recover()
 
     def disk_stalls(self, words: list[str]) -> None:
-        """`disk-stalls MEMBER TIME`: no write ends for so long."""
+        """`disk-stalls MEMBER TIME`: no write finishes until TIME has passed."""
         self.machine(words[0]).disk.stall(self.world.now + millis(words[1]))
 
     def unkillable(self, words: list[str]) -> None:
-        """`unkillable MEMBER TIME`: SIGKILL takes effect only then (state D)."""
+        """`unkillable MEMBER TIME`: SIGKILL has no effect until TIME has passed (state D)."""
         self.machine(words[0]).stuck_until = self.world.now + millis(words[1])
 
     def ignore_sigterm(self, words: list[str]) -> None:
@@ -223,12 +223,11 @@ class Script:
             self.machine(name).exec_failures = 0
 
     def hang(self, words: list[str]) -> None:
-        """The scheduler lives and does nothing."""
         for name in words:
             self.machine(name).controllee_hangs()
 
     def action(self, words: list[str]) -> None:
-        """`action MEMBER NAME fails|hangs|unknown|works`: what becomes of that command there."""
+        """`action MEMBER NAME fails|hangs|unknown|works`: set the outcome of the action NAME."""
         self.machine(words[0]).habits[ActionKind(words[1])] = words[2]
 
     def replica(self, words: list[str]) -> None:
@@ -287,7 +286,7 @@ class Script:
         self.machine(words[0]).drift(int(words[1]))
 
     def set_clock(self, words: list[str]) -> None:
-        """`set-clock MEMBER TIME`: the wall clock, which no member reads."""
+        """`set-clock MEMBER TIME`: only log the change, because no member reads the wall clock."""
         self.world.say(words[0], f"its wall clock is set by {words[1]}")
 
     # -- the network -----------------------------------------------------------------------------
@@ -327,7 +326,7 @@ class Script:
         self.world.faults = replace(faults, loss=loss, datagram_loss=loss, delay_ms=delay)
 
     def files_hang(self, words: list[str]) -> None:
-        """`files-hang TIME [MEMBER …]`: the file server does not answer these, or anybody."""
+        """`files-hang TIME [MEMBER …]`: the file server hangs for these members, or for all."""
         names = tuple([self.machine(name).name for name in words[1:]]) or self.world.names
         self.world.files.hangs_for(names, self.world.now + millis(words[0]))
         self.world.say("", f"the file server does not answer {' '.join(names)}")
@@ -365,7 +364,7 @@ class Script:
             twin.split([self.machine(name).name for name in words[2:]])
 
     def reinstall(self, words: list[str]) -> None:
-        """`reinstall MEMBER [alone]`: with `alone`, it gets an authority of its own."""
+        """`reinstall MEMBER [alone]`: with `alone`, it gets its own certificate authority."""
         reinstall(self.machine(words[0]), "its own" if "alone" in words else "the pool's")
 
     def readiness(self, words: list[str]) -> None:
@@ -422,7 +421,7 @@ class Script:
         self.machine(words[0]).command(HoldPool(self._commands, new, "maintenance"))
 
     def free(self, words: list[str]) -> None:
-        """`free MEMBER [without LOST]`: others may lead again."""
+        """`free MEMBER [without LOST]`: end a pause or a disable."""
         self._commands += 1
         lost = Name(words[2]) if len(words) > 2 else None
         self.machine(words[0]).command(HoldPool(self._commands, None, "it is done", lost))

@@ -3,8 +3,8 @@
 1. Each member has one stream for that name, and it leads to either machine. The other machine calls
    now and then, and is refused.
 2. A split may put one machine on each side. That is the hardest case: each side needs that vote.
-3. A member that has not stored which machine counts never gets its stream to the twin. It could not
-   tell the two apart, which is a limit that the manual states.
+3. A member is connected to the twin only after it has stored which machine has the witness's vote.
+   Until then, the member could not tell the two apart. The manual states this limit.
 """
 
 from itertools import permutations

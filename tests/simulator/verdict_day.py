@@ -44,7 +44,7 @@ DAYS, TRIALS = "verdict days", "trials"
 TURNED_OK = "trials as the verdict turned OK"
 NEAR_LIMIT = "trials near the limit of the lag"
 UNREPAIRED = "trials before any repair"
-# A run proves little unless these shares of its days had such a trial.
+# A run proves little unless each kind of trial happens on at least this share of its days.
 LEAST_SHARES = {TRIALS: 0.8, TURNED_OK: 0.25, NEAR_LIMIT: 0.1, UNREPAIRED: 0.1}
 ENOUGH = 100  # A run with fewer days needs only the share of TRIALS.
 
@@ -54,8 +54,8 @@ POOLS = (  # Head nodes, witnesses and mode. Each of these survives a failure.
     (4, 1, Arbitration.MAJORITY),
     *[(size, 0, mode) for size in (2, 3) for mode in (Arbitration.NONE, Arbitration.LOCK)],
 )
-# A failed exec would be a further fault during the trial, and "accepted" is a consent. A frozen
-# init is outside the promise with the tight margins that a reload may bring.
+# A failed exec would be a further fault during the trial, and "accepted" is a consent. A reload may
+# bring a margin that is too short to detect a frozen init.
 LEFT_OUT = ("exec_failure", "accepted", "pause_init", "heal")
 BLOWS = tuple([name for name in (*EVENTS, *REPLICA_EVENTS) if name not in LEFT_OUT])
 
@@ -102,7 +102,7 @@ def too_few_trials(totals: dict[str, int]) -> list[str]:
 
 
 def notice_ms(rules: Rules, faults: Faults) -> int:
-    """Return how long a member needs to miss a peer or a replication daemon, and to say so."""
+    """Return how long a member needs to report a lost peer or a lost replication daemon."""
     return promise_length(max(rules.lease_ms, SILENT_MS)) + report_ms(rules, faults)
 
 
@@ -179,12 +179,12 @@ class VerdictDay:
             self.make_trial(view)
 
     def settle(self) -> None:
-        """Wait for the new pool's first good verdict, and a little longer."""
+        """Wait until the new pool's `status` is OK, and a little longer."""
         self._was_ok = self.wait_for_ok(20_000) is not None
         self.world.run_for(self.dice.randint(0, 1500))
 
     def try_highest_lag(self) -> None:
-        """Slow down all transfers, and make the trial just before the lag spoils the verdict."""
+        """Slow down all transfers, and make the trial at the highest lag that is still OK."""
         world, limit = self.world, self.pool.faults.max_lag_ms
         self.pool.faults = replace(self.pool.faults, transfer_ms=(limit // 2, limit))
         at, until = self.dice.choice(world.names), world.now + 3 * limit
@@ -234,8 +234,8 @@ class VerdictDay:
         wait_ms, cuts = notice_ms(world.referees.slowest, world.faults), world.network.cuts
         if daemon.went_on_at > max(0, world.now - wait_ms):
             return Exemption.VERDICT_AFTER_FREEZE
-        # The peer needs one wait to miss this member. If their stream breaks before the peer has
-        # said so, this member needs another wait to miss the peer.
+        # The peer needs `wait_ms` to notice this member's silence. If their stream breaks before
+        # the peer reports that, this member needs another `wait_ms` to notice the peer's silence.
         for (source, to), since in cuts.items():
             if source == name and (to, source) not in cuts and since > world.now - 2 * wait_ms:
                 return Exemption.VERDICT_BEHIND_CUT

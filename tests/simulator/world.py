@@ -80,7 +80,7 @@ class World:
         self.machines = {each.me: SimulatedMachine(self, each) for each in rules}
         self.network = Network(self)
         self.files = FileServer(self)
-        self.replicas: ReplicatedPool | None = None  # What `replication.replicate` adds.
+        self.replicas: ReplicatedPool | None = None  # Set by `replication.replicate`.
 
     def at(self, when: int, work: Callable[..., None], *args: Any) -> None:
         self._count += 1

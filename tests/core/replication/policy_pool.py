@@ -181,7 +181,7 @@ class Daemon:
         return self.name in self.pool.running
 
     def write(self, number: int, *, seen: bool = True, settled: bool = True) -> None:
-        """Write to the live files. Without `seen`, inotify misses the write."""
+        """Write to the live files. With `seen=False`, the daemon does not notice the write."""
         self.disk.live = (self.disk.live or EMPTY) | {number}
         self.disk.changed_at = self.pool.now
         if seen:

@@ -1,4 +1,4 @@
-"""The situations in which the tests of the policy begin, and questions about a PolicyPool."""
+"""Starting situations for the tests of the policy, and functions that inspect a PolicyPool."""
 
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern, Install

@@ -1,4 +1,4 @@
-"""The periodic comparison delays no version, unless its result decides something."""
+"""The periodic comparison runs in the background, unless the policy needs its result."""
 
 from hadelect.core.replication.effects import CompareInBackground, Scan, Snapshot, Work
 from hadelect.core.replication.events import Changed, Failure, SharesFiles
@@ -24,7 +24,6 @@ def comparisons_as_work(pool: PolicyPool, name: Name) -> list[Work]:
 
 
 def test_leader_and_standby_compare_in_the_background() -> None:
-    """Only the leader asks to read the files."""
     pool = pool_of_two()
     pool.wait(2 * INTERVAL_MS)
     assert pool.daemons[A].comparisons == [CompareInBackground(is_written=True)] * 2
@@ -71,7 +70,7 @@ def test_after_a_failed_snapshot_all_files_are_read_at_once() -> None:
 
 
 def test_a_leader_whose_scheduler_has_ended_does_not_compare_in_the_background() -> None:
-    """An administrator's changes are a break, so the policy must judge them."""
+    """A change is now an administrator's edit, which the policy must record as a break."""
     pool = pool_of_two()
     pool.pause(A, FIRST)
     pool.begun.clear()

@@ -285,7 +285,7 @@ def test_a_standby_that_was_cut_off_keeps_a_short_lag_if_a_peer_has_the_same_ver
 
 
 def test_an_old_leader_is_not_current_once_another_has_led() -> None:
-    """The other leader could make no version, and its writes are gone with it."""
+    """B could make no version, so its writes are lost when B stops."""
     pool = pool_with_leader()
     pool.wait(10_250)
     pool.running.discard(A)
@@ -425,7 +425,7 @@ def test_a_leader_that_learns_late_of_its_end_has_the_lag_since_its_successors_s
 
 
 def test_an_old_leader_that_could_make_no_version_advertises_the_age_of_its_last_one() -> None:
-    """Its disk was full, so only its live files have the last writes."""
+    """A's disk was full, so only A's live files have the last writes."""
     pool = pool_with_leader()
     pool.wait(10_250)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
@@ -605,7 +605,7 @@ def led_apart(pool: PolicyPool) -> None:
 
 
 def test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again() -> None:
-    """A has no version of B, so it continues its own state."""
+    """A has received no version from B, so A continues its own state."""
     pool = pool_with_leader()
     led_apart(pool)
     pool.running.discard(B)
@@ -618,7 +618,7 @@ def test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again() -
 
 @pytest.mark.parametrize("then", ["lead", "restart", "lead restart", "restart lead"])
 def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
-    """No peer has any version of B yet, so A still continues the older state."""
+    """No peer has received a version from B yet, so A still continues the older state."""
     pool = pool_with_leader()
     written_at = pool.now + 10_250  # A's last write, which B lacks.
     led_apart(pool)
@@ -693,7 +693,7 @@ def test_the_lag_omits_the_fork_if_the_new_leader_was_seen_with_our_lineage(name
 
 @pytest.mark.parametrize("name", [B, C])
 def test_the_lag_includes_a_fork_that_is_older_than_the_limit_of_the_lag(name: Name) -> None:
-    """An operator may have allowed a start on that old state."""
+    """An operator may have allowed A to start on its old state."""
     assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) >= 322_000
 
 
@@ -709,9 +709,9 @@ def test_a_restart_does_not_forget_which_member_never_had_our_lineage(name: Name
 
 
 def forked_pool() -> PolicyPool:
-    """Return a pool in which only B has the writes 1 and 3.
+    """Return a pool in which B has the writes 1 and 3, and A and C have the writes 1 and 2.
 
-    A has led last, and C has its 1 and 2.
+    A was the last leader.
     """
     pool = pool_with_leader()
     pool.wait(10_250)
@@ -846,7 +846,7 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
 
 @pytest.mark.parametrize("had_is_lost", [False, True])
 def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost: bool) -> None:
-    """A is elected while C is cut off. Only a daemon that keeps its HAD knows that nothing ran."""
+    """A is elected but starts nothing. A's daemon knows this only if it stays connected to HAD."""
     pool = PolicyPool()
     pool.start()
     for daemon in pool.daemons.values():
@@ -936,7 +936,7 @@ def test_a_later_leadership_is_stored_at_once() -> None:
 
 
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
-    """B's daemon has not heard of that term from HAD, but B's scheduler may have written in it."""
+    """HAD has not told B's daemon of the term SECOND, but B's scheduler may have run in it."""
     pool = pool_with_leader()
     pool.silenced.update((A, C))
     pool.wait(20_000)
@@ -947,7 +947,7 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
 
 
 def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
-    """A's files are replaced, and B leads on the state from before. A lacks all of that state."""
+    """A's files are replaced, and then B leads on the earlier state, of which A has nothing."""
     pool = pool_with_leader()
     pool.wait(10_250)
     pool.stop(C)
@@ -1109,7 +1109,7 @@ def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_
 
 
 def with_clone(of: Name, *, is_writing: bool) -> PolicyPool:
-    """Return a pool in which C has booted from a copy of that disk, and has no connection yet."""
+    """Return a pool in which C has booted from a copy of `of`'s disk, and is not connected yet."""
     pool = pool_with_leader()
     pool.stop(C)
     if is_writing:

@@ -63,7 +63,7 @@ def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() 
 
 
 def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
-    """The leader that stays raises its term, and only then marks a start in that term."""
+    """The winner of the split raises its term first, so the state mark still has B's term."""
     pool = pool_with_leader()
     pool.cut(A, B)
     pool.cut(C, B)

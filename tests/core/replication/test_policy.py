@@ -294,7 +294,7 @@ def test_endless_writes_to_a_copy_make_only_three_saved_copies_in_a_row() -> Non
 
 
 def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> None:
-    """The standby no longer repairs its files. It stays fit, because it may be the last member."""
+    """C has stopped repairing its files, but stays fit because it may be the last head node."""
     pool = pool_with_leader()
     for number in range(10, 20):
         pool.daemons[C].write(number)
@@ -311,7 +311,7 @@ def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> N
 
 
 def test_a_copy_that_is_deleted_again_and_again_comes_back() -> None:
-    """Only saved copies are limited, and a deletion leaves nothing to save."""
+    """Repairs are limited only if they make a saved copy, and a deletion leaves nothing to save."""
     pool = pool_with_leader()
     for _ in range(5):
         pool.daemons[C].delete_files()

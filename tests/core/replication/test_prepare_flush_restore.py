@@ -112,7 +112,8 @@ def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
     pool.wait(6_000)
     pool.silenced.add(C)
     pool.tell_leader(B, SECOND, started=False)
-    pool.daemons[B].feed(events.Changed(settled=True))  # A copy that is ready asks nobody.
+    # A daemon with a ready copy would not ask its peers, so make the copy not ready.
+    pool.daemons[B].feed(events.Changed(settled=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
     assert not pool.answer(B, 1)
@@ -126,7 +127,7 @@ def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
 
 
 def test_a_new_daemon_waits_30_seconds_for_its_peers() -> None:
-    """After an outage of the whole pool, their daemons may start a little later."""
+    """After an outage of the whole pool, the peers' daemons may start a little later."""
     pool = pool_with_leader()
     pool.wait(2_000)
     crash_leader(pool)
@@ -296,7 +297,7 @@ def test_the_last_leaders_confirmation_spares_the_consent() -> None:
 
 
 def test_a_last_leader_that_has_lost_its_disk_confirms_nothing() -> None:
-    """A has only the copy that it fetched from the winner, even after another restart."""
+    """A has only the copy that it fetched from B. Another restart of A must not change that."""
     pool = parted_for_long()
     pool.stop(A)
     pool.disks[A] = Disk()
@@ -443,7 +444,8 @@ def test_a_version_that_nobody_can_fetch_does_not_block_the_start_for_ever() -> 
     )
     pool.wait(6_000)
     assert pool.daemons[B].replica.problem.text == ""
-    assert not ask_for_permit(pool, B, 3)[0]  # Another member may be able to fetch it.
+    # The first request is refused, because another member may be able to fetch the version.
+    assert not ask_for_permit(pool, B, 3)[0]
     ok, because = ask_for_permit(pool, B, 3)
     assert ok
     assert because.startswith(
@@ -706,7 +708,7 @@ def test_a_flush_without_a_successor_succeeds_with_any_head_node() -> None:
     pool.wait(1_000)
     pool.tell_leader(None)
     pool.run()
-    assert not [name for name, _ in pool.begun if name == A]  # No write was left.
+    assert not [name for name, _ in pool.begun if name == A]  # A has nothing left to copy.
 
 
 def test_a_flush_fails_soon_if_no_daemon_is_reachable() -> None:

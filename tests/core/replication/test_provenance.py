@@ -45,7 +45,7 @@ def restart_daemon(pool: PolicyPool, name: Name = A) -> None:
     pool.start(name)
 
 
-# --- Ordinary days ---
+# --- Normal operation ---
 
 
 def test_the_record_follows_a_start_an_end_and_the_next_leader() -> None:
@@ -252,7 +252,10 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
 
 
 def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
-    """The catalog says who made the held version. The scheduler writes during the upgrade."""
+    """With no stored provenance, the daemon goes by who made the held version.
+
+    The scheduler writes during the upgrade.
+    """
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     for name in (C, B, A):
@@ -288,7 +291,7 @@ def test_a_standby_without_a_record_makes_no_version_of_its_files() -> None:
 @pytest.mark.parametrize("was_paused", [False, True])
 def test_changes_on_the_last_leader_are_taken_as_one_break(*, was_paused: bool) -> None:
     pool = paused_pool() if was_paused else stopped_pool()
-    pool.given_up.add(8)  # The administrator replaces it himself.
+    pool.given_up.add(8)  # The administrator overwrites the write 8, so its loss is no fault.
     for number in (8, 9):
         pool.daemons[A].replace_files(number)
         pool.wait(25_000)
@@ -535,7 +538,7 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
 def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
     failure: Failure, starts: bool
 ) -> None:
-    """The repair comes before the saved copy, so a lack of room for that copy blocks nothing."""
+    """The repair is done before a copy is saved, so it works without room for the saved copy."""
     pool = power_cut_after(20_000, frozenset({2}))
     pool.start(A, work=False)
     pool.daemons[A].fails[Snapshot] = failure
@@ -583,7 +586,7 @@ def test_files_that_vanished_long_after_the_version_are_no_crash_image() -> None
 
 
 def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
-    """Nothing tells how long the scheduler has written after the version."""
+    """Without files, the daemon cannot tell how long the scheduler wrote after the last version."""
     pool = power_cut_after(2_000, EMPTY)
     pool.disks[A].live = None
     pool.start(A)
@@ -591,7 +594,7 @@ def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
 
 
 def test_a_power_cut_after_the_end_of_the_scheduler_leaves_a_crash_image() -> None:
-    """The kernel had not written the files yet. Their times are from before the record."""
+    """The kernel had not synced the files yet. Their times are older than the stored provenance."""
     pool = stopped_pool()
     pool.disks[A].live = frozenset({2})
     pool.reboot(A, off_ms=1_000)
@@ -769,7 +772,7 @@ def test_a_break_that_is_found_during_a_snapshot_stays_pending() -> None:
 def test_failed_snapshots_do_not_make_a_later_edit_pass_for_the_schedulers_writes(
     *, fails_on: bool
 ) -> None:
-    """The scheduler wrote too fast for a snapshot, and ended within the backoff."""
+    """Snapshots failed because the scheduler wrote too fast. It ends before the next attempt."""
     pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.fails[Snapshot] = Failure.UNSTABLE

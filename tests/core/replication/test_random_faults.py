@@ -139,14 +139,15 @@ class Player:
         self.restart(who)
 
     def swap(self, who: Name) -> None:
-        """An administrator replaces the live files, after the daemon has seen their writer end."""
+        """Replace the live files, but only if the daemon knows that no scheduler runs."""
         self.finish_installation(who)
         disk = self.pool.disks[who]
         phase = self.pool.daemons[who].state.provenance.phase if self.up(who) else None
         if phase in {None, Phase.RUNNING} or who in self.pool.running:
             return
         self.give_up_live(who)
-        if phase is Phase.EDITED and disk.held:  # All these changes are one break.
+        # Only the first of several edits is a break, so this version is not saved.
+        if phase is Phase.EDITED and disk.held:
             self.pool.given_up.update(disk.kept[disk.held.version])
         self.writes += 1
         self.pool.daemons[who].replace_files(self.writes)

@@ -1,4 +1,4 @@
-"""The arithmetic of room on a disk, and the guesses about what a version has lost."""
+"""How much room a disk needs, and when a version seems to have lost files by accident."""
 
 import pytest
 

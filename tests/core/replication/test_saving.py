@@ -1,4 +1,4 @@
-"""Whatever is replaced by something that does not continue it is saved first."""
+"""A state is saved before it is replaced by a version that does not continue it."""
 
 import pytest
 
@@ -37,7 +37,11 @@ def test_only_a_break_that_nobody_ordered_alarms() -> None:
 
 
 def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
-    """Return a pool in which B leads and A is back. A made the write 2 `apart_ms` after a cut."""
+    """Return a pool in which B leads, and A is connected again.
+
+    A made the write 2 when it had been cut off for `apart_ms`. With `taken`, that write became a
+    version.
+    """
     pool = pool_with_leader()
     pool.wait(40_000)
     for name in (B, C):

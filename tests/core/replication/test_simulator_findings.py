@@ -374,7 +374,7 @@ def test_the_lag_of_files_deleted_while_the_daemon_was_down_outlasts_a_restart()
 
 
 def test_a_missed_leadership_adds_the_whole_time_since_the_last_contact_to_the_lag() -> None:
-    """Nobody knows for how long that leader has written."""
+    """B cannot know for how long the missed leader has written."""
     pool = pool_with_leader()
     for name in (A, C):
         pool.cut(B, name)
@@ -399,7 +399,7 @@ def test_the_lag_grows_if_a_restarted_had_names_no_leader_and_the_links_are_cut(
 
 
 def test_a_new_pool_with_a_lower_term_wins_over_an_old_member_that_returns() -> None:
-    """A and B have empty disks. Their writes are the later ones, and the copy of C is saved."""
+    """A and B began with empty disks. Their writes are more recent, so C saves its old copy."""
     pool = PolicyPool()
     pool.start(C)
     pool.lead(C, THIRD)
@@ -491,7 +491,7 @@ def test_foreign_files_in_place_of_a_deleted_state_are_not_taken_for_the_last_wr
 
 
 def test_a_leader_whose_daemon_is_restarted_keeps_its_own_state() -> None:
-    """The previous leader offers a newer version before HAD has told the daemon that it leads."""
+    """A offers a newer version before B's HAD has told B's new daemon that B leads."""
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     crash_leader(pool)
@@ -515,7 +515,7 @@ def test_a_leader_whose_daemon_is_restarted_keeps_its_own_state() -> None:
 
 
 def test_a_member_that_loses_many_split_brains_still_follows() -> None:
-    """Only the number of saved copies for foreign writes is limited."""
+    """The limit on saved copies applies only to foreign writes, and not to lost split brains."""
     pool = pool_with_leader()
     for number in range(2, 6):
         for name in (A, B):

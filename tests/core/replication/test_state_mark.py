@@ -1,4 +1,4 @@
-"""A winner compares its copy with the mark of the voters, and the lag follows from that mark."""
+"""An elected member checks its copy against the voters' state mark, which also sets the lag."""
 
 import pytest
 
@@ -27,7 +27,7 @@ HOUR_MS = 3_600_000
 
 
 def tell_mark(pool, leader, number, mark, **changes) -> None:
-    """Let every HAD tell its daemon that leader and that mark."""
+    """Let every HAD send `leader` and `mark` to its replication daemon."""
     for name, daemon in pool.daemons.items():
         leads = name == leader
         update = events.LeaderUpdate(leader, number, leads, leads, mark=mark, is_certain=True)
@@ -88,7 +88,7 @@ def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) 
 
 @pytest.mark.parametrize(("state_id", "starts"), [(UNREPLICATED, True), (ID, False), ("", False)])
 def test_the_last_leader_may_start_on_files_that_were_never_replicated(state_id, starts) -> None:
-    """Replication was just switched on. Unless the mark says so, the files may be unrelated."""
+    """Replication was just switched on. Only the id UNREPLICATED shows that A has the state."""
     pool = PolicyPool()
     pool.disks[A].put(frozenset({1}), pool.now)
     pool.start()
@@ -137,7 +137,7 @@ def test_a_copy_of_the_first_of_two_restores_is_another_state() -> None:
 
 
 def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consent() -> None:
-    """The adopted version has the higher term all the same."""
+    """Consent is needed even though the adopted version has a higher term than the mark."""
     pool = PolicyPool()
     pool.disks[C].put(frozenset({9}), pool.now)
     pool.start(C)
@@ -148,7 +148,7 @@ def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consen
 
 @pytest.mark.parametrize(("certain", "starts"), [(True, True), (False, False)])
 def test_the_last_version_of_a_planned_stop_stays_current_across_reboots(certain, starts) -> None:
-    """This needs a certain mark, because only the voters know that nobody has started meanwhile."""
+    """The mark must have `is_certain`, because only the voters know that no scheduler ran since."""
     pool = flushed_pool()
     for name in (A, C):
         pool.reboot(name)
@@ -239,7 +239,7 @@ def test_unflushed_writes_raise_an_alarm_also_if_the_successor_has_written_unwat
 
 
 def test_unflushed_writes_raise_an_alarm_also_after_the_same_member_has_led_again() -> None:
-    """In mode none cm1 comes back and leads again, and then gives way to cm2 behind a split."""
+    """In mode none, A leads again, and then yields to B, which has led beyond a split."""
     pool = marked_pool()
     pool.wait(12_000)
     for name in (B, C):
@@ -271,7 +271,7 @@ def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() ->
 
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:
-    """B led on older files during a split. The copy on B's new disk says nothing about them."""
+    """B led on older files during a split. B's new disk does not show what B wrote then."""
     pool = marked_pool()
     for name in (A, C):
         pool.cut(B, name)
@@ -293,14 +293,14 @@ def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others(
 
 @pytest.mark.parametrize("state_id", ["", UNREPLICATED])
 def test_a_mark_without_an_id_matches_every_copy(state_id) -> None:
-    """A leader of an earlier release names no state, and a failover needs no consent for that."""
+    """An earlier release puts no state id into the mark. A failover must still need no consent."""
     pool = marked_pool()
     pool.reboot(A)
     assert ask_with_mark(pool, B, SECOND, StateMark(FIRST, 0, state_id)).ok
 
 
 def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
-    """The member may still be elected in that term, and then its scheduler writes on."""
+    """B may still be elected in the restored version's term, and its scheduler would then write."""
     pool = marked_pool()
     pool.running.discard(A)
     tell_mark(pool, None, FIRST, MARKED)

@@ -1,4 +1,4 @@
-"""What a scheduler writes at its end into a deleted state does not become the state."""
+"""If the state was deleted, what the scheduler writes while it stops does not become the state."""
 
 from hadelect.core.events import Restart
 from hadelect.core.replication.effects import Concern
