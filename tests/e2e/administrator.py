@@ -1,4 +1,4 @@
-"""What an administrator types and reads. A failed story shows all of it, in order."""
+"""Helpers that run an administrator's commands, and wait for warnings in their output."""
 
 import re
 import shlex
@@ -36,7 +36,7 @@ def command_in(text: str, beginning: str) -> list[str]:
 
 
 def warnings(host: Host) -> list[str]:
-    """Return the warnings about all members' copies. HTTP is cheaper than a run of `status`."""
+    """Return the warnings about all members' copies, by HTTP, which is cheaper than `status`."""
     view = host.status()
     if view is None:
         return ["it does not answer"]
@@ -66,7 +66,7 @@ def wait_for_degraded(host: Host, *parts: str) -> str:
 
 
 def wait_for_status_ok(hosts: Sequence[Host]) -> None:
-    """Wait until no host warns of a copy, and `status` is OK on the first host."""
+    """Wait until no host has a warning about a copy, and `status` is OK on the first host."""
 
     def quiet() -> bool:
         return not any(warnings(host) for host in hosts)

@@ -23,7 +23,7 @@ OUTCOMES = {
 
 
 class ChangingPool:
-    """A value is either a text, or a function that returns the text for a host."""
+    """Each variable's value is either the same on all hosts, or a function of the host."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab, self.hosts, self.home = lab, lab.hosts, lab.journal.path.parent
@@ -62,7 +62,10 @@ class ChangingPool:
         return json.loads(done.stdout)
 
     def propose(self, **values: Any) -> Change:
-        """Write and reload variables with one kind of change, and check the answers by ROWS."""
+        """Write and reload the variables, and assert that `reload` answers as their ROWS say.
+
+        All variables must have the same kind of `Change`, which is returned.
+        """
         (change,) = {ROWS[name].change for name in values}
         self.changed |= set(values)
         self.write(**values)
@@ -81,7 +84,7 @@ class ChangingPool:
         return change
 
     def change(self, **values: Any) -> None:
-        """Do what the rows of these variables ask for, and no more."""
+        """Reload the variables, and do only the further step that they need, such as a restart."""
         match self.propose(**values):
             case Change.LIVE:
                 return

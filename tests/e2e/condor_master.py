@@ -1,7 +1,7 @@
 """A stand-in for condor_master and its condor_had: `condor_master.py HOME`.
 
-It runs what DAEMON_LIST says, and reads it again at SIGHUP, as `condor_reconfig` has it do. Its HAD
-answers at port 51450, and its NEGOTIATOR runs where the file HOME/leads says that this HAD leads.
+The master runs the daemons in DAEMON_LIST, and reads that list again at SIGHUP. Its HAD answers at
+HAD_PORT. Its NEGOTIATOR starts only if the file HOME/leads exists.
 """
 
 import os

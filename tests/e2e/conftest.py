@@ -1,4 +1,4 @@
-"""Labs for the stories, and which target runs which story."""
+"""The fixtures that build labs, and the marks that decide which make target runs a story."""
 
 import zlib
 from collections.abc import Callable, Generator, Iterator
@@ -30,12 +30,12 @@ def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
 
 
 def turn_of(item: pytest.Item) -> int:
-    """Scatter the stories, so that the heavy ones of one file do not starve each other."""
+    """Return a sort key that mixes the files, so that similar heavy stories rarely run at once."""
     return zlib.crc32(item.nodeid.encode())
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark each story for its target, and choose their order.
+    """Mark each story for its make target, and choose the order of the stories.
 
     `make test-ci` has the stories with the mark `ci`, in mode majority. `make test-all` has the
     first variant of each story, in each mode that matters. `make test-release` has the rest.
@@ -61,7 +61,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def network() -> Iterator[None]:
     """Require network namespaces, and remove what crashed runs have left."""
     needs.NETWORKS.require()
-    # This comes first, because a process that waits for a frozen disk cannot be killed.
+    # Sweep the disks first, because a process that waits for a frozen disk cannot be killed.
     disks.sweep()
     lan.sweep()
     yield

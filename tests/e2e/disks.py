@@ -69,7 +69,7 @@ class Disk:
             (self.path / "filler").unlink()
 
     def leave_free(self, size: int) -> None:
-        """Let another program take all but `size` bytes, until `repair`."""
+        """Fill the disk until only `size` bytes are free. `repair` frees the space again."""
         with (self.path / "filler").open("ab") as filler, contextlib.suppress(OSError):
             wanted = max(1, filler.tell() + shutil.disk_usage(self.path).free - size)
             filler.truncate(wanted)
@@ -108,7 +108,7 @@ class Disk:
                         filler.write(bytes(size))
 
     def _go_read_only(self) -> None:
-        """As after an I/O error: the kernel refuses all writes, also through open files."""
+        """Trigger an ext4 error, after which the kernel refuses all writes, even to open files."""
         device = self.path.stat().st_dev
         name = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve().name
         Path(f"/sys/fs/ext4/{name}/trigger_fs_error").write_text("asked for by a test\n")

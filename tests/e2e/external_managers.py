@@ -15,12 +15,12 @@ from tests.waiting import wait_until
 
 MANAGER = Path(__file__).parents[1] / "supervisor" / "other_manager.py"
 PYTHON = [sys.executable, "-I", "-S", "-E"]
-# KILL starts Python, which on a busy machine takes longer than the margin of the fast preset.
+# NEGOTIATOR_KILL starts Python. On a busy machine, that takes longer than the fast preset's margin.
 TIMES = {"HAD_LEASE_DURATION": "3", "HAD_LEASE_MARGIN": "1.4"}
 
 
 class ExternalManagers:
-    """A lab whose hosts each have another manager beside their HAD."""
+    """A lab in which each host runs a stand-in service manager beside its HAD."""
 
     def __init__(self, lab: Lab, guard: str) -> None:
         self.lab = lab

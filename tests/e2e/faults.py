@@ -10,13 +10,13 @@ MARK = "fault"
 
 
 class HowLong(Enum):
-    """The time without a scheduler: its words on the page, and a limit in leases plus seconds."""
+    """The time without a scheduler: its text in faults.md, and a limit in leases plus seconds."""
 
     NOTHING = "none", 0.0, 0.0
     AT_ONCE = "milliseconds", 1.0, 0.0
     RESTART = "a restart", 0.0, 1.0
     PROBES = "the failed probes, and a stop", 0.0, 4.0
-    # The seconds are less than the lease in these tests, so the lease cannot have ended the wait.
+    # This limit is below LONG_LEASE, so a move that meets it has not waited for the lease to end.
     STOP = "a stop", 0.0, 8.0
     LEASE = "a lease", 1.01, 1.0
     START = "less than two leases", 2.0, 1.0
@@ -33,9 +33,9 @@ class HowLong(Enum):
 
 
 def proves(*keys: str, mode: str = "") -> pytest.MarkDecorator:
-    """Mark a test, or one of its parameters, as the proof of rows.
+    """Mark a test, or one of its parameters, as the proof of these rows of the fault matrix.
 
-    `mode` says HAD_ARBITRATION where the test does not take it as a fixture.
+    `mode` names the HAD_ARBITRATION of a test that does not use the fixture `mode`.
     """
     mark: pytest.MarkDecorator = getattr(pytest.mark, MARK)(*keys, mode=mode)
     return mark

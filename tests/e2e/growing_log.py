@@ -17,7 +17,7 @@ REPORT_DELAY_NS = 200_000_000
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """A line that was in the log at this instant."""
+    """The scheduler's record that line `number` was in its log at the time `ns`."""
 
     ns: int
     number: int

@@ -1,7 +1,7 @@
-"""A journal in the state of a lab.
+"""An append-only file in the replicated state of a lab.
 
-The lab's scheduler belongs to no module, and HAD refuses HAD_SCHEDULER for it. So only the
-replication daemons get that line, on their command line.
+Only a scheduler module declares such files, and HAD refuses HAD_SCHEDULER for the lab's scheduler.
+So only the replication daemons get HAD_SCHEDULER, on their command line.
 """
 
 from hadelect.schedulers.table import MODULES

@@ -40,7 +40,7 @@ class Journal:
         return max(self.recent(), key=lambda run: run.pid)
 
     def running(self) -> tuple[Run, ...]:
-        """Return the schedulers that write now."""
+        """Return the schedulers that have written within the last FRESH_NS."""
         now = time.monotonic_ns()
         return tuple(run for run in self.recent() if now - run.last < FRESH_NS)
 

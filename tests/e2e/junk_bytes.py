@@ -77,7 +77,7 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def _literal(text: bytes) -> bytes:
-    """HPACK: a string without Huffman."""
+    """Encode an HPACK string without Huffman coding."""
     if len(text) < 127:
         return bytes([len(text)]) + text
     length, rest = b"\x7f", len(text) - 127
@@ -88,7 +88,7 @@ def _literal(text: bytes) -> bytes:
 
 
 def fields(path: str, *more: tuple[bytes, bytes]) -> bytes:
-    """Return a header block of a gRPC call: literals, nothing indexed."""
+    """Return the header block of a gRPC call, without HPACK's indexing."""
     needed = (
         (b":method", b"POST"),
         (b":scheme", b"http"),
@@ -101,12 +101,12 @@ def fields(path: str, *more: tuple[bytes, bytes]) -> bytes:
 
 
 def message(payload: bytes) -> bytes:
-    """Return one gRPC message within DATA."""
+    """Add the prefix that a gRPC message needs in a DATA frame."""
     return b"\0" + len(payload).to_bytes(4, "big") + payload
 
 
 def call(stream: int, path: str, payload: bytes, *more: tuple[bytes, bytes]) -> bytes:
-    """Return a whole call: headers, one message, the end."""
+    """Return the frames of a complete call with one message."""
     return frame(HEADERS, END_HEADERS, stream, fields(path, *more)) + frame(
         DATA, END_STREAM, stream, message(payload)
     )
@@ -124,7 +124,7 @@ def rpc(dice: Random, stream: int, methods: tuple[str, ...], samples: tuple[byte
 
 
 def ended_streams(received: bytes) -> int:
-    """Return how many calls were answered: frames of headers that end their stream, and resets."""
+    """Count the answered calls, each of which ends with a final HEADERS frame or a RESET."""
     place = ended = 0
     while place + 9 <= len(received):
         kind, flags = received[place + 3], received[place + 4]

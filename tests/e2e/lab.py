@@ -41,13 +41,11 @@ LONG_LEASE = 10.0
 
 @dataclass(frozen=True, slots=True)
 class PoolSpec:
-    """How a pool is set up."""
-
     mode: str = "majority"
     hosts: int = 3
     witnesses: int = 0  # How many of the last hosts are witnesses.
     servers: int = 0  # Further hosts, which are not members.
-    preset: str = "fast"  # Empty: default timing.
+    preset: str = "fast"  # An empty string selects the default timing.
     manner: str = "plain"
     weather: Weather | None = None  # Packet loss and jitter.
     more: tuple[tuple[str, object], ...] = ()  # Further configuration.
@@ -167,7 +165,8 @@ class Lab:
 
         def patient() -> Host | None:
             leader = self.wait_for_leader(*among)
-            # After a double start in mode none, the loser is the newest run for two more seconds.
+            # In mode none, two schedulers may have started at once. The stopped one may then remain
+            # the journal's newest run for two seconds.
             is_newest = among or self.newest_run().member == leader.name
             return leader if is_newest and leader.metric(LEASE_REMAINING) > lease / 2 else None
 

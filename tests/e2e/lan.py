@@ -135,7 +135,7 @@ class Lan:
             _remove(name)
 
     def cut(self, number: int) -> None:
-        """Take the host's cable off the bridge: its carrier stays up, nobody is told."""
+        """Disconnect the host from the bridge. The host's carrier stays up."""
         ip(self.bridge, f"link set v{number} nomaster")
 
     def mend(self, number: int) -> None:
@@ -169,7 +169,7 @@ class Lan:
         run("nsenter", door, "nft", "; ".join(rules))
 
     def close_port(self, number: int, port: int) -> None:
-        """Lose all that goes to this TCP port of a host, or comes from it."""
+        """Drop the host's traffic on this TCP port, and its calls to that port of other hosts."""
         rules = ["add table inet closed"]
         for way, end in (("input", "dport"), ("output", "dport"), ("output", "sport")):
             hook = f"type filter hook {way} priority 0;"
@@ -179,7 +179,7 @@ class Lan:
         run("nsenter", door, "nft", "; ".join(rules))
 
     def drop_connections(self, number: int) -> None:
-        """Lose all that goes over the TCP connections which a host has now, both ways."""
+        """Drop all packets of the host's established TCP connections. New connections work."""
         door = f"--net={NETNS / self.namespace(number)}"
         listed = run("nsenter", door, "cat", "/proc/net/tcp", "/proc/net/tcp6")
         pairs = re.findall(r":(\w{4}) \w+:(\w{4}) 01 ", listed)  # The state 01 is ESTABLISHED.

@@ -46,7 +46,7 @@ class Nfs:
         self.start()
 
     def start(self) -> None:
-        """Start the server, which remembers only the files from its last run."""
+        """Start the server with its old files, but without any record of its earlier clients."""
         shutil.rmtree(self._home / "recovery", ignore_errors=True)
         (self._home / "recovery").mkdir()
         files = {"-f": "ganesha.conf", "-L": "ganesha.log", "-p": "pid"}

@@ -1,9 +1,9 @@
-"""An NFS client in user space: mounts an export by libnfs and FUSE. It runs in the namespace of its
-host, so that its packets take the host's cable.
+"""An NFS client that uses libnfs and FUSE, because the test machine's kernel may lack NFS.
 
     python nfs_mount.py SERVER EXPORT MOUNTPOINT
 
-This machine's kernel may know no NFS. Like a hard mount, it waits for its server for ever.
+The client runs in its host's network namespace, so a cut of that host's link affects it. Like a
+hard mount, the client waits for its server for ever.
 """
 
 import ctypes

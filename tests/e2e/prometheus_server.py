@@ -51,7 +51,7 @@ class Prometheus:
         return {one["metric"][label] for one in self.ask("query", query=expression)["result"]}
 
     def firing(self) -> set[str]:
-        alerts = self.ask("alerts")["alerts"]  # Raises OSError.
+        alerts = self.ask("alerts")["alerts"]
         return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
 
     def fired(self) -> set[str]:

@@ -1,4 +1,4 @@
-"""Bad weather between the hosts: a relay that delays frames with jitter and loses some by dice.
+"""A relay between the hosts, which delays and drops frames at random.
 
     relay.py LOSS JITTER SEED FD...
 
@@ -28,7 +28,8 @@ class Relay:
         self.loss, self.jitter = loss, jitter
         self.dice = random.Random(seed)
         self.ports = ports
-        self.flying: list[tuple[float, int, int, bytes]] = []  # Due, number, port, frame.
+        # A heap of the delayed frames, as (due time, serial number, port, frame).
+        self.flying: list[tuple[float, int, int, bytes]] = []
         self.relayed = self.lost = 0
         self.latest = 0.0
 
@@ -44,7 +45,7 @@ class Relay:
             os.write(port, frame)
 
     def take(self, frame: bytes) -> None:
-        """An IPv4 packet for 10.77.0.N goes to port N; anything else is not ours."""
+        """Queue an IPv4 packet for 10.77.0.N to host N, or lose it. Ignore other packets."""
         if len(frame) < 20 or frame[0] >> 4 != 4 or not 0 < frame[19] <= len(self.ports):
             return
         if self.dice.random() < self.loss:

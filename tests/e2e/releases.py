@@ -8,19 +8,19 @@ from tests import needs
 
 ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The oldest release whose files and streams must stay readable.
-WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
-WITHOUT_STAND_IN = "cf9464f"  # The last one whose leader needs HAD to be stopped first.
-WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0. It also cannot read format 2 of job-ids.json.
-WITH_TWO_RELOADS = "4b4e9207"  # The last one whose HAD does not reload the replication daemon.
+WITHOUT_PROVENANCE = "2f9b5c0"  # The last release that did not record who wrote the live files.
+WITHOUT_STAND_IN = "cf9464f"  # The last release whose leader needs HAD to be stopped first.
+WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0, which cannot read format 2 of job-ids.json.
+WITH_TWO_RELOADS = "4b4e9207"  # The last release whose HAD does not reload the replication daemon.
 LAST_RELEASE = "4b4e9207"  # Release 0.5.0.
 RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, WITHOUT_BACKUPS, LAST_RELEASE)
 ON_REAL_MACHINES = (WITHOUT_BACKUPS, LAST_RELEASE)  # tests/real upgrades from these, and goes back.
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:
-    """Return the package `hadelect` of that commit and `more` of its directories, for PYTHONPATH.
+    """Unpack `hadelect` and the paths `more` of that commit. Return a directory for PYTHONPATH.
 
-    Skips where the history lacks it.
+    The test is skipped if the git history lacks the commit.
     """
     git = ["git", "-C", str(ROOT)]
     if not needs.succeeds(shlex.join([*git, "cat-file", "-e", f"{commit}^{{commit}}"])):

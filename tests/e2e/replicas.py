@@ -30,7 +30,7 @@ class Entry:
     """A line of the ledger."""
 
     ns: int  # CLOCK_MONOTONIC.
-    word: str  # began, job, torn.
+    word: str  # One of "began", "job" and "torn" (a start on inconsistent files).
     number: int
     term: int
     member: str
@@ -42,7 +42,7 @@ class SavedCopy:
 
     host: Host
     name: str
-    concern: str  # alarm, kept, leftover.
+    concern: str  # One of "alarm", "kept" and "leftover".
     path: Path
 
     @property
@@ -75,7 +75,6 @@ needs_rsync = needs.program("rsync").mark
 
 
 def delete_content(directory: Path) -> None:
-    """`rm -rf DIRECTORY/*`."""
     subprocess.run(["rm", "-rf", *directory.iterdir()], check=True)
 
 
@@ -87,7 +86,7 @@ class Ledger:
         self.path.touch()
 
     def entries(self) -> list[Entry]:
-        whole, _, _ = self.path.read_text().rpartition("\n")  # The last one may be half written.
+        whole, _, _ = self.path.read_text().rpartition("\n")  # The last line may be half written.
         lines = (line.split() for line in whole.splitlines())
         return [Entry(int(n), word, int(num), int(t), who) for n, word, num, t, who in lines]
 
@@ -327,7 +326,10 @@ class Replicas:
         assert start.number <= told + 1, f"{told} jobs were accepted, {start} found more"
 
     def assert_lost_at_most(self, seconds: float, known: int) -> None:
-        """Assert that the newest scheduler lacks at most `seconds` of the jobs up to `known`."""
+        """Assert that the newest scheduler found the jobs up to number `known` at its start.
+
+        The jobs of the last `seconds` before job `known` may be missing.
+        """
         start = self._last_start()
         missed = (known - start.number) * JOB_PERIOD
         assert missed <= seconds, (

@@ -95,7 +95,7 @@ def fork_bomb() -> None:
 
 
 def huge() -> None:
-    """Touches HUGE bytes while it works, as fast as the machine has them, and keeps them."""
+    """Fills HUGE bytes of memory in a background thread, and never frees them."""
     pieces = (b"\1" * (1 << 20) for _ in range(HUGE >> 20))
     threading.Thread(target=_kept.extend, args=(pieces,), daemon=True).start()
 
@@ -134,7 +134,7 @@ def keeps_jobs() -> None:
 
 
 def take_jobs(tell: Callable[[str, int], None], ended: threading.Event) -> None:
-    """One file is appended to, another is replaced. The stop signal causes one last job."""
+    """Append each job to the file `jobs`, and replace `last`. Add a final job at SIGTERM."""
     state = Path(os.environ["STATE"])
     state.mkdir(exist_ok=True)
     jobs, last = state / "jobs", state / "last"
@@ -158,9 +158,9 @@ def take_jobs(tell: Callable[[str, int], None], ended: threading.Event) -> None:
 
 
 def maps_a_file() -> None:
-    """Counts in $STATE/counter through a shared mapping, of which inotify says nothing.
+    """Writes to $STATE/counter through a shared mapping, which causes no inotify events.
 
-    The number is CLOCK_MONOTONIC in ns, so a copy shows how old it is.
+    The value is CLOCK_MONOTONIC in ns, so a copy shows how old it is.
     """
     plain()
     state = Path(os.environ["STATE"])

@@ -116,7 +116,7 @@ class SlurmHost(Host):
         )
 
     def boot(self) -> None:
-        """Switch it on: munge first. `munged` returns once it answers."""
+        """Start munge. `munged` goes into the background only when it is ready to answer."""
         munge = ("setpriv", "--reuid=munge", "--regid=munge", "--clear-groups", "munged")
         self.run(*munge, "--force", "--syslog")
 
@@ -174,7 +174,7 @@ class SlurmLab:
         head.power_off()
 
     def wait_for_leader(self, *among: SlurmHeadNode) -> SlurmHeadNode:
-        """Wait until all that are up (or these) follow one of them whose slurmctld answers."""
+        """Wait until the head nodes agree on a leader whose slurmctld answers, and return it."""
         chosen = among or tuple(head for head in self.heads if head.up)
         named: dict[str, str | None] = {}
 
@@ -211,7 +211,7 @@ class SlurmLab:
         return self.node.run("scontrol", "write", "batch_script", str(job), "-")
 
     def wait_for_job_on(self, job: int, *among: SlurmHeadNode) -> None:
-        """Wait until a job's number is in the state on the disks of these machines."""
+        """Wait until the file job_state on each of these head nodes includes this job."""
 
         def held() -> bool:
             return all(head.next_job() > job for head in among)

@@ -1,4 +1,4 @@
-"""Real daemons copy a journal by its end, and still give every member the right file."""
+"""Replication copies only the new end of an append-only file, but also finds other changes."""
 
 from collections.abc import Callable
 from contextlib import closing

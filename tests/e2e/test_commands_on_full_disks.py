@@ -47,7 +47,7 @@ class TightPool:
     def attempt(
         self, free: int, *words: str, advice: str = "make room", remote: bool = False
     ) -> str:
-        """Type `hadelect state WORDS` with `free` MiB. Return the refusal, or "" for a success."""
+        """Leave `free` MiB free, and run `hadelect state WORDS`. Return its refusal, or ""."""
         self.disk.leave_free(free * MIB)
         pool, (versions, copies) = self.pool, self.stored()
         before = pool.lab.controllees(), scripts_in(pool.state(self.leader))
@@ -64,7 +64,7 @@ class TightPool:
         assert not self.leader.status()["paused"]
         later_versions, later_copies = self.stored()
         assert later_copies == copies
-        # New versions replace the recent ones, but the oldest goes only for lack of room.
+        # New versions displace recent ones, but only a full disk may delete the oldest version.
         assert versions[-1] in later_versions or not free
         return said
 
@@ -98,10 +98,13 @@ def test_each_command_on_a_leader_succeeds_or_changes_nothing(
     tight = TightPool(keyed("majority"), "leader")
     tight.disk.leave_free(DISK_MIB // 2 * MIB)
     said = one_line(run_hadelect(tight.host, "state", *tight.restore, "--yes"))
-    (version,) = re.findall(r"restored, as ([\d.]+)", said)  # Newer versions do not displace it.
+    # The restored version stays stored while newer versions come and go.
+    (version,) = re.findall(r"restored, as ([\d.]+)", said)
     for free in levels:
         tight.disk.leave_free(free * MIB)
-        if not free:  # The daemon makes room by itself, which no command must be blamed for.
+        # On a full disk, the daemon deletes its saved copies. Wait for that, so that `attempt` does
+        # not blame a command for the deletion.
+        if not free:
             wait_until(lambda: not tight.stored()[1], START_TIMEOUT, tight.host.tail)
         tight.try_all(free, version)
     tight.pool.lab.assert_no_overlap()
@@ -114,7 +117,7 @@ def test_the_advice_of_a_refused_restore_works(keyed: Callable[..., Replicas], w
     tight.pool.submit(tight.leader, SCRIPTS + 1)
     said = tight.attempt(free, *tight.restore, "--yes", advice=way)
     (lacking,) = re.findall(r"(\d+) MiB more", said)
-    if way == "make room":  # The scheduler goes on taking room meanwhile.
+    if way == "make room":  # Add 1 MiB, because the scheduler goes on writing meanwhile.
         assert not tight.attempt(free + int(lacking) + 1, *tight.restore, "--yes")
         assert [scripts_in(copy.files) for copy in tight.pool.saved(tight.host)] == [SCRIPTS + 1]
     else:

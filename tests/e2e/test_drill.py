@@ -163,7 +163,7 @@ def test_the_scheduler_stays_elsewhere_if_the_first_leader_cannot_start_it_again
 
 
 def test_a_probe_within_the_start_grace_fails_nobody(build: Build, tmp_path: Path) -> None:
-    """Each scheduler's first probe tells nothing, and the grace ends before the second probe."""
+    """Each scheduler's first probe gives no result, and the grace ends before the second probe."""
     probe = tmp_path / "probe"
     probe.write_text(f"#!/bin/sh\nmkdir {tmp_path}/$HADELECT_TERM || exit 0\nexit 3\n")
     probe.chmod(0o755)

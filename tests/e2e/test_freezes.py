@@ -124,6 +124,7 @@ def test_a_suspended_leader_is_replaced_and_kills_its_scheduler_on_waking(
         wakes = time.monotonic_ns()
     lab.wait_for_one_scheduler()
     old = next(run for run in lab.journal.runs() if run.pid == before.pid)
-    beside = max(0, old.last - wakes) / 1e9  # It wrote nothing while it slept.
+    # The old scheduler wrote nothing while it was suspended.
+    beside = max(0, old.last - wakes) / 1e9
     print(f"two for {beside * 1000:.0f} ms after the machine woke")
     assert beside < AWAKE, lab.failure_report()

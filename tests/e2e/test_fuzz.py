@@ -1,6 +1,6 @@
 """Ten thousand pieces of junk at every port of a leader and of a standby.
 
-HADELECT_FUZZ: the seed; it is printed.
+`HADELECT_FUZZ=N` sets the seed, which each test prints.
 """
 
 import collections
@@ -30,8 +30,8 @@ from tests.e2e.replicas import PORT, Replicas
 from tests.waiting import wait_until
 
 SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
-PIECES = 10_000  # Of each kind, at each of two members.
-OPEN = 50  # Connections that stay half open meanwhile.
+PIECES = 10_000  # How many inputs of each kind are sent to each of the two members.
+OPEN = 50  # At most this many connections are left open during the flood.
 IN_A_ROW = 100  # Calls on one connection.
 ANSWER_S = 60  # A call that has no answer after this time will never get one.
 MORE_RSS_KIB = 32 * 1024

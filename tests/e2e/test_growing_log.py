@@ -21,7 +21,7 @@ class Scrape:
 
     @property
     def safe_ns(self) -> int:
-        """According to this lag, all writes before this time are safe."""
+        """The time up to which the standby had all writes, according to this lag."""
         return self.ns - int(self.lag * 1e9)
 
 

@@ -114,7 +114,7 @@ def managers(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[Ce
 
 
 def wait_for_leader(managers: list[CentralManager]) -> CentralManager:
-    """Wait until all that are up follow one whose negotiator runs."""
+    """Wait until the running members agree on a leader whose negotiator runs, and return it."""
     chosen = [one for one in managers if one.up]
 
     def agreed() -> CentralManager | None:

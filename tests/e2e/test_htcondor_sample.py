@@ -58,7 +58,7 @@ def start_sample(host: Host) -> None:
         "HADELECT_CONFIG": str(host.config),
         "_HADELECT_HAD_STATE_DIR": str(host.home / "state"),
         "_HADELECT_HAD_ALLOW_INSECURE": "true",
-        "_HADELECT_HAD_USE_REPLICATION": "false",  # Its daemon is not started here.
+        "_HADELECT_HAD_USE_REPLICATION": "false",  # The test starts no replication daemon.
     }
     host.had = host.service(
         *("unshare", "--mount", "sh", "-c", own_hosts, "sh"),

@@ -235,7 +235,7 @@ def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
     first, second, witness, twin = lab.hosts
     leader = lab.wait_for_leader(first, second, witness)
     standby, before = second if leader is first else first, lab.newest_run()
-    time.sleep(16)  # From now on the twin would vote.
+    time.sleep(16)  # The twin has an empty disk, so it may vote only after LONGEST_LEASE_MS.
     for one, other in ((leader, standby), (leader, witness), (standby, twin)):
         lab.net.part(one.number, other.number)
     after = lab.wait_for_run_after(before)

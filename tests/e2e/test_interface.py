@@ -1,4 +1,4 @@
-"""A running pool shows all that a pool of the last release has shown."""
+"""The public interface of a running pool includes that of the last release."""
 
 from collections.abc import Callable
 

@@ -94,7 +94,7 @@ def test_a_falling_term_fails_the_check(journal: Journal, begin: Begin) -> None:
     with pytest.raises(AssertionError, match="a lower term"):
         assert_terms_rise(journal)
     with pytest.raises(AssertionError, match="a lower term"):
-        assert_terms_rise(journal, "none")  # It is the same member.
+        assert_terms_rise(journal, "none")  # `begin` gives the terms 5 and 2 to the same member.
 
 
 # These manners are tested only by the stories that use them.

@@ -32,7 +32,7 @@ def start_pool(lab: Lab) -> Host:
 
 
 def init_of(host: Host) -> int:
-    """Find the init by its name, because that of an external scheduler has no PID namespace."""
+    """Find the init by its name, because with an external scheduler it has no PID namespace."""
     supervisor = host.pid(Part.SUPERVISOR)
     names = {
         Path(f"/proc/{pid}/comm").read_text(): pid for pid in children_of(supervisor)[supervisor]
@@ -90,7 +90,10 @@ def assert_no_alarm(lab: Lab) -> Host:
 
 
 def assert_late_kill_is_reported(lab: Lab, first: Part, seconds: float) -> None:
-    """Freeze all GUARDS until two schedulers have run for `seconds`, and wake `first` to kill."""
+    """Freeze the leader's GUARDS until two schedulers have run for `seconds`.
+
+    The process `first` is thawed before the others, so it is the one that kills the old scheduler.
+    """
     old = start_pool(lab)
     pids = {part: init_of(old) if part is Part.INIT else old.pid(part) for part in GUARDS}
     lab.expects_two = True
@@ -234,6 +237,7 @@ def test_the_last_release_reads_a_history_with_late_kills(build: Build, tmp_path
         command, env = theirs.command(*words), environment(**theirs.environment)
         done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
         assert (done.stderr, bool(done.stdout)) == ("", True)
-        assert ("gap not known" in done.stdout) == ("--moves" in words)  # The words of 0.5.0.
+        # Release 0.5.0 prints "gap not known" in `history --moves`.
+        assert ("gap not known" in done.stdout) == ("--moves" in words)
     assert json.loads(theirs.get("/timeline.json")[1])["missing"] == []
     assert any(one["split"] for one in moves(ours))

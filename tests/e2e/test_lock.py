@@ -70,7 +70,7 @@ def test_members_need_not_reach_each_other(shared: tuple[Lab, Nfs]) -> None:
     lab.net.part(leader.number, other.number)
 
     def knows() -> bool:
-        """Return whether the standby knows the unreachable leader, which only the lock can tell."""
+        """Return whether the standby names the leader although it cannot reach that leader."""
         view = other.status()
         rows = {row["member"]: row["reachable"] for row in view["members"]} if view else {}
         return view is not None and view["leader"] == leader.name and not rows[leader.name]

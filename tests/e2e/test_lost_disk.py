@@ -13,7 +13,7 @@ SILENCE = 16 + LONG
 
 @proves("voter_disk_lost", mode="majority")
 def test_a_voter_with_an_empty_disk_and_a_shorter_lease_causes_no_overlap(build):
-    """The cut-off leader may run for 14 s, although the other members' files now say 3 s."""
+    """The cut-off leader still has the LONG lease, while the others restart with a short one."""
     lab = build(PoolSpec("majority", preset="", more=(("HAD_LEASE_DURATION", LONG),)))
     first, second, new = lab.hosts
     lab.start(first, second)

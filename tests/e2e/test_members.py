@@ -47,7 +47,7 @@ def agreed(host: Host) -> dict[str, Any]:
 
 
 def wait_for_agreement(lab: Lab, *members: Host, expected: Sequence[Host] = ()) -> None:
-    """Wait until these hosts agree that they, or else `expected`, are the members."""
+    """Wait until the hosts agree on the list `expected`. The default is the hosts themselves."""
     wanted = {host.name for host in expected or members}
 
     def same() -> bool:
@@ -157,7 +157,7 @@ def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
     configure_members(lab, standby, standby)
     done = standby.cli("had", "-p", str(standby.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
-    time.sleep(1.1 * lab.lease)  # Its promise to the leader runs out.
+    time.sleep(1.1 * lab.lease)  # The standby's promise to the leader runs out.
     standby.start()
     wait_for_agreement(lab, *members)
     assert lab.wait_for_leader() is leader
@@ -188,7 +188,7 @@ def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> Non
 
 @proves("members_changed", mode="majority")
 def test_a_member_restored_from_before_the_pool_grew_rejoins_as_a_standby(build: Build) -> None:
-    """Its file and its restored record both say that it is the only member."""
+    """The member's hadelect.conf and its restored record both list no other member."""
     lab, (first,) = start_pool(build, among=1, hosts=3)
     members, state, backup = list(lab.hosts), first.home / "state", first.home / "backup"
     subprocess.run(["cp", "-a", state, backup], check=True)
@@ -311,7 +311,7 @@ def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
 def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
     replicated: Callable[..., Replicas],
 ) -> None:
-    """The files of the other members are not corrected."""
+    """The old members' hadelect.conf never lists the new member."""
     pool = replicated("majority")
     lab = pool.lab
     *old, new = lab.hosts
@@ -331,7 +331,8 @@ def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
     member(leader, "add", new.name)
     assert pool.wait_for_current_copies() is leader
     pool.kill(old[1])
-    pool.start(old[1])  # Its file lacks the new member, so it must learn the list from HAD.
+    # This daemon's hadelect.conf lacks the new member, so it must learn the list from HAD.
+    pool.start(old[1])
     assert pool.wait_for_current_copies() is leader
     answer = new.cli("handover", "--to", new.name, "--reason", "it is the faster machine")
     assert answer.returncode == 0, answer.stderr
@@ -477,7 +478,7 @@ def test_member_force_lets_the_survivor_lead_once_the_majority_is_silent(build: 
         forced, lab.spec.settle_timeout + HowLong.SILENCE.seconds, lambda: member(survivor, *words)
     )
     assert lab.wait_for_run_after(before, within=lab.spec.settle_timeout).member == survivor.name
-    other.start()  # Its disk has the old list.
+    other.start()  # This member still stores the old list of three members.
     wait_until(lambda: len(agreed(other).get("now", {}).get("members", [])) == 1, 60, other.tail)
     member(survivor, "add", other.name)
     assert lab.wait_for_leader(survivor, other) is survivor

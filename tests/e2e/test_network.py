@@ -100,7 +100,7 @@ def test_the_leader_stays_while_a_standby_is_cut_off(build: Build, mode: str) ->
     if mode == "majority" or leader.number < alone.number:
         assert lab.wait_for_one_scheduler() is leader
         assert lab.wait_for_single_run().pid == before.pid
-    else:  # Both led, and the higher priority stays.
+    else:  # Both members were leaders, and the one with the higher priority stays.
         assert lab.wait_for_one_scheduler() is alone
     assert_no_overlap_in_mode_majority(lab)
 
@@ -205,7 +205,7 @@ def test_a_returning_primary_leads_again_without_overlap(build: Build, mode: str
     lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"),)))
     lab.start()
     primary = lab[0]
-    if lab.wait_for_leader() is not primary:  # It may have been the last to be up.
+    if lab.wait_for_leader() is not primary:  # The primary may have started last.
         wait_until(
             lambda: lab.newest_run().member == primary.name,
             lab.spec.settle_timeout,

@@ -107,7 +107,7 @@ def test_two_drains_at_once_leave_a_scheduler(build: Build) -> None:
 
 @proves("successor_unable", mode="majority")
 def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> None:
-    """With the option that overrides the refusal, the scheduler moves there and comes back once."""
+    """With --even-if-not-ready, the scheduler moves to that member, and then returns for good."""
     address = ("HAD_SERVICE_ADDRESS", "10.78.0.100/24")
     lab = build(PoolSpec("majority", witnesses=1, preset="", more=(address,)))
     able, unable, _ = lab.hosts
@@ -135,7 +135,6 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
 
 @proves("drained")
 def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
-    """This is true even when the next leader dies."""
     lab = build(PoolSpec(mode))
     lab.start()
     drained = lab.wait_for_leader()
@@ -239,7 +238,7 @@ def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(buil
 
 @proves("foreign_controllee", mode="majority")
 def test_a_witness_reports_a_scheduler_started_by_hand_and_keeps_its_vote(build: Build) -> None:
-    """The witness is the former head node. Somebody types `./scheduler` there."""
+    """A former head node that is now a witness may still have the scheduler's program."""
     lab = build(PoolSpec("majority", witnesses=1))
     first, second, witness = lab.hosts
     script = witness.home / "scheduler"
@@ -260,7 +259,8 @@ def test_a_witness_reports_a_scheduler_started_by_hand_and_keeps_its_vote(build:
         assert "did not start it" in run_hadelect(host, "check", "pool", code=1)
     before = lab.newest_run()
     first.kill(Part.DAEMON)
-    assert lab.wait_for_run_after(before).member == second.name  # This takes the witness's vote.
+    # This election needs the witness's vote.
+    assert lab.wait_for_run_after(before).member == second.name
     by_hand.kill()
     wait_until(
         lambda: "did not start" not in second.cli("status").stdout or None,

@@ -60,7 +60,7 @@ def test_a_standby_of_a_lock_pool_that_restarts_in_mode_none_does_not_lead(build
 
 
 def test_half_of_the_files_do_not_change_the_mode(build: Build) -> None:
-    """Two of four files say none. No member leads until the files agree."""
+    """Two of four members restart in mode none. No member leads until their mode is corrected."""
     lab = build(PoolSpec("majority", hosts=4))
     lab.start()
     wrong = lab.peers(lab.switch_to_long_lease(lease=3))[:2]
@@ -278,7 +278,7 @@ def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> Non
 def test_a_pause_or_disable_survives_a_rolling_upgrade(
     build: Build, tmp_path: Path, mode: str, hold: str
 ) -> None:
-    """An old member must not mistake a dry run for the real command."""
+    """A member of the old release must not mistake a dry run for the real command."""
     lab, old = build(PoolSpec(mode)), unpacked(WITHOUT_PROVENANCE, tmp_path / "released")
     Share(lab)
     for host in lab.hosts:
@@ -305,7 +305,7 @@ def test_a_pause_or_disable_survives_a_rolling_upgrade(
 
 
 def test_status_says_why_had_has_refused_to_start(build: Build) -> None:
-    """The survivor of `member force` reboots with its old file."""
+    """After `member force`, the survivor reboots with the lost members still in its HAD_LIST."""
     lab = build(PoolSpec("majority"))
     lab.start()
     survivor = lab.wait_for_leader()

@@ -27,7 +27,7 @@ def script(path: Path, text: str) -> Path:
 def with_hooks(lab: Lab) -> Path:
     """Make all hooks log to one file, and return it.
 
-    A host's file `veto` fails its HAD_PRE_START.
+    HAD_PRE_START fails on each host whose home has a file named `veto`.
     """
     told = lab.hosts[0].home.parent / "told"
     for host in lab.hosts:
@@ -83,7 +83,7 @@ def test_a_failing_probe_restarts_the_scheduler_and_a_missing_probe_does_not(
         lab.spec.settle_timeout,
         unable.tail,
     )
-    time.sleep(2)  # Several probes.
+    time.sleep(2)  # Let several probes run.
     assert lab.wait_for_single_run().pid == moved.pid
     assert probe_status(unable)["failures"] == 0
     lab.assert_no_overlap()

@@ -191,7 +191,8 @@ def test_a_removed_member_neither_fires_nor_silences_an_alert(build: Build, tmp_
         degraded = 'last_over_time(ALERTS{alertname="HadelectDegraded", alertstate="firing"}[1h])'
         assert seen.labels("name", degraded) <= {"needs_both_members"}
 
-        # Without a leader, the last member dials the removed ones again, as guests.
+        # Without a leader, the last member calls the removed members again, because its HAD_LIST
+        # still names them. They must not reappear in its metrics.
         lab.wait_for_leader(*staying).power_off()
         dead.power_off()
         wanted = FIRED["outage"] - LOST
@@ -224,7 +225,7 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
             old = healthy_leader()
             pool.submit(1, "--hold", "--wrap=true")
             pool.make_leader(next(head for head in pool.heads if head is not old))
-            time.sleep(10)  # For three scrapes.
+            time.sleep(10)  # Wait for three scrapes.
 
         def lose_a_job() -> set[str]:
             old, before = healthy_leader(), losses()
@@ -251,7 +252,7 @@ def test_each_loss_of_jobs_raises_an_alert_and_a_planned_move_none(tmp_path: Pat
 
 
 def split_twice(lab: Lab, seen: Prometheus) -> None:
-    """The first split ends by itself. In the second, the administrator stops one side."""
+    """Cause two splits. During the second split, the administrator stops one of the leaders."""
     first, second = lab.hosts
     split_pool(lab)
     time.sleep(SPLIT_SECONDS)
@@ -274,7 +275,7 @@ def split_twice(lab: Lab, seen: Prometheus) -> None:
         lambda: split_brain_note(first) != old and split_brain_note(second),
         "both new notes",
     )
-    # The first scheduler has started before the lines that are read here.
+    # The split must be found even if --since leaves out the start of the first scheduler.
     since = moves(first, "--since", end["time"][:19])
     assert [(move["to"], move["split"] is not None) for move in since][-2:] == [
         (second.name, True),

@@ -67,7 +67,7 @@ class Operator:
         self.codes[self.types(other, self.idea(other)).returncode] += 1
 
     def wrong_mode(self, day: Day, host: Host) -> None:
-        """Restart the host in another mode. Skip pools below three, which might adopt that mode."""
+        """Restart the host in another mode, unless the pool is so small that it might adopt it."""
         if len((host.status() or {}).get("members", ())) < 3:
             return
         right = host.config.read_text()

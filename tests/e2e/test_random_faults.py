@@ -104,7 +104,7 @@ def try_command(host: Host, *words: str) -> None:
 @pytest.mark.timeout(LENGTH + 120)
 @proves("bad_day")
 def test_random_faults_of_processes_and_links_cause_no_overlap(build: Build, mode: str) -> None:
-    # Schedulers are killed more often than any restart limit would bear.
+    # The faults kill the scheduler more often than the default restart limit allows.
     lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
     day = Day(lab, random.Random(SEED))
     processes: tuple[Fault, ...] = (kill_part, freeze_part, power_off, stop)
@@ -160,7 +160,7 @@ def test_lost_and_restored_disks_with_changing_leases_cause_no_overlap(build: Bu
     lab.wait_for_leader()
     end = time.monotonic() + LENGTH
     while time.monotonic() < end:
-        # Each fault must meet a running scheduler. That may take two of the longest leases.
+        # Wait for a scheduler before each fault. Its start may take twice the longest lease.
         wait_until(
             lab.journal.running, lab.spec.settle_timeout + 2 * 15, lambda: "nobody runs a scheduler"
         )

@@ -82,7 +82,7 @@ def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     code, answer = reload(leader)
     assert (code, leader.metric(failed)) == (1, 1)
     assert "Changing the mode" in answer["problems"][0]
-    rewrite(lab, leader, HAD_LOG=leader.config / "log")  # Its parent is not a directory.
+    rewrite(lab, leader, HAD_LOG=leader.config / "log")  # The log's parent is a regular file.
     code, answer = reload(leader)
     assert (code, answer["ok"]) == (1, False)
 
@@ -105,7 +105,7 @@ def test_restart_applies_a_reloaded_environment_on_the_same_leader_in_the_same_t
     code, answer = reload(leader)
     assert (code, outcomes(answer)) == (0, {"NEGOTIATOR_ENVIRONMENT": "needs a restart"})
     assert lab.newest_run().pid == before.pid
-    for _ in range(4):  # The restart limit is 3.
+    for _ in range(4):  # Planned restarts must not count towards HAD_RESTART_LIMIT.
         last = leader.pid(Part.CONTROLLEE)
         done = lab.peers(leader)[0].cli("restart", "--reason", "it is to be green")
         assert done.returncode == 0, done.stderr

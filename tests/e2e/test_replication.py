@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 # The seconds of jobs that a crash may lose on a busy machine. test_growing_log.py checks the exact
 # bound, which is the lag that was shown.
 LAG = 4.0
-ENOUGH = 50  # This many jobs take longer than LAG.
+ENOUGH = 50  # The scheduler needs more than LAG seconds for this many jobs.
 
 
 @proves("state_moved", "state_restored")
@@ -62,7 +62,7 @@ def assert_old_version_can_be_restored(pool: Replicas, *members: Host) -> None:
     assert "brings those files back" in run_hadelect(standby, *wanted)
     pool.lab.start(*members)
     pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
-    # The scheduler may have been frozen between a job and its number in `last`.
+    # The scheduler may have been frozen after it appended a job, but before it updated `last`.
     assert pool.jobs_at_start() in {jobs, jobs + 1}, "not what the version held"
     why = "jobs were deleted by mistake"
     wait_until(
@@ -210,7 +210,7 @@ def test_a_standby_with_a_frozen_replication_daemon_does_not_take_over(
 def test_the_scheduler_starts_on_a_copy_that_arrives_during_the_pre_start_hook(
     replicated: Replicated, mode: str
 ) -> None:
-    """Two members have lost all, and the one that has the state comes up late."""
+    """Two members have lost all their files, and the member with the state starts late."""
     pool = replicated(mode)
     has_state = pool.start_and_wait(scripts=10)
     others, before = pool.lab.peers(has_state), pool.lab.newest_run()

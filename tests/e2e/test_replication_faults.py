@@ -188,7 +188,8 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
 
 def wait_for_disconnection_warning(host: Host, one: Host, other: Host) -> None:
     """Wait until `host` reports that the replication daemons of the two cannot talk."""
-    one, other = sorted((one, other), key=lambda member: member.number)  # As in HAD_LIST.
+    # The message names the two members in the order of HAD_LIST.
+    one, other = sorted((one, other), key=lambda member: member.number)
 
     def said() -> bool:
         answers = [host.cli("status"), host.cli("check", "pool")]

@@ -58,7 +58,7 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
 @proves("state_emptied")
 @pytest.mark.parametrize("before", ["nothing", "a purge"])
 def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, before: str) -> None:
-    """This is true even with REPLICATION_KEEP = 1, and if an earlier version had more files."""
+    """The state is saved even with REPLICATION_KEEP = 1, or if an older version had more files."""
     pool = keyed(mode, REPLICATION_KEEP=1)
     leader, scripts = pool.start_and_wait(scripts=60), 60
     if before == "a purge":
@@ -109,7 +109,7 @@ def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: 
 
 @proves("state_edited")
 def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, mode: str) -> None:
-    """The last leader of a stopped pool loses both its copies, and gets them from a standby."""
+    """The last leader loses its live files and its second copy, and fetches the state again."""
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=10)
     pool.stop_hads()
@@ -130,7 +130,7 @@ def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, m
 
 @proves("state_edited")
 def test_an_edit_under_a_frozen_standby_is_saved(keyed: Replicated, mode: str) -> None:
-    """Most of its files are deleted, and one is new. The pool's state stays as it is."""
+    """Most of the standby's files are deleted, and one is added. The pool's state is unchanged."""
     pool = keyed(mode)
     standby = pool.lab.peers(pool.start_and_wait(scripts=10))[0]
     with pool.frozen(standby):
@@ -171,7 +171,7 @@ def assert_restore_undoes_the_rollback(pool: Replicas, standby: Host, known: int
 @proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("daemon", ["killed", "frozen"])
 def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: str) -> None:
-    """A backup is copied in while the leader's replication daemon is away."""
+    """A backup is copied over the state while the leader's replication daemon does not run."""
     pool = keyed("majority")
     leader, backup = backed_up(pool)
     run_hadelect(leader, "pause", "--reason", "back to yesterday")
@@ -262,7 +262,7 @@ def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) 
     settings = {**pool.lab.settings(small), **pool.settings(small)}
     small.configure({**settings, "HAD_STATE_DIR": pool.lab.disk().state})
     pool.start_and_wait(scripts=40, leader=leader)
-    # The daemon must see the whole deletion at once, because a few deleted files are no accident.
+    # The daemon must see the whole deletion at once, because a small one causes no saved copy.
     with pool.frozen(leader):
         delete_content(pool.state(leader))
     text = wait_for_degraded(leader, small.name, "cannot be saved", "--accept-unsaved")

@@ -62,7 +62,7 @@ def stuck(build: Build, mode: str) -> tuple[Lab, Disk]:
 
 
 def says_stop_failed(host: Host) -> bool:
-    """Look in the log, too, because only the log says so while the member is in PRE."""
+    """Search the log, too, because the status lacks stop_failed while the member's role is PRE."""
     return "stop_failed" in json.dumps(host.status()) or "stop_failed" in host.log.read_text()
 
 
@@ -113,7 +113,6 @@ def test_a_handover_waits_while_the_old_scheduler_cannot_be_killed(stuck: tuple[
 
 @pytest.fixture
 def bystander() -> Iterator[subprocess.Popen[bytes]]:
-    """A process that has nothing to do with us."""
     process = subprocess.Popen(["sleep", "600"])
     yield process
     process.kill()

@@ -31,7 +31,7 @@ def ip(host: Host, *words: str) -> str:
 
 
 def shown(address: str) -> str:
-    """Return the text with which `ip address` begins this address."""
+    """Return the address with its slash but no prefix length, for a search in `ip address`."""
     return address.partition("/")[0] + "/"
 
 
@@ -76,7 +76,7 @@ def wait_for_neighbour(client: Host, address: str, leader: Host) -> None:
 
 @pytest.mark.parametrize("address", [V4, V6, f"{V4} dev eth0"])
 def test_the_address_moves_with_the_scheduler(build: Build, tmp_path: Path, address: str) -> None:
-    """It is there at HAD_PRE_START and gone at HAD_POST_STOP, and the neighbours learn of it."""
+    """The address is added before HAD_PRE_START, removed before HAD_POST_STOP, and announced."""
     plain, seen, hook = address.split(maxsplit=1)[0], tmp_path / "seen", tmp_path / "hook"
     hook.write_text(f"echo $HADELECT_HOOK $(ip address show | grep -cF {shown(plain)}) >> {seen}")
     hooks = dict.fromkeys(("HAD_PRE_START", "HAD_PRE_STOP", "HAD_POST_STOP"), f"/bin/sh {hook}")
@@ -252,7 +252,7 @@ def add_card(lab: Lab, host: Host, address: str, name: str = "eth1", last: int =
 
 
 def wait_for_neighbour_card(client: Host, address: str, last: int) -> None:
-    """Wait until the client has this card in its table. It never asks by itself."""
+    """Wait until the client maps the address to the hardware address that ends in `last`."""
     wait_until(
         lambda: neighbour(client, address) == last, START_TIMEOUT, lambda: ip(client, "neighbour")
     )
@@ -273,7 +273,8 @@ def test_a_new_hardware_address_is_announced(build: Build, address: str) -> None
     """A bond may change its hardware address together with its active port."""
     lab = start_pool(build, "none", address)
     leader, (client,) = lab.switch_to_long_lease(lease=3), lab.servers
-    for peer in lab.peers(leader):  # The lab has written the old one into their tables.
+    # Stop the peers, because their neighbour tables are fixed to the old hardware address.
+    for peer in lab.peers(leader):
         peer.end()
     never_asks_again(client)
     send_one_packet(client, address)
@@ -309,7 +310,7 @@ def test_the_address_follows_a_device_that_is_created_again(build: Build) -> Non
 def test_a_second_network_card_of_the_leader_is_not_another_machine(
     build: Build, second: str
 ) -> None:
-    """The search must still find another machine that has the service address."""
+    """`rivals_for` must still find another machine that has the service address."""
     lab = build(PoolSpec("none", hosts=2, servers=1))
     (leader, standby), (other,), address = lab.hosts, lab.servers, parse(V4)
     add_card(lab, leader, second)
@@ -446,7 +447,7 @@ def test_a_blocked_address_thread_does_not_block_the_caller(build: Build) -> Non
         owner=lambda: NoOwner.NOBODY if goes_on.wait(START_TIMEOUT) else NoOwner.NOT_KNOWN_YET,
     )
     holder.authority = (boottime_ms() + 600_000, 600_000)
-    # The holder's thread stays in that namespace.
+    # The first call starts the holder's thread, which stays in the host's namespace.
     lan.within_namespace(host.namespace, lambda: holder.take(0.01))
     wait_until(lambda: "does not answer" in holder.trouble, START_TIMEOUT, lambda: holder.trouble)
     holder.release(0.01)

@@ -1,4 +1,4 @@
-"""From `hadelect init` to a proven pool with TLS, and what `hadelect certs` does to it later."""
+"""`hadelect init` sets up a pool with TLS, and `hadelect certs` maintains its certificates."""
 
 import contextlib
 import json
@@ -79,7 +79,8 @@ def test_a_pool_from_init_renews_certificates_and_grows_while_its_scheduler_runs
     wait_until(newcomer.status, START_TIMEOUT, newcomer.tail)
     run_hadelect(first, "member", "add", newcomer.name)
     wait_for_status_ok(lab.hosts)
-    shutil.rmtree(first.config.parent / "tls/issued")  # Only the agreed list has the newcomer now.
+    # Without these files, `certs` can know the newcomer only from the agreed list of members.
+    shutil.rmtree(first.config.parent / "tls/issued")
     assert states(first) == ["current"] * 4
     run_hadelect(first, "certs", "renew")
     run_hadelect(newcomer, "certs", "install", carried(first, newcomer))

@@ -57,7 +57,7 @@ def test_a_failover_a_handover_and_a_cold_start_lose_no_job_and_reuse_no_id(pool
     assert min(after_the_cut) == max(jobs) + 1
     jobs |= {*after_the_cut}
 
-    # slurmctld has not saved the last jobs yet. The handover makes it save them.
+    # Submit until a job is not saved yet. The handover must make slurmctld save that job.
     while cm2.next_job() > max(jobs):
         jobs |= {*pool.submit(1, *HELD)}
     moved = cm2.cli(

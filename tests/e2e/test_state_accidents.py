@@ -33,7 +33,8 @@ def moved_away(state: Path) -> None:
 
 
 def replaced_by_a_file(state: Path) -> None:
-    moved_away(state)  # A rename is atomic. A standby would repair a slow deletion meanwhile.
+    # Rename the directory, because a standby would begin its repair during a slow deletion.
+    moved_away(state)
     (state / "scripts").write_text("a mistake\n")
 
 

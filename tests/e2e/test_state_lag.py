@@ -1,4 +1,4 @@
-"""The lag is never too short, and it is 0 where nothing can be lost."""
+"""The shown lag is never less than the real lag, and is 0 if nothing can be lost."""
 
 import sys
 import time

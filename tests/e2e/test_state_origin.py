@@ -108,13 +108,13 @@ def test_after_a_power_cut_the_live_files_win_over_an_old_version(keyed: Replica
 
 
 def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
-    """The last leader boots without its disk, leads again, and goes from 10 scripts to 20."""
+    """Let a leader restart without its disk, and add 10 scripts to the 10 that the disk has."""
     host, disk = pool.lab[0], pool.lab.disk()
     pool.put_state_on(host, disk.path)
     pool.start_and_wait(scripts=10, leader=host)
     pool.stop_all()
     disk.unmount()
-    pool.state(host).mkdir()  # As the scheduler's package made it.
+    pool.state(host).mkdir()  # The scheduler's package would have created this directory.
     pool.start_all()
     pool.wait_for_current_copies()
     pool.assert_lost_nothing()
@@ -128,7 +128,7 @@ def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
 def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
     keyed: Replicated, mode: str
 ) -> None:
-    """Both directories get the newest version. The old files of the disk are saved."""
+    """The directory on the disk gets the newest version, and its old files are saved."""
     pool = keyed(mode)
     host, disk = without_its_disk(pool)
     wait_for_degraded(pool.lab[1], host.name, "not the same directory", "--accept-directory")
@@ -139,7 +139,8 @@ def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
     pool.wait_for_current_copies()
     pool.assert_lost_nothing()
     pool.wait_for_scripts(20)
-    (copy,) = pool.alarms()  # hadelect cannot know who wrote to a disk that was away.
+    # This is an alarm, because hadelect cannot know who wrote to the disk while it was unmounted.
+    (copy,) = pool.alarms()
     assert (copy.host, scripts_in(copy.files)) == (host, 10)
     run_hadelect(host, *command_in(wait_for_warning(host, copy.name), "state forget"))
     wait_for_all_checks_ok(pool.lab.hosts)

@@ -87,7 +87,7 @@ class StoppablePool:
 
 
 def has_stored_its_lag(host: Host) -> bool:
-    """The lag is stored a second after the first copy. An earlier restart makes it unknown."""
+    """A daemon that restarts before it has stored its lag reports an unknown lag afterwards."""
     note = host.home / "state/replication.note"
     return note.exists() and json.loads(note.read_text())["age_ms"] < UNKNOWN_MS
 
@@ -184,7 +184,7 @@ def test_a_replication_daemon_finishes_the_last_copy_before_it_stops(build: Buil
 def test_a_stand_in_finishes_the_last_copy_of_a_killed_replication_daemon(
     build: Build, then: str
 ) -> None:
-    """A real daemon that is started beside the stand-in waits for it, and then takes over."""
+    """The stand-in is HAD's temporary replication daemon. A restarted daemon waits for it."""
     site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
@@ -208,11 +208,11 @@ def test_nothing_is_lost_if_the_successors_daemon_restarts_during_the_last_copy(
     site = StoppablePool(build)
     leader, standby = site.roles()
     site.hold_the_last_copy(leader, standby)
-    time.sleep(4)  # This is longer than a silent daemon is trusted.
+    time.sleep(4)  # After replication's SILENT_MS, the frozen daemon counts as silent.
     assert standby.replication is not None
     standby.replication.kill()
     standby.replication.wait(STOP_TIMEOUT)
-    # The leader waits only 6 s more, so start the daemon with a real-time priority.
+    # The leader waits only for the rest of RESTART_MS, so give the daemon a real-time priority.
     standby.start_replication("chrt", "--rr", "1")
     wait_for_end(leader)
     leader.power_off()
@@ -222,7 +222,7 @@ def test_nothing_is_lost_if_the_successors_daemon_restarts_during_the_last_copy(
 
 @pytest.mark.parametrize("then", ["it returns", "it returns after a crash", "it is given up"])
 def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) -> None:
-    """Its replication daemon was down during the move, and the old leader is switched off."""
+    """The successor's replication daemon was down during the move, and the old leader is off."""
     site = StoppablePool(build)
     leader, standby = site.roles()
     stop(standby, "replication")
@@ -323,7 +323,7 @@ def test_a_stop_of_the_whole_pool_lets_the_scheduler_save_and_loses_nothing(
 
 
 def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> None:
-    """The other members are stopped, and the administrator does not get to the leader in time."""
+    """The other members are stopped, so the leader loses its majority before its own stop."""
     site = StoppablePool(build)
     leader, standby = site.roles()
     saves = site.log.saves()

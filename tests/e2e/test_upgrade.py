@@ -23,8 +23,6 @@ FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
 
 
 class UpgradablePool:
-    """The pool, and what an administrator does to it."""
-
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
         self.log = Log(lab)
@@ -129,7 +127,7 @@ def test_an_upgrade_after_a_downgrade_loses_nothing_and_raises_no_alarm(
 def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
 ) -> None:
-    """Its replication daemon is stopped first, so its stand-in makes the last copy."""
+    """The leader's replication daemon stops before HAD, so a temporary one makes the last copy."""
     earlier = unpacked(release, tmp_path / "released")
     site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:

@@ -1,4 +1,4 @@
-"""Many new TLS connections at once, as a restarted pool or a farm's monitoring makes them.
+"""Many new TLS connections at once, as a restarted pool or a site's monitoring makes them.
 
     python -m tests.e2e.tls_connections ADDRESS:PORT CONNECTIONS CERT KEY CA
 

@@ -1,7 +1,7 @@
-"""A case for each variable, which changes it and looks for an effect that the old value lacks.
+"""For each variable, a case that changes the variable and checks the new value's effect.
 
-The cases of one group run in this order, on one pool. A docstring names the variables of which a
-case sees only the daemons' answers.
+The cases of one group run in this order, on one pool. If a case checks only what `reload` answers
+about a variable, its docstring says so.
 """
 
 import os
@@ -330,7 +330,7 @@ def slow_transfers(pool):
 @case("restart", "HAD_ARGS HAD_FENCE_TREE HAD_ALLOW_UNFENCED HAD_HTTP_ADDRESS HAD_SERVICE_ADDRESS")
 @case("restart", "MAX_HAD_HISTORY MAX_HAD_FLIGHT_RECORDER")
 def had(pool):
-    """HAD_ARGS, HAD_ALLOW_UNFENCED and MAX_HAD_FLIGHT_RECORDER are checked only in the answer."""
+    """For HAD_ARGS, HAD_ALLOW_UNFENCED and MAX_HAD_FLIGHT_RECORDER, only the reload is checked."""
     address = pool.lab.net.address(100)
     pool.change(
         HAD_ARGS=f"-p {PORT}",
@@ -357,7 +357,7 @@ def flight_recorder(pool):
 
 @case("restart", "HAD_CONTROL_SOCKET HAD_STATE_DIR")
 def own_files(pool):
-    """The command finds HAD by these variables, so a signal must ask for the reload."""
+    """`hadelect reload` would look for HAD at the new paths, so the case reloads with SIGHUP."""
     pool.write(HAD_CONTROL_SOCKET=at_home("c"), HAD_STATE_DIR=at_home("new"))
     pool.changed |= {"HAD_CONTROL_SOCKET", "HAD_STATE_DIR"}
     pool.leader.signal(signal.SIGHUP, Part.SUPERVISOR)
@@ -377,7 +377,7 @@ def own_files(pool):
 
 @case("restart", "HAD_MEMBER HAD_SCHEDULER")
 def both_daemons(pool):
-    """Only the reload's answers are checked, because a module would need its real scheduler."""
+    """Only the reload's answers are checked, because HAD_SCHEDULER needs a real scheduler."""
     pool.change(HAD_MEMBER=lambda host: host.name)
     pool.propose(HAD_SCHEDULER="htcondor")
     pool.undo("HAD_SCHEDULER")

@@ -19,7 +19,8 @@ def with_clock(lab: Lab, host: Host, clock: Path) -> None:
         "FAKETIME_NO_CACHE": "1",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         "FAKETIME_DISABLE_SHM": "1",
-        # With this option on, a timed wait for Python's lock ends at once, and all threads spin.
+        # If this option were on, timed waits for Python's lock would end at once, and threads would
+        # spin.
         "FAKETIME_FORCE_MONOTONIC_FIX": "0",
     }
 

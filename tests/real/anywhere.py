@@ -21,7 +21,8 @@ from tests.needs import NOBODY
 from tests.processes import ROOT
 from tests.surroundings import LONGEST_PREFIX
 
-pytestmark = pytest.mark.timeout(3600, method="signal")  # A signal lets the container be removed.
+# With the method "signal", the fixture still removes the container after a timeout.
+pytestmark = pytest.mark.timeout(3600, method="signal")
 
 DEBIAN_PYTHONS = {"bookworm": "3.11", "trixie": "3.13"}
 LONGEST_USER = "u" * (LONGEST_PREFIX - len("/tmp"))  # This user gets the longest paths.
@@ -42,8 +43,8 @@ class Surroundings:
     conda_python: str = ""  # The default is Debian's own Python.
     user: int = 0
     directory: str = "/srv/hadelect"
-    has_git: bool = False  # A history of one commit. The default is a source archive.
-    options: tuple[str, ...] = ()  # Of `podman run`.
+    has_git: bool = False  # True adds a git history of one commit to the source archive.
+    options: tuple[str, ...] = ()  # Further options for `podman run`.
     commands: str = README
 
 
@@ -51,7 +52,7 @@ RUNS = {
     "debian-3.13-root-archive-blank": Surroundings(
         "trixie", directory="/srv/my work", commands=WITH_SLOWER
     ),
-    # Podman hides parts of /proc. Where it does not, a user can have a PID namespace.
+    # An ordinary user can have a PID namespace only if Podman hides no part of /proc.
     "debian-3.11-user-git": Surroundings(
         "bookworm",
         user=NOBODY,

@@ -18,7 +18,7 @@ class Queued:
 
 
 class Batch(ABC):
-    """The last machine of the site is where users log in. The others are the head nodes."""
+    """A site whose machines are, in order, the head nodes, the login node and any others."""
 
     hadelect = "hadelect"  # The command, with the option that selects this pool.
     pause = 0.2  # Seconds between two submissions.
@@ -32,22 +32,22 @@ class Batch(ABC):
         self.controllers = Schedulers(self.heads, program)
         self.desk = self.login  # The administrator types here.
         self.numbers = itertools.count()  # For the names of jobs.
-        self.given_ids: list[int] = []  # Every id that a judge was given.
+        self.given_ids: list[int] = []  # Every job id that the scheduler has given to a judge.
 
     @abstractmethod
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
-        """Return the command that submits a job. Its last printed word begins with the id."""
+        """Return a command that submits a job. Its output's last word begins with the job's id."""
 
     @abstractmethod
     def known_jobs(self, held: Collection[str]) -> set[str]:
-        """Return the names of the jobs in the queue. A job of `held` that has failed is gone."""
+        """Return the names of the jobs in the queue, except those in `held` that have failed."""
 
     @abstractmethod
     def cancel(self, ids: Sequence[int]) -> None: ...
 
     @abstractmethod
     def wait_for_working_node(self) -> None:
-        """Wait until no job of the judge runs much too long, and the node takes jobs."""
+        """Wait until no job of the judge is stuck, and the compute node takes jobs."""
 
     def decided(self, line: str) -> str:
         """Return what the administrator types for this line of `hadelect lost`."""

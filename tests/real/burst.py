@@ -28,7 +28,7 @@ LOOK_SECONDS = 0.05
 
 
 class Burst:
-    """Held jobs. The ledger has the time and the id of each one that `sbatch` has confirmed."""
+    """Submits held jobs, and records the time and the id of each job that `sbatch` confirms."""
 
     def __init__(self, login: Machine, jobs: int, *, with_short_jobs: bool = False) -> None:
         self._ledger, self._enough = login.site.shared / "accepted", login.site.shared / "enough"

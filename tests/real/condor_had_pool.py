@@ -103,7 +103,8 @@ class CondorHadPool:
         for machine in [machine for machine in self.managers if machine.init]:
             log = machine.path("/var/log/condor/NegotiatorLog")
             with contextlib.suppress(OSError), log.open("rb") as file:
-                is_shorter = log.stat().st_size < self._read[machine]  # Rotated, or a power cut.
+                # A rotation or a power cut may have shortened the log.
+                is_shorter = log.stat().st_size < self._read[machine]
                 file.seek(0, 2) if is_shorter else file.seek(self._read[machine])
                 if b"Successfully matched" in file.read():
                     self.matches.append((time.monotonic(), machine))
@@ -119,7 +120,7 @@ class CondorHadPool:
         return wait_until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
 
     def startd_waited(self) -> int:
-        """Return for how many seconds the startd has freed no slot, as limits.md explains."""
+        """Return for how many seconds the startd has waited for dead collectors (see limits.md)."""
         logs = self.submit.sh("cat /var/log/condor/StartLog*")
         return WRITE_SECONDS * len(re.findall("timed out writing .* to collector", logs))
 

@@ -36,7 +36,7 @@ def later_package(stable_root: Path) -> Path:
 
 @pytest.fixture(scope="session")
 def quiet(pytestconfig):
-    """A lock that makes a story wait for the end of the HTCondor pool before it measures times."""
+    """A lock with which a story waits until no HTCondor pool runs, before it measures times."""
     return Quiet(pytestconfig.cache.mkdir("real"))
 
 

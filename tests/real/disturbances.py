@@ -82,7 +82,7 @@ Disturbance = Callable[[Users], contextlib.AbstractContextManager[None]]
 
 class Rounds(dict[str, list[Disturbance]]):
     def during(self, name: str) -> Callable:
-        """Return a decorator that adds a generator to this round. It disturbs while it yields."""
+        """Return a decorator that adds a generator to the round `name`, as a context manager."""
 
         def add(generator: Callable[[Users], Iterator[None]]) -> Disturbance:
             self.setdefault(name, []).append(contextlib.contextmanager(generator))
@@ -93,7 +93,7 @@ class Rounds(dict[str, list[Disturbance]]):
 
 @contextlib.contextmanager
 def in_background(machine: Machine, script: str, user: str = "root") -> Iterator[None]:
-    """Run a script as a login session would, apart from the services. It must not end by itself."""
+    """Run a script during the block, as a login session would. Fail if the script ends early."""
     unit = f"disturbance-{secrets.token_hex(4)}"
     options = f"--quiet --unit {unit} --slice user.slice --uid {user} --expand-environment=no"
     machine.sh(f"systemd-run {options} bash -ec {shlex.quote(script)}")

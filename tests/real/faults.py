@@ -9,9 +9,10 @@ from tests.real.machines import Machine
 
 @dataclass(frozen=True)
 class Fault:
-    strike: Callable[[Judge, Machine, Machine], None]  # It gets the leader and the standby.
+    # Causes the fault. Its arguments are the judge, the leader and the standby.
+    strike: Callable[[Judge, Machine, Machine], None]
     may_lose: bool
-    within: float  # Users are served again after this many seconds, on a busy machine.
+    within: float  # Users must be served again within this many seconds, even on a busy machine.
 
     @property
     def name(self) -> str:

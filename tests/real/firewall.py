@@ -11,7 +11,7 @@ from tests.real.machines import Machine
 from tests.real.packages import CHECKOUT
 
 OPEN = "/etc/nftables.open"
-# Like Debian's own file, this one flushes the rules of other programs.
+# Like Debian's own nftables.conf, these rules flush the rules of other programs.
 RULES = f"""
 flush ruleset
 table inet firewall {{

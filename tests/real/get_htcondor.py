@@ -23,7 +23,7 @@ SCHEDD = "hadelect --pool-name schedd"
 CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
-EVENTS = "events.log"  # In each user's directory, for all jobs.
+EVENTS = "events.log"  # The event log of all jobs of a user, in that user's directory.
 
 # hadelect needs none of these settings. The first three turn off what a container may not do.
 CONTAINER = """
@@ -50,7 +50,7 @@ condor_token_create -identity condor@{HOST} > /etc/condor/tokens.d/condor@{HOST}
 
 
 def get_htcondor(machine: Machine, *roles: str) -> None:
-    """Do what that script does after it has installed the packages, with a shared file system."""
+    """Configure HTCondor as its installer `get_htcondor` does for a shared file system."""
     lines = [f"CONDOR_HOST = {HOST}", *(f"use role:get_htcondor_{role}" for role in roles)]
     lines += [f"UID_DOMAIN = {DOMAIN}", f"FILESYSTEM_DOMAIN = {DOMAIN}", "TRUST_UID_DOMAIN = TRUE"]
     machine.write(f"{CONFIG}/01-role.config", "\n".join(lines) + "\n")
@@ -184,7 +184,7 @@ class Schedd(BatchWithOrders):
         first.wait_for(f"{SCHEDD} status")
 
     def _open_ports(self, printed: str, witnesses: Sequence[Machine]) -> None:
-        """Open the ports that `init` has printed. The manual must name the schedd's, too."""
+        """Open the ports that `init` has printed. The schedd's ports must also be in schedd.md."""
         (had,) = re.findall(r"(\d+) \(TCP and UDP\) for HAD", printed)
         firewall.allow([*self.heads, *witnesses], [f"tcp dport {had}", f"udp dport {had}"])
         (own,) = re.findall(r"port (\d+) for TCP and UDP", printed)
@@ -250,7 +250,7 @@ class Schedd(BatchWithOrders):
     def tidy_up(self) -> None:
         """Alice releases the stuck jobs that she still needs, and removes her forgotten long jobs.
 
-        She does not know the id of a job whose `condor_submit` was interrupted.
+        A job is forgotten if its `condor_submit` was interrupted before it printed the id.
         """
         is_stuck = 'JobStatus == 5 && regexp("^Stuck", HoldReason)'
         is_forgotten = 'regexp("^long[0-9]", JobBatchName) && JobStatus == 2 && time() - QDate > 60'
@@ -260,7 +260,7 @@ class Schedd(BatchWithOrders):
             self.login.try_sh(self.alice(f"condor_{'rm' if is_over else 'release'} {job}"))
 
     def wait_for_working_node(self) -> None:
-        """Only `status` may tell what to type for a job or a slot that is stuck."""
+        """Follow the advice of `status` until no job and no slot is stuck."""
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
         is_held = 'RemoteScheddName == "ha-schedd@" && time() - EnteredCurrentActivity > 60'

@@ -18,7 +18,7 @@ from tests.waiting import wait_until
 JUDGE = f"{SUBNET}.254"
 SECOND_CARD, SECOND_ADDRESS = "watch", "10.0.1.1"
 SLOW_SECONDS = 600
-# With random addresses, the emulator would translate the libraries anew for each process.
+# Without norandmaps, the emulator would translate the libraries anew for each process.
 KERNEL_OPTIONS = (
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off norandmaps"
     f" systemd.ssh_auto=no systemd.default_timeout_start_sec={SLOW_SECONDS}"
@@ -127,7 +127,7 @@ class Guest(Machine):
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
-        """The guest's clocks stand still, too."""
+        """Pause the virtual machine, which also stops its clocks."""
         self._order("stop")
         try:
             yield
@@ -136,7 +136,7 @@ class Guest(Machine):
 
     @contextlib.contextmanager
     def disk_stalled(self) -> Iterator[None]:
-        """Neither a read nor a write ends, not even in swap."""
+        """Block all reads and writes on the guest's disk, including its swap file."""
         server = self._processes["qemu-nbd"].pid
         os.kill(server, signal.SIGSTOP)
         try:

@@ -133,7 +133,7 @@ def _without_hadelect(schedd: Schedd) -> None:
 
 
 def wait_until_healthy(users: CondorUsers) -> None:
-    """Wait until the standby is ready, because one that is not would hide a needless move."""
+    """Wait until the standby is ready, so that nothing would prevent a needless move."""
     for head in users.heads:
         slots = f"condor_status -pool {head.full_name} -af Name | grep -c slot | grep -x 8"
         users.login.wait_for(f"{slots} || {{ condor_reconfig; sleep 3; false; }}")
@@ -258,7 +258,7 @@ def collector_of_the_standby_is_restarted(users):
 
 @ROUNDS.during("waits")
 def collector_of_the_leader_is_down(users):
-    """The collector returns only after the verdict, because an empty one would justify a move."""
+    """Restart the collector only after the verdict, because an empty collector causes a move."""
     leader = users.leader
     leader.sh("condor_off -collector")
     users.after_verdict.callback(leader.sh, "condor_on -collector")

@@ -1,6 +1,7 @@
 """What can happen to two head nodes that run both the negotiator and a schedd.
 
-Each fault gets the schedd's leader and standby, and removes itself. Two judges watch, one for each.
+Each function gets the schedd's leader and standby, and undoes its fault. One judge watches the
+schedd, and another one watches the negotiator.
 """
 
 import contextlib
@@ -43,7 +44,7 @@ class Dags:
         self._schedd.given_ids.append(self._running[name])
 
     def after_loss(self) -> None:
-        """A DAG whose own id is void is gone. The others may abort."""
+        """Forget the DAGs that `lost` reports as void, and allow each other DAG to abort once."""
         told = self._schedd.login.sh(f"{SCHEDD} lost --format json 2>/dev/null")
         for loss in json.loads(told)["losses"]:
             void = range(loss["first_void_id"], loss["last_void_id"] + 1)
@@ -51,7 +52,10 @@ class Dags:
         self._may_abort.update(self._running)
 
     def have_ended(self) -> bool:
-        """Fail the story if a DAG has failed. DAGMan exits with 3 if it is to go on later."""
+        """Return whether all DAGs have succeeded. Fail if a DAG has failed without a loss.
+
+        The exit code 3 is ignored, because it means that DAGMan will go on later.
+        """
         home = self._schedd.login.site.shared / "alice"
         for name in list(self._running):
             log = home / f"{name}.dag.dagman.out"
@@ -236,7 +240,7 @@ def restart_of_the_schedd(judge, leader, standby):
 
 @fault()
 def restart_after_a_mistake_in_the_configuration(judge, leader, standby):
-    # With or without hadelect, a DAGMan that starts on such a file exits, and leaves the queue.
+    # A DAGMan that starts on a broken configuration leaves the queue, even without hadelect.
     judge.dags.wait_for_start()
     pid, typo = leader.sh("pgrep -ox condor_schedd"), f"{CONFIG}/98-typo.config"
     refusals = leader.sh(

@@ -1,4 +1,4 @@
-"""Judges a pool from outside, while a story runs. It asks as a user, all the time.
+"""The judge watches a pool from outside, and uses the scheduler throughout a story.
 
 It keeps a ledger of the jobs that the scheduler has acknowledged, and fails the story if:
 
@@ -32,17 +32,17 @@ from tests.real.watch import LOOK_SECONDS, Exits, repeated
 from tests.waiting import wait_until
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
-ANSWER_SECONDS = 10  # A user who is served waits no longer, even for a match.
+ANSWER_SECONDS = 10  # A command that takes longer, even for a match, counts as not served.
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
 PATIENCE_SECONDS = 15  # An administrator waits this long before typing the same advice again.
 EFFECT_SECONDS = 3  # The queue shows the effect of a command after this time.
 MOST_HELD = 2000
 HADELECT = r"hadelect(?: --pool-name \S+)?"
-# An administrator types these at once. hadelect's other commands need a decision.
+# The advice that an administrator types at once. hadelect's other commands need a decision.
 SIMPLE_ADVICE = re.compile(
     rf"`({HADELECT} (?:retry|undrain|resume|restart)[^`]*|condor_status [^`]*condor_reconfig)`"
 )
-# These must be typed on the head node that `status` names.
+# The advice that must be typed on the head node that `status` names.
 ADVICE_ON_A_HEAD = re.compile(
     rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*"
     rf"`((?:{HADELECT} state forget|xargs|[^`]* condor_(?:vacate(?:_job)?|hold)) [^`]*)`",
@@ -96,18 +96,19 @@ class Judge:
         self._gives_orders = runs_jobs and isinstance(cluster, BatchWithOrders)
         self._typed_at: dict[str, float] = {}
         self._served_at = time.time()
-        self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
-        self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
+        self._crashes: list[float] = []  # When each fault ended that was allowed to lose jobs.
+        # The jobs that may be missing, because we cancelled them or have already judged their loss.
+        self._excused: set[str] = set()
         self._wrongly_ok_at: list[str] = []
         self._gaps: list[Gap] = []
         self._exits = Exits(cluster.heads, cluster.controllers.program)
         self._seen: Machine | None = None
-        # When we first and last found no scheduler, since one ran on `_seen`.
+        # The first and the last time at which we found no scheduler, after the run on `_seen`.
         self._none: list[float] = []
 
     @contextlib.contextmanager
     def watching(self, *, submits: bool = True) -> Iterator[None]:
-        """If it `submits` nothing, the judge only reads the queue."""
+        """Watch the pool during the block. Without `submits`, the judge only reads the queue."""
         use = self.submit if submits else self._ask
         user = repeated(use, self.cluster.pause if submits else 1)
         orders = repeated(self.orders.take_turn, PAUSE_SECONDS)
@@ -163,7 +164,7 @@ class Judge:
     def _read_status(self, use: Callable[[], object]) -> None:
         """Note if `status` is OK while users are not served.
 
-        Try a new command first, because the waiting command may be pausing between two attempts.
+        A user's earlier command may only be pausing between two attempts, so try a new one first.
         """
         if time.time() - self._served_at > SILENT_SECONDS and self._status().returncode == 0:
             ok_at, stamp = time.time(), time.strftime("%X")
@@ -202,7 +203,7 @@ class Judge:
         outages.append(Outage(unserved, lost, len(self.errors) - failed))
 
     def check_promises(self) -> list[Job]:
-        """Fail the story if a promise is broken. Return the jobs that were lost, and named."""
+        """Fail the story if a promise is broken. Return the jobs that are newly lost."""
         self.cluster.controllers.assert_no_overlap()
         # Clear the list, so that the next story does not fail for the same times.
         times, self._wrongly_ok_at = (
@@ -257,7 +258,7 @@ class Judge:
         return json.loads(self.cluster.desk.sh(told))["losses"]
 
     def _type(self, advice: Sequence[tuple[Machine, str]]) -> None:
-        """A question is answered with no. A line that begins with # does nothing, as in a shell."""
+        """Run each advised line in a shell, and answer no if a command asks a question."""
         cluster = self.cluster
         is_judged = self._gives_orders and any(not line.startswith("#") for _, line in advice)
         is_judged = is_judged and cluster.login.try_sh(cluster.question).returncode == 0
@@ -269,7 +270,7 @@ class Judge:
 
     @contextlib.contextmanager
     def _starting_no_ended_job(self) -> Iterator[None]:
-        self.orders.look()  # The advice may repeat an order that was undone.
+        self.orders.look()  # Note the undone orders now, because the advice may repeat them.
         finished, cancelled = self._finished(), self.orders.cancelled.copy()
         ended = {
             key: job.starts
@@ -323,7 +324,7 @@ class Judge:
             if told is None or move["from"] == move["to"]:
                 continue
             near = [gap for gap in self._gaps if gap.begin - 1 <= at <= gap.end + 1]
-            # After a run of less than a second, the gap of the next move is near, too.
+            # If a scheduler ran for less than a second, `near` also has the next move's gap.
             its_own = [gap for gap in near if gap.to.name == re.split("[.:]", move["to"])[0]]
             for seconds in (gap.end - gap.begin for gap in its_own or near):
                 assert told >= 0.8 * seconds - 0.5, f"{move}: we saw {seconds} s"

@@ -35,8 +35,8 @@ ENVIRONMENT = (
 )
 ACCOUNT = "import ctypes, sys; sys.exit(ctypes.CDLL(None).acct(sys.argv[1].encode()))"
 
-# In a mount namespace of its own, so that the disk goes with the machine. /var is not on the
-# overlay, which cannot rename the directories of its lower layer.
+# This script runs in its own mount namespace, so its mounts end with the machine. /var is not on
+# the overlay, which cannot rename the directories of its lower layer.
 BOOT = """
 mount -o loop disk.img disk
 mount -t overlay overlay -o "lowerdir=$ROOT,upperdir=disk/upper,workdir=disk/work" root
@@ -170,7 +170,7 @@ class Machine:
     def remove(self) -> None:
         if self.init:
             self.power_off()
-        elif self._nspawn is not None:  # It never came up.
+        elif self._nspawn is not None:  # The boot has failed before systemd started.
             self._nspawn.terminate()
             self._wait_for_exit_and_clean_up()
         (self.home / "disk.img").unlink(missing_ok=True)
@@ -245,7 +245,7 @@ class Site:
     """Some machines, and a directory /shared that all of them mount."""
 
     def __init__(self, home: Path, root: Path, names: Sequence[str], gigabytes: int = 2) -> None:
-        self.gigabytes = gigabytes  # Of each machine's disk.
+        self.gigabytes = gigabytes  # The size of each machine's disk.
         self.home, self.root, self.shared = home, root, home / "shared"
         self.prefix = f"hadelect-{os.getpid()}-{secrets.token_hex(2)}"
         self.cgroup = Path(run("findmnt", "-nt", "cgroup2", "-o", "TARGET").split()[0], self.prefix)

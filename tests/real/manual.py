@@ -60,7 +60,7 @@ def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machi
         printed[machine] = machine.sh(f"hadelect init --from /shared/{host}.json{force}")
     for text in printed.values():
         print(text)
-        # /shared is the host's own disk, which `init` rightly warns of for a lock.
+        # /shared is on the host's local disk, so `init` rightly warns about a lock there.
         has_only_lock = re.findall(r"^warning: (\S+)", text, re.MULTILINE) == ["HAD_LOCK_FILE"]
         assert "check config: OK" in text or (has_only_lock and "--state-is shared" in command)
     return {
@@ -69,7 +69,7 @@ def init(first: Machine, others: dict[str, Machine], command: str) -> dict[Machi
 
 
 def activate(machines: Sequence[Machine], options: str = "", hadelect: str = "hadelect") -> None:
-    """The first machine has the state. It comes last, and gets the options."""
+    """Activate all machines. The first has the state, so it comes last, and gets `options`."""
     for machine in reversed(machines):
         print(machine.sh(f"{hadelect} activate {options * (machine is machines[0])}"))
 

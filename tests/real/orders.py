@@ -1,4 +1,4 @@
-"""A user who cancels and holds jobs, and remembers what the scheduler has acknowledged."""
+"""A user who cancels and holds jobs. Each such command is called an order."""
 
 import contextlib
 import itertools
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from tests.real.batch import BatchWithOrders
 
 PAUSE_SECONDS = 1.5
-# A job gets its order after so many further jobs. The scheduler has saved the job by then.
+# A job gets its order only after this many further jobs, so that the scheduler has saved the job.
 LATER_JOBS = 6
 # The order for a job, and whether that job runs.
 TURNS = (("cancel", False), ("hold", False), ("cancel", True))
@@ -32,7 +32,7 @@ class Orders:
         self._unsure: set[int] = set()  # The last order for these jobs has failed.
         self._undone: set[Order] = set()
         self.cancelled: set[int] = set()
-        self.counts = Counter[str]()  # Of "cancel", "hold" and "undone".
+        self.counts = Counter[str]()  # The keys are "cancel", "hold" and "undone".
 
     def take_turn(self) -> None:
         cluster, (verb, runs) = self._cluster, next(self._turns)
@@ -63,7 +63,7 @@ class Orders:
         return {job.id for job in queued}
 
     def settle(self) -> set[Order]:
-        """Return the orders that were undone since the last call, and remove the judged jobs."""
+        """Return the orders undone since the last call, and cancel the jobs that had an order."""
         unsure, self._unsure = self._unsure, set()
         if left := sorted(self.look() | unsure):
             self._cluster.cancel(left)

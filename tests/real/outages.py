@@ -29,9 +29,9 @@ from tests.waiting import wait_until
 
 TRIALS = range(5)
 RECOVERY_SECONDS = 120
-MOST_COMMANDS = 60  # So many of the user's commands may wait at once.
-# The user cancels the oldest held job if there are more than these. A scheduler has usually saved
-# such a job, so a lost cancellation brings the job back.
+MOST_COMMANDS = 60  # At most this many of the user's commands may wait at once.
+# With more held jobs than this, the user cancels the oldest one. The scheduler has usually saved
+# that job, so a lost cancellation brings the job back.
 HELD_JOBS = 6
 
 
@@ -92,7 +92,10 @@ class Stream:
 
     @contextlib.contextmanager
     def flowing(self) -> Iterator[None]:
-        """The block begins at a random moment between two heartbeats, and between two saves."""
+        """Run the user's commands during the block, which begins after a random delay.
+
+        So a fault may come at any moment between two heartbeats, or two saves of the scheduler.
+        """
         self.accepted, self.failures = [], 0
         turns, calls = itertools.cycle((self._run, self._hold, self._cancel)), []
 
@@ -138,7 +141,7 @@ class Stream:
             self.held.append(job_id)
 
     def _cancel(self) -> None:
-        """After a command that has failed, the job may or may not exist, and is not judged."""
+        """Cancel the oldest held job. If that fails, the job's fate is unknown, and not judged."""
         if len(self.held) > HELD_JOBS:
             job_id = self.held.popleft()
             if self.queue.cancel(job_id):

@@ -89,7 +89,7 @@ def downloaded(root: Path, *names: str, sources_of: Path | None = None) -> Path:
 
 
 def _run_in_a_copy(root: Path, home: Path, *command: str) -> None:
-    """What the command writes is in `home`/upper afterwards."""
+    """Run the command on an overlay of `root`. The files that it writes stay in `home`/upper."""
     for name in ("upper", "work", "root"):
         (home / name).mkdir(exist_ok=True)
     run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_A_COPY, "-", home, root, *command)

@@ -36,7 +36,7 @@ class Sightings:
         return max(later - at for at, later in pairwise([begin, *times, time.time()]))
 
     def gap(self, begin: float) -> float:
-        """Return the seconds between the only two that were seen. An overlap is negative."""
+        """Return the seconds between the two names seen since `begin`. An overlap is negative."""
         old, new = self.since(begin).values()
         return new[0] - old[1]
 

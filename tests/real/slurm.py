@@ -14,7 +14,7 @@ NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the
 STATE = "/var/lib/slurm/slurmctld"
 SHARED_STATE = "/shared/slurmctld"
 GHOST_SECONDS = 120  # A ghost is a job that has ended, but that Slurm still shows as running.
-SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
+SAVE_SECONDS = 6  # The time between two saves of a busy slurmctld.
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 
 POOL_CONF = """

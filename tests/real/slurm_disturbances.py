@@ -19,7 +19,7 @@ from tests.real.slurm_faults import FILL_DISK_EXCEPT_MIB
 from tests.real.slurm_site import AccountedCluster, as_user
 from tests.real.watch import Schedulers, repeated
 
-# The judge reads the finished jobs at the end. Commands show the whole federation, once it exists.
+# MinJobAge keeps finished jobs for the judge. With fed_display, commands ask the whole federation.
 # With the default BatchStartTimeout, Slurm itself requeues jobs in a slow Prolog when their node
 # registers, as it does after `scontrol reconfigure`.
 SETTINGS = "MinJobAge=1200\nFederationParameters=fed_display\nBatchStartTimeout=120\n"
@@ -106,7 +106,7 @@ during = ROUNDS.during
 
 @during("neighbours")
 def munge_is_restarted(users):
-    """Some jobs are in their long Prolog each time."""
+    """At each restart, some jobs are in their long Prolog."""
     with in_background(users.leader, "while sleep 70; do systemctl restart munge; done"):
         yield
 
@@ -123,7 +123,7 @@ def system_services_are_reloaded(users):
 
 @during("neighbours")
 def database_is_locked(users):
-    """As by `mysqldump --lock-all-tables`."""
+    """A backup with `mysqldump --lock-all-tables` takes the same lock."""
     script = "{ echo 'flush tables with read lock;'; sleep infinity; } | mariadb"
     with in_background(users.cluster.db, script):
         yield
@@ -194,7 +194,7 @@ def slurmdbd_is_down(users):
 
 @during("slowness")
 def leaders_disk_pauses(users):
-    """As for the snapshots of a virtual machine."""
+    """Snapshots of a virtual machine cause such pauses."""
     with repeated(lambda: _pause(users.leader, 10), 35):
         yield
 
@@ -262,9 +262,10 @@ PartitionName=none Nodes=none
 
 @during("silence")
 def name_server_hangs(users):
-    """The head nodes now know the service address's name only from a server that is silent.
+    """The head nodes must look the service address up on a name server that does not answer.
 
-    Slurm's commands hang there. The clients stay in /etc/hosts, or slurmctld itself would hang.
+    So Slurm's commands hang on the head nodes. The clients' names stay in /etc/hosts, because
+    slurmctld itself would hang otherwise.
     """
     heads, order = users.cluster.heads, "sed -i 's/^hosts:.*/hosts: {}/' /etc/nsswitch.conf"
     server = f"nameserver {users.cluster.db.address}\noptions timeout:30 attempts:2"
@@ -288,7 +289,7 @@ def standbys_disk_is_frozen(users):
 
 @contextlib.contextmanager
 def standby_and_witness_get_a_newer_slurm(users: SlurmUsers) -> Iterator[None]:
-    """Their commands cannot talk to the older slurmctld. So the users work on the compute node."""
+    """The newer commands cannot talk to the older slurmctld, so users work on the compute node."""
     site = users.leader.site
     names = ("slurmctld", "slurmd", "slurm-client")
     debs = packages.downloaded(site.root, *names, sources_of=Path(f"{site.root}-newest"))

@@ -16,7 +16,7 @@ from tests.real.slurm_report import LossReport
 from tests.real.watch import repeated
 from tests.waiting import wait_until
 
-GHOST_AGE = 20  # Seconds after its start by which a job of the judge has ended, with its Prolog.
+GHOST_AGE = 20  # A job of the judge needs at most this many seconds, including its Prolog.
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
 FILL_DISK_EXCEPT_MIB = (
     "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {} * 2**20)) $(mktemp /var/fillXXXX)"
@@ -67,7 +67,7 @@ class SlurmJudge(Judge):
 
         Slurm fails or holds those jobs, and tells their users.
         """
-        self.wait_for_jobs(20)  # The last records reach slurmdbd.
+        self.wait_for_jobs(20)  # Give the last records time to reach slurmdbd.
         failed = self._failed()
         self._excused.update(failed.values())
         self.report.failed.update(failed)
@@ -78,7 +78,7 @@ class SlurmJudge(Judge):
     def cancel_ghosts(self) -> list[str]:
         """Follow the manual for jobs whose end slurmctld has missed. Return their names.
 
-        Only a loss or a fault of munge may leave such jobs. Any other one fails the story later.
+        Call this only after a loss or a fault of munge. No other fault may leave such jobs.
         """
         login, ghosts = self.cluster.login, []
         listed = login.sh("squeue -h -t running -u alice -O JobID:12,StartTime:22,Name:30")
@@ -239,7 +239,7 @@ def frozen_disk(judge, leader, standby):
 
 @contextlib.contextmanager
 def locked_database(judge: Judge) -> Iterator[None]:
-    """As by `mysqldump --lock-all-tables`."""
+    """Lock the accounting database, as `mysqldump --lock-all-tables` does."""
     db, lock = judge.cluster.db, "flush tables with read lock; select sleep(900)"
     db.sh(f"systemd-run -q --collect --unit backup mariadb -e '{lock}'")
     db.wait_for("mariadb -e 'show processlist' | grep 'User sleep'")
@@ -289,7 +289,7 @@ def power_loss_during_a_backup_of_the_database(judge, leader, standby):
 
 @fault(may_lose=True, within=240)
 def stop_during_a_backup_of_the_database(judge, leader, standby):
-    """SIGTERM goes ahead, although a handover would be refused."""
+    """A stop of HAD moves the scheduler, although a handover would be refused."""
     with locked_database(judge):
         leader.sh("systemctl stop --no-block hadelect-had")
         standby.wait_for("pgrep -x slurmctld", 180)
@@ -301,7 +301,7 @@ def stop_during_a_backup_of_the_database(judge, leader, standby):
 
 
 def assert_handover_is_refused(judge: Judge, leader: Machine, reason: str) -> None:
-    """A handover is refused at once. `status` follows within a minute."""
+    """The refusal must give `reason` at once, while `status` may need a minute to show it."""
     assert reason in leader.sh("hadelect handover", code=1)
     wait_for_degraded(judge, reason)
     assert judge.cluster.controllers.leader() is leader

@@ -18,8 +18,8 @@ MEND_SECONDS = 150
 class LossReport:
     def __init__(self, cluster: AccountedCluster) -> None:
         self._cluster, self._login = cluster, cluster.login
-        self._judged: set[int] = set()  # The last void id of each loss.
-        self.failed: set[str] = set()  # The jobs that a fault itself has failed.
+        self._judged: set[int] = set()  # The losses that were checked, each by its last void id.
+        self.failed: set[str] = set()  # The jobs that failed because of a fault, and not a loss.
 
     def losses(self) -> list[dict]:
         told = self._cluster.desk.sh("hadelect lost --format json 2>/dev/null")
@@ -41,7 +41,7 @@ class LossReport:
         return {job["name"] for jobs in lists for job in jobs}
 
     def check_against_sacct(self) -> dict[int, list[str]]:
-        """Call this before the records are mended. Return the lost jobs of each new loss."""
+        """Check each new loss, and return its lost jobs. Call this before `mend`."""
         new = [loss for loss in self.losses() if loss["last_void_id"] not in self._judged]
         self._judged.update(loss["last_void_id"] for loss in new)
         return {loss["last_void_id"]: self._check_loss(loss) for loss in new}
@@ -57,8 +57,8 @@ class LossReport:
             lost, finished = ({job["name"]: job for job in now[k]} for k in ("jobs", "finished"))
             doubted = {name for name, job in lost.items() if job["state"] == "UNKNOWN"}
             assert now["incomplete"] or not doubted
-            # A record may reach slurmdbd only when the old leader's cable is back. The job is then
-            # named from that leader's disk, where an array has only its plain id and no state.
+            # A record may reach slurmdbd only when the old leader is connected again. `lost` then
+            # knows the job from that leader's disk, which gives no state and no array indices.
             from_disk = {name for name, job in lost.items() if not job["state"]}
             arrays = {name for name in void if "_[" in name and name.partition("_")[0] in from_disk}
             named = {name: {*lost, *arrays} if void[name] in ACTIVE else finished for name in void}
@@ -80,7 +80,7 @@ class LossReport:
         return f"{left} stays: {self.losses()[-2:]}\n{self._login.sh(f'{STUCK}; {ends}')}"
 
     def decide(self) -> None:
-        """Our users know that their jobs succeed, and agree to a second run if they are asked."""
+        """Run the commands that `lost` leaves to the users, in its lines "# Only if …"."""
         for line in dict.fromkeys(line for loss in self.losses() for line in loss["commands"]):
             if found := re.match(r"# Only if [^:]*: (.*)", line):
                 print(f"agreed: {line}")
@@ -89,7 +89,7 @@ class LossReport:
     def mend(
         self, stuck_before: set[str], lost: dict[int, list[str]], obey: Callable[[], None]
     ) -> None:
-        """Type the commands until nothing is stuck. The lost jobs must still be listed then.
+        """Follow `hadelect lost` until no job is stuck, and assert that it still lists `lost`.
 
         `obey` types the lines that need no decision.
         """

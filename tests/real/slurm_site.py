@@ -51,7 +51,7 @@ StorageType=accounting_storage/mysql
 StorageUser=slurm
 StoragePass=example
 """
-# With MariaDB's default, slurmdbd exits when two of its transactions meet.
+# With MariaDB's default, slurmdbd exits when two of its transactions conflict.
 MARIADB_CONF = "[mysqld]\ninnodb_snapshot_isolation=OFF\n"
 DATABASE = """
 cd /shared/accounting

@@ -21,7 +21,7 @@ AROUND = {
     f"{LOCAL}/portal.service": f"[Unit]\nRequires=munge.service \\\n slurmctld.service\n{SLEEPS}",
     f"{PACKAGED}/rest.service": f"[Unit]\nPartOf=slurmctld.service\n{SLEEPS}",
     f"{LOCAL}/export@.service": f"[Unit]\nBindsTo=slurmctld.service\n{SLEEPS}",
-    f"{LOCAL}/report.service": SLEEPS,  # This one is not loaded.
+    f"{LOCAL}/report.service": SLEEPS,  # This unit is not enabled, so systemd does not load it.
     f"{LOCAL}/report.service.d/needs.conf": "[Unit]\nRequisite=slurmctld.service\n",
     f"{LOCAL}/linked.service": SLEEPS,
     f"{LOCAL}/accounting.service": SLEEPS,
@@ -93,7 +93,7 @@ def commands_in(printed):
 
 
 def type_steps(machine, command):
-    """Type what the command prints when it refuses, and return all of that."""
+    """Run a command that must refuse, type the steps that it advises, and return its output."""
     printed = machine.sh(command, code=1)
     print(printed)
     machine.sh("\n".join(commands_in(printed)))
@@ -271,7 +271,7 @@ def test_a_second_cut_over_takes_the_newer_state(cluster):
 
 
 def test_a_head_node_that_has_missed_the_way_back_does_not_lead(cluster):
-    """The witness still runs, and would give it a majority."""
+    """cm2 is off during `deactivate`. The witness still runs, and could give cm2 a majority."""
     (first, second), login = cluster.heads, cluster.login
     wait_for_status_ok(first)
     second.power_off()

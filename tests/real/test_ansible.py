@@ -14,7 +14,7 @@ from tests.real.reinstall import allow_ssh, reinstall
 from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, POOL_CONF, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
-# Only `login` is a name that resolves.
+# Of the inventory's host names, only `login` resolves.
 INVENTORY = """---
 all:
   children:
@@ -88,7 +88,7 @@ def play(cluster, playbook, package, options="", code=0):
     given = f"-e hadelect_package=/shared/{package.name} {options}"
     log = "/shared/ansible.log"
     script = f"cd /shared/ansible; {command} {given} -vvv --diff > {log} 2>&1; echo $? > {log}.code"
-    cluster.login.sh("rm -rf /root/.ansible/cp")  # No connection of an earlier run is used.
+    cluster.login.sh("rm -rf /root/.ansible/cp")  # Do not reuse an earlier run's ssh connections.
     cluster.login.sh(f"rm -f {log}*; systemd-run --quiet --uid=root sh -c '{script}'")
     cluster.login.wait_for(f"test -s {log}.code", 900)
     printed = cluster.login.sh(f"cat {log}")
@@ -313,7 +313,7 @@ def test_a_backup_controller_is_stopped_only_with_consent(root, tmp_path, packag
         with assert_unchanged(cluster.machines):
             assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, edit, code=2)[0]
         consent = manual.documented("ansible.md", "hadelect_stop_other_schedulers=true")
-        # Here the shared directory is on no file server, so `init` cannot tell what it is.
+        # The test's /shared is a local disk, so `init` cannot detect that the state is shared.
         shared = '-e "{hadelect_init_options: [--state-is, shared]}"'
         play(cluster, "setup.yml", package, f"{edit} -e {consent} {shared}")
         assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")

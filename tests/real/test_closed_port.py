@@ -11,7 +11,7 @@ from tests.real.machines import Site
 from tests.real.slurm import NAMES, SlurmCluster
 
 PORTS = {"slurmctld": 6817, "condor_schedd": 9615}
-NOTICE_SECONDS = 60  # A member has reported a silent scheduler after this time.
+NOTICE_SECONDS = 60  # Within this time, a member reports that the scheduler does not answer.
 
 
 @pytest.fixture(scope="module", params=["slurm", "schedd"])
@@ -85,7 +85,7 @@ def test_the_outage_after_a_failover_is_named(cluster, heads):
     pid = standby.sh(process)
     for machine in (standby, cluster.login):
         machine.wait_for(f"{status} | grep 'firewall of {standby}.*users_not_served'", 90)
-    time.sleep(30)  # By now, a query has ended with its own error.
+    time.sleep(30)  # The diagnosis must stay after a query has ended with its own error.
     print(told := standby.sh(status, code=1))
     assert "[users_not_served]" in told
     reopen(standby)

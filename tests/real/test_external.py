@@ -1,4 +1,4 @@
-"""Slurm's own unit runs slurmctld, and hadelect tells systemd when: the recipe of external.md.
+"""hadelect starts and stops slurmctld through Slurm's own unit, as external.md describes.
 
 The judge watches every story. Such a pool has no HAD_SCHEDULER, so it promises less after a crash.
 """
@@ -62,7 +62,7 @@ def set_up(cluster: SlurmCluster, package: Path) -> None:
 
 
 class JudgeOfCrashes(Judge):
-    """A lost job need not be named, and its id may be given again. All other rules hold."""
+    """A judge that accepts unreported lost jobs, and the reuse of their ids."""
 
     def _check_jobs(self) -> list[Job]:
         jobs = list(self.jobs)
@@ -76,7 +76,7 @@ class JudgeOfCrashes(Judge):
 
 @contextlib.contextmanager
 def assert_harmless(cluster: SlurmCluster, name: str) -> Iterator[tuple[Judge, Machine, Machine]]:
-    """Give the judge, the leader and the standby. No job may be lost, and no `sbatch` may fail."""
+    """Yield the judge, the leader and the standby. Fail on a lost job or a failed `sbatch`."""
     with assert_jobs_survive(cluster, name) as judge:
         yield judge, cluster.controllers.leader(), *cluster.controllers.standbys()
     assert not judge.errors
@@ -86,7 +86,7 @@ def assert_harmless(cluster: SlurmCluster, name: str) -> Iterator[tuple[Judge, M
 def assert_only_last_jobs_are_lost(
     cluster: SlurmCluster, name: str, blow: Callable[[Machine], object]
 ) -> Iterator[tuple[Judge, Machine, Machine]]:
-    """Strike the leader. Only the jobs of the last seconds before that may be lost."""
+    """Call `blow` on the leader. Only the jobs of the preceding LOST_SECONDS may be lost."""
     before, judge, outages = cluster.queue(), JudgeOfCrashes(cluster), list[Outage]()
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     with judge.watching():
@@ -120,7 +120,7 @@ def test_a_drill_a_restart_and_a_handover_fail_no_sbatch(cluster: SlurmCluster) 
 
 
 def test_a_reconfigure_is_no_crash(cluster: SlurmCluster) -> None:
-    """The unit gets another main process."""
+    """`scontrol reconfigure` replaces the unit's main process."""
     with assert_harmless(cluster, "reconfigure") as (judge, leader, _):
         run = leader.sh("systemctl show -P InvocationID slurmctld")
         pids = leader.pids_of("slurmctld")
@@ -142,7 +142,7 @@ def test_nothing_starts_slurmctld_on_a_standby(cluster: SlurmCluster) -> None:
 
 
 def test_a_reboot_of_the_leader_loses_no_job(cluster: SlurmCluster) -> None:
-    """Without the handover that the page advises, an `sbatch` may fail."""
+    """Without the handover that external.md advises, an `sbatch` may fail."""
     with assert_jobs_survive(cluster, "reboot of the leader") as judge:
         leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
         leader.reboot()

@@ -48,7 +48,7 @@ def assert_matches_go_on(
 ) -> Iterator[Machine]:
     """Yield the leader. Then assert that the matches went on, and that the priorities stayed."""
     factor, leader = mark_priorities(pool), pool.wait_for_match()
-    for machine in pool.managers:  # A power cut may lose a change that is still on its way.
+    for machine in pool.managers:  # Wait for all copies, or a power cut could lose the factor.
         machine.wait_for(f"grep 'PriorityFactor {factor}[.]' /var/spool/condor/Accountantnew.log")
     pool.wait_for_match()
     first, waited, began = len(pool.matches) - 1, pool.startd_waited(), time.monotonic()
@@ -99,7 +99,7 @@ def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) 
     manual.init(first, {one.full_name: one for one in rest}, command)
     on_all(others, documented("hadelect activate"))
     assert pool.negotiators.running() == [last]
-    pool.negotiators.overlaps.clear()  # condor_had has run three at once after its start.
+    pool.negotiators.overlaps.clear()  # Ignore the overlaps that condor_had has caused.
     began = time.monotonic()
     print(last.sh(documented("hadelect activate --here")))
     pool.wait_for_match()
@@ -259,7 +259,7 @@ def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHa
 def test_a_member_keeps_its_old_build_until_it_is_restarted(
     pool: CondorHadPool, later_package: Path
 ) -> None:
-    """That is true even for a daemon that crashes after the package was upgraded."""
+    """Even a daemon that crashes after the package's upgrade comes back with the old build."""
     with assert_matches_go_on(pool, "upgrade") as leader:
         standbys, pids = pool.negotiators.standbys(), leader.pids_of("condor_negotiator")
         old = leader.sh("hadelect --version").split()[1]
@@ -288,7 +288,7 @@ def test_going_back_to_condor_had_keeps_the_priorities(pool: CondorHadPool) -> N
     for machine in (last, *standbys):
         print(machine.sh(documented("hadelect deactivate")))
     assert pool.negotiators.running() == [last]
-    pool.negotiators.assert_no_overlap()  # From here on, condor_had decides.
+    pool.negotiators.assert_no_overlap()  # Check now, because condor_had may cause overlaps later.
     on_all(standbys, f"rm {documented(f'{CONFIG}/99-hadelect.config')}")
     on_all(standbys, documented("condor_reconfig"))
     pool.wait_for_match(seconds=400)

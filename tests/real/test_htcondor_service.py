@@ -32,7 +32,7 @@ def judge(root, package, tmp_path_factory, quiet):
 
 @pytest.fixture
 def cluster(judge):
-    """A story that fails shows the journals of these machines."""
+    """A story takes this fixture so that its failure shows the machines' journals."""
     return judge.cluster
 
 
@@ -69,7 +69,7 @@ def test_a_job_that_ends_during_a_failover_is_finished_soon(judge, cluster):
     script = "touch /shared/last; until [ -e /shared/cut ]; do sleep 0.1; done; exit 43"
     job = cluster.login.sh(cluster.alice(submit("last", script, is_held=False))).split()[-1]
     cluster.login.wait_for("test -e /shared/last")
-    judge.wait_for_jobs(10)  # The standby knows that the job runs.
+    judge.wait_for_jobs(10)  # Give the job's start time to reach the standby's copy.
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     with judge.fault([], may_lose=True):
         leader.power_off()
@@ -110,7 +110,7 @@ def test_users_are_served_again_soon_after_the_fault(judge, cluster, fault):
 
 
 def test_a_dag_and_its_slots_work_again_within_a_minute_of_a_planned_move(judge, cluster):
-    """The move comes just after a node has ended, when DAGMan would still hold its slot."""
+    """The move comes just after a DAG node has ended, when its slot may still be claimed."""
     login, nodes = cluster.login, {f"moved-{node}": f"touch /shared/{node}" for node in "abc"}
     login.sh(cluster.alice(submit_dag("moved", nodes)))
     login.wait_for("grep 'Job terminated' /shared/alice/moved.dag.nodes.log")
@@ -296,8 +296,8 @@ def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, clust
     cluster.wait_for_working_node()
     with judge.fault([], may_lose=False):
         for head in cluster.heads:
-            # hadelect must not mistake this for a restart, after which it would report missing
-            # slots.
+            # hadelect must not mistake a reconfigured collector for a restarted one, because it
+            # would then report missing slots.
             head.sh("condor_reconfig")
         login.sh("condor_off -fast -startd")
         login.wait_for("! condor_status -af Name | grep .")

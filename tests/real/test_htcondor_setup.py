@@ -189,7 +189,7 @@ def test_hadelect_takes_the_negotiator_over_from_condor_master(site: Site) -> No
     on_all(site.machines, "systemctl start hadelect-had")
     first.wait_for("hadelect status | grep 'NEGOTIATOR running'")
     assert_new_job_runs(site, "by-the-master")
-    # That recipe has let condor_master write to both copies, as the manual warns.
+    # condor_master has run a negotiator on both head nodes, so hadelect may have saved copies.
     forget = "hadelect status | grep -oP '`\\Khadelect state forget [^`]*' | sh"
     for head in (first, second):
         head.sh(forget, code=None)

@@ -1,4 +1,4 @@
-"""The leader has Debian's own kernel, with swap, and shows what containers on one kernel cannot.
+"""The leader runs in a virtual machine with swap, for faults that a container cannot have.
 
 The stories are a stalled disk, a paused machine, a reset, NFS, and too few inotify watches.
 """
@@ -63,7 +63,7 @@ class GuestPool:
         )
 
     def move_to(self, machine: Machine) -> float:
-        """Return a time since which the scheduler was seen on that machine."""
+        """Make `machine` the leader, and return a time at which the move was complete."""
         manual.wait_for_status_ok(self.standby, SLOW_SECONDS)
         if not self.standby.sh("hadelect leader").startswith(machine.name):
             self.standby.sh(f"hadelect handover --to {machine}")
@@ -73,13 +73,17 @@ class GuestPool:
         return begin
 
     def lead_after_a_shortage(self) -> float:
-        """An emulator is too slow to lead while the whole machine is short of memory."""
+        """Push the guest's memory into swap, and make the guest the leader.
+
+        The guest is a standby at first, because the emulator is too slow to lead while the whole
+        machine is short of memory.
+        """
         self.move_to(self.standby)
         self.guest.sh(SHORTAGE.format(cgroup="/sys/fs/cgroup", seconds=6))
         assert int(self.guest.sh("swapon --show=USED --bytes --noheadings")) > 10e6
         self.move_to(self.guest)
         self.guest.sh(SHORTAGE.format(cgroup=UNIT, seconds=2))
-        time.sleep(5)  # What is in use returns to memory.
+        time.sleep(5)  # Let the pages that are in use return from swap.
         return self.move_to(self.guest)
 
     def assert_failed_over(self, begin: float) -> None:
@@ -198,7 +202,8 @@ def test_a_paused_leader_runs_on_for_at_most_one_lease_and_that_is_reported(
         assert both <= pool.lease
     pool.guest.mend()
     pool.assert_one_split_is_reported()
-    pool.guest.sh("touch /shared/now; date --set @$(stat --format %.Y /shared/now)")  # As by NTP.
+    # Correct the guest's clock, as NTP would.
+    pool.guest.sh("touch /shared/now; date --set @$(stat --format %.Y /shared/now)")
     pool.assert_one_split_is_reported()
 
 

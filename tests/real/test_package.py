@@ -91,7 +91,7 @@ def test_an_upgrade_after_a_downgrade_restarts_nothing_and_keeps_the_shipped_fil
     "damage",
     [
         "cd lib/python3*/site-packages/click; rm -r __pycache__; echo 'exit(70)' > __init__.py",
-        # This is what the package of the same version for Debian 12 leaves on Debian 13.
+        # On Debian 13, a package that was built for Debian 12 leaves this broken link.
         "ln -sf /usr/bin/python3.11 bin/python",
     ],
     ids=["a-damaged-file", "another-python"],
@@ -114,7 +114,7 @@ def test_installing_again_repairs_and_restarts_nothing(site: Site, damage: str) 
 
 
 def test_needrestart_lists_the_units_and_restarts_none(site: Site) -> None:
-    """A library is replaced as by an update. Without our file, needrestart does restart them."""
+    """A library is replaced. Without our file in its conf.d, needrestart restarts the units."""
     (machine,) = site.machines
     install_from_debian(site, "needrestart")
     before = machine.sh(DAEMONS).split()

@@ -12,7 +12,7 @@ from tests.real.machines import Machine, Site, on_all
 
 INIT = "hadelect init --scheduler /usr/bin/etcd --members cm1,cm2 --witness login --state /srv/etcd"
 DECIDED = "# Only if the program finds its files without Environment=ETCD_NAME: "
-# The site's file overrides the directory that the unit names.
+# /etc/default/etcd overrides the data directory that the unit names.
 INSTALL = """
 DEBIAN_FRONTEND=noninteractive apt-get install -qq /shared/etcd/*.deb
 systemctl stop etcd

@@ -74,7 +74,7 @@ def bring_in(signer, new, options=""):
 
 
 def change_members(cluster, desk, command):
-    """Also write the printed lines on the members that the command names."""
+    """Run the command, and write the lines that it prints into the named members' configuration."""
     print(printed := desk.sh(command))
     names = re.findall(r"(\w+):51450", re.findall("write this on (.*), then", printed)[0])
     lines = re.findall(r"^  ((\w+) =.*)", printed, re.MULTILINE)

@@ -1,11 +1,11 @@
-"""`make rpm`, as far as Debian's rpm goes: it installs into a throw-away copy of this machine."""
+"""The package of `make rpm` is installed with Debian's rpm, in a copy of this machine."""
 
 from pathlib import Path
 
 from tests.real.machines import run
 from tests.real.packages import CHECKOUT
 
-# Without a network, and without the systemd of this machine.
+# The copy has no network, and cannot reach this machine's systemd.
 IN_A_COPY = """
 cd "$1"; mkdir copy; mount -t tmpfs tmpfs copy; mkdir copy/upper copy/work copy/root
 mount -t overlay overlay -o lowerdir=/,upperdir=copy/upper,workdir=copy/work copy/root

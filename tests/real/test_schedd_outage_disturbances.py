@@ -14,7 +14,7 @@ from tests.real.outages import OutageStories, Queue
 from tests.waiting import wait_until
 
 EVENT = re.compile(r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n)", re.MULTILINE)
-# HTCondor does this after any crash of a schedd. docs/admin/schedd.md warns of it.
+# The events of a job whose end a killed schedd missed. Such a job runs again, as schedd.md warns.
 UNHEARD_END = re.compile(r"transferring output files\nJob disconnected.*\nJob reconnection failed")
 
 

@@ -248,7 +248,7 @@ def test_one_pool_is_removed_and_the_other_stays(site: Site) -> None:
 def test_the_printed_steps_move_a_named_pool_from_git_to_the_package(
     site: Site, later_package: Path
 ) -> None:
-    """Templates that were copied by hand hide those of the package, as plain units do."""
+    """A unit template that was copied to /etc by hand overrides the package's template."""
     login = site.machines[2]
     template = "/etc/systemd/system/hadelect-had@.service"
     login.sh("cp -aH /usr/lib/hadelect/current /opt/clone")

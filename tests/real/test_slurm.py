@@ -226,7 +226,7 @@ def test_the_monitors_mail_arrives(cluster: SlurmCluster) -> None:
     """Exim delivers the mail only after the monitor has ended."""
     login, (standby,) = cluster.login, cluster.controllers.standbys()
     login.sh("systemctl stop hadelect-had")
-    standby.sh("systemctl stop hadelect-had")  # No majority, no scheduler.
+    standby.sh("systemctl stop hadelect-had")  # Without a majority, the scheduler stops.
     login.wait_for("systemctl start hadelect-monitor; grep -r '^Subject: ' /var/mail")
     on_all([login, standby], "systemctl start hadelect-had")
     cluster.wait_for_answer()
@@ -235,7 +235,7 @@ def test_the_monitors_mail_arrives(cluster: SlurmCluster) -> None:
 
 @pytest.mark.usefixtures("harmless")
 def test_the_probe_finds_a_hung_slurmctld(cluster: SlurmCluster) -> None:
-    """This is the script for pools without HAD_SCHEDULER. In a pause, hadelect ends nothing."""
+    """PROBE is for pools without HAD_SCHEDULER. The pause prevents a restart of slurmctld."""
     leader = cluster.controllers.leader()
     pids = leader.pids_of("slurmctld")
     leader.sh(f"hadelect pause --reason trial; {PROBE}; pkill -STOP -x slurmctld")
@@ -247,7 +247,7 @@ def test_the_probe_finds_a_hung_slurmctld(cluster: SlurmCluster) -> None:
     wait_for_status_ok(leader)
 
 
-@pytest.mark.timeout(2400, method="signal")  # It waits for HTCondor's stories.
+@pytest.mark.timeout(2400, method="signal")  # `quiet.alone` waits for HTCondor's stories.
 def test_a_handover_with_a_long_queue_loses_no_job(cluster: SlurmCluster, quiet) -> None:
     """The times are printed for docs/reference/tested.md. The goal is 0.5 s."""
     for first in range(0, 10_000, 1000):

@@ -17,7 +17,7 @@ from tests.real.watch import LOOK_SECONDS, repeated
 from tests.waiting import wait_until
 
 JOBS = int(os.environ.get("JOBS") or 20_000)
-SHARES = 4  # The cost of a job is printed for each of so many parts of the burst.
+SHARES = 4  # The burst has this many parts, and the CPU time per job is printed for each part.
 CUTS, JOBS_BEFORE_CUT = 5, 2000
 FITTING_JOBS = 6000
 WATCHES = Path("/proc/sys/fs/inotify/max_user_watches")

@@ -12,7 +12,7 @@ from tests.real.slurm_site import AccountedCluster, as_user
 
 class SlurmQueue(Queue):
     # A job that a cut-off slurmctld has tried to start stays RUNNING until its node registers.
-    # Slurm asks each node for that about every half hour.
+    # Slurm asks each node to register about every half hour.
     last_jobs_seconds = 45 * 60
 
     def __init__(self, cluster: AccountedCluster) -> None:

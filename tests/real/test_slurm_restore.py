@@ -52,7 +52,7 @@ def set_up_anew(cluster: SlurmCluster, state: str = STATE) -> None:
 
 @pytest.fixture
 def judge(cluster: SlurmCluster) -> Iterator[Judge]:
-    """After the story all jobs from before the accident wait again, and one runs.
+    """After the story, assert that all earlier jobs are in the queue, and that one can run.
 
     The judge submits only when the story says so, because a new job changes the damaged state.
     """
@@ -278,7 +278,7 @@ def test_the_manuals_move_to_another_disk_fails_no_sbatch(cluster: SlurmCluster)
 
 
 def test_the_manuals_repair_of_a_wrong_bind_mount_keeps_the_queue(cluster: SlurmCluster) -> None:
-    """Slurmctld runs in a chroot, where the mount shows the second copy, as after an update."""
+    """A chroot's bind mount shows slurmctld the second copy, as after a version was installed."""
     leader, jailed = cluster.controllers.leader(), "/etc/hadelect/config.d/jail.conf"
     stopped = "hadelect status | grep 'SLURMCTLD stopped'"
     leader.write(

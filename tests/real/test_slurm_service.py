@@ -19,7 +19,7 @@ def judge(root, package, tmp_path_factory):
 
 @pytest.fixture
 def cluster(judge):
-    """A story that fails shows the journals of these machines."""
+    """A story takes this fixture so that its failure shows the machines' journals."""
     return judge.cluster
 
 
@@ -117,7 +117,7 @@ def test_lost_names_the_jobs_whose_records_have_waited_for_the_database(judge, c
         leader.boot()
 
 
-# Each job that waits for `lag` ends in the lost seconds, and so does the middle of the chain.
+# The jobs that run `$lag`, and the job `middle`, end while replication is frozen.
 WAITERS = """
 sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
 lag='until [ -e /shared/lagging-again ]; do sleep 0.2; done'

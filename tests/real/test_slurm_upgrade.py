@@ -14,7 +14,7 @@ from tests.real.slurm import STATE
 
 pytestmark = pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
 NAMES = ("slurmctld", "slurmd", "slurm-client")
-# The upgrade also replaces or removes these, and the machines reach no mirror.
+# The upgrade also replaces or removes these packages, so a downgrade must download them, too.
 REPLACED = ("slurm-wlm-basic-plugins", "libpmix2t64", "libhwloc15", "libhwloc-plugins")
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io"
 UPGRADE = f"cd /shared/newer; {INSTALL} $(ls ./*.deb | grep -v -e slurmdbd -e mysql-plugin); sync"
@@ -89,7 +89,7 @@ def test_an_upgrade_by_the_manual_loses_no_job(judge, cluster):
 def test_an_upgrade_of_standby_and_witness_moves_nothing_until_a_handover(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     on_all([standby, cluster.desk], UPGRADE)
-    judge.wait_for_jobs(200)  # Longer than hadelect waits before it blames a leader.
+    judge.wait_for_jobs(200)  # These jobs take longer than hadelect would wait before a move.
     assert_moves_forward_only(judge, leader, standby)
     leader.sh(UPGRADE)
 

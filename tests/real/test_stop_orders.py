@@ -25,7 +25,7 @@ SCHEDULER_ENDS = "while pgrep -x slurmctld >/dev/null; do sleep 0.01; done"
 
 @pytest.fixture(scope="module")
 def cluster(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SlurmCluster]:
-    """A pool that was set up with the package of the earlier release."""
+    """A pool that was set up with the package of the release WITHOUT_STAND_IN."""
     earlier = packages.released(root, WITHOUT_STAND_IN)
     site = Site(tmp_path_factory.mktemp("orders"), root, NAMES)
     cluster = SlurmCluster(site)
@@ -93,7 +93,7 @@ def test_stopping_replication_long_before_had_loses_no_job(cluster: SlurmCluster
 def test_ending_replication_during_a_handover_loses_no_job(
     cluster: SlurmCluster, blow: str
 ) -> None:
-    """After a kill, systemd starts the real daemon again while the stand-in runs."""
+    """After a kill, systemd restarts the replication daemon while HAD's temporary one runs."""
     with assert_no_job_is_lost(cluster, f"{blow} in a handover") as (leader, judge):
         leader.sh(
             f"hadelect handover --reason trial & {SCHEDULER_ENDS}\n"
@@ -122,7 +122,7 @@ def test_a_reboot_of_a_leader_without_replication_daemon_loses_no_job(
 
 @pytest.mark.parametrize("order", ["leader first", "leader last", "all at once"])
 def test_a_restart_of_the_whole_pool_loses_no_job(cluster: SlurmCluster, order: str) -> None:
-    """In the order "leader last", the leader's lease ends before the administrator gets there."""
+    """In the order "leader last", the leader loses its majority before it is stopped."""
     with assert_no_job_is_lost(cluster, f"whole pool, {order}") as (leader, _):
         others = [*cluster.controllers.standbys(), cluster.login]
         both = f"systemctl stop {REPLICATION} {HAD}"

@@ -48,7 +48,7 @@ class Stories:
 
     @pytest.fixture
     def cluster(self, judge):
-        """A story that fails shows the journals of these machines."""
+        """A story takes this fixture so that its failure shows the machines' journals."""
         yield judge.cluster
         judge.cancel_old_jobs()
 

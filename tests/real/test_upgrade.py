@@ -1,4 +1,4 @@
-"""A Slurm pool with HAD_SCHEDULER is upgraded from an earlier release, and fails halfway.
+"""A Slurm pool with HAD_SCHEDULER is upgraded, and has power cuts while its releases differ.
 
 Members of both releases must agree on the scheduler's service and on the job ids. The judge submits
 jobs all the while.

@@ -25,7 +25,7 @@ from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 
 README, IN_README = CHECKOUT / "README.md", "../../README.md"
 RECORDS = bool(os.environ.get("HADELECT_RECORD"))
-PATIENCE_SECONDS, PAUSE_SECONDS = 120, 4  # For a block that the reader repeats.
+PATIENCE_SECONDS, PAUSE_SECONDS = 120, 4  # The limit and the pause for "repeat until" blocks.
 
 
 def give_root_ssh(machines: list[Machine]) -> None:

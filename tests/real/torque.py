@@ -103,7 +103,7 @@ class TorqueCluster(BatchWithOrders):
         return found
 
     def _is_alive(self, job: str) -> bool:
-        """The pause lets a signal of `qdel` take effect."""
+        """Return whether the job has a process, after a pause in which `qdel` can take effect."""
         return not self.login.try_sh(
             f"sleep 1; grep -qszFx PBS_JOBID={job} /proc/*/environ"
         ).returncode
@@ -118,7 +118,10 @@ class TorqueCluster(BatchWithOrders):
         ]
 
     def _active(self) -> list[str]:
-        """A long job runs on if its `qsub` was interrupted, because its owner lacks the id."""
+        """Return the queued, running and exiting jobs, except those from `long_job`.
+
+        If the `qsub` of a long job was interrupted, its owner lacks the id to cancel the job.
+        """
         active = (name for name, (_, state) in self.jobs().items() if state in "QRE")
         return [name for name in active if not name.startswith("long")]
 

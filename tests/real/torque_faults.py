@@ -154,10 +154,10 @@ def stopped_by_a_signal(judge, leader, standby):
 
 @fault(within=720)
 def deadlock(judge, leader, standby):
-    """The list of jobs begins with its mutex, which we lock for ever. `qstat -B` still works.
+    """Lock the mutex at the start of pbs_server's list of jobs for ever. `qstat -B` still works.
 
-    Later pbs_server says that it is too busy, as under load. So the restart is the administrator's.
-    No debugger is attached, because that would change where the sleeping threads wait.
+    pbs_server then looks merely overloaded, so hadelect leaves the restart to the administrator. No
+    debugger is attached, because that would change where the sleeping threads wait.
     """
     # Let pbs_server run long enough to have answered a query.
     leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox pbs_server)) -gt 20")

@@ -1,9 +1,9 @@
-"""Reads the steps of a walk-through, compares its output with the real one, and records that.
+"""Parses a walk-through, and compares its output with the real output, or replaces it.
 
 In a `console` block, a line such as `root@cm1:~# hadelect status` is a command, which a backslash
 continues. The lines below it are its output, in which a line `…` stands for any number of lines.
 The prompt `$` stands for a shell on the reader's own machine (see tests/docs/shell.py).
-What the prose tells the reader to do, a comment tells the test:
+The test cannot read the page's prose, so HTML comments give it further instructions:
 
     <!-- test: power off cm1 -->
     <!-- test: power on cm1 -->

@@ -32,7 +32,7 @@ def repeated(work: Callable[[], object], seconds: float) -> Iterator[None]:
 
 
 class Exits:
-    """The kernel notes each process that ends, even if it lived only between two of our looks."""
+    """Reads the kernel's process accounting, which shows even a run that polling would miss."""
 
     def __init__(self, machines: Sequence[Machine], program: str) -> None:
         self._name = program[:15].encode()
