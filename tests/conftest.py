@@ -23,8 +23,8 @@ def pytest_configure(config: pytest.Config) -> None:
         print_blob=True,
     )
     settings.load_profile("hadelect")
-    # A forked child must not collect an earlier test's gRPC objects: the last one waits for ever
-    # for a thread that only the parent has.
+    # A forked child must not garbage-collect an earlier test's gRPC objects. Freeing the last such
+    # object would wait for ever for a thread that only the parent has.
     os.register_at_fork(after_in_child=gc.freeze)
 
 
@@ -34,7 +34,8 @@ def pytest_collection() -> Iterator[None]:
 
     Each search through them would take as long as fifty small tests.
     """
-    # Hypothesis sets itself up in its first test. With Python 3.14, that warns after a freeze.
+    # Hypothesis sets itself up in its first test. On Python 3.14, that set-up gives a warning if it
+    # comes after gc.freeze().
     given(strategies.none())(lambda _: None)()
     gc.disable()
     try:

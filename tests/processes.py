@@ -11,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
 QUOTED_PYTHON = shlex.quote(sys.executable)
-# The kernel splits this line at a blank, so it names the Python outside the virtual environment.
+# The path of the virtual environment may contain a blank, which a shebang line does not allow.
 SHEBANG = f"#!{Path(sys.executable).resolve()} -IS"
 
 
@@ -51,7 +51,6 @@ def run_captured(
 
 
 def configure(path: Path, settings: Mapping[str, object]) -> None:
-    """Write a configuration file: one `NAME = value` a line."""
     path.write_text("".join(f"{name} = {value}\n" for name, value in settings.items()))
 
 

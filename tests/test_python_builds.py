@@ -42,7 +42,7 @@ def test_the_imitation_refuses_what_rhel_refuses(
 
 @pytest.mark.ci
 def test_every_module_can_be_imported_in_fips_mode() -> None:
-    """That includes the libraries of `init` and `certs`, which no daemon loads."""
+    """The imports include the libraries of `init` and `certs`, which no daemon loads."""
     paths = [path.relative_to(ROOT).with_suffix("") for path in ROOT.glob("hadelect/**/*.py")]
     names = [".".join(path.parts) for path in paths if path.name != "__init__"]
     assert errors_of(f"import {', '.join(names)}", FIPS) == ""
@@ -75,7 +75,7 @@ def running(daemon: str, conf: Path, environment: dict[str, str]) -> Iterator[No
 def test_a_member_runs_and_writes_digests_that_another_python_confirms(
     tmp_path_factory: pytest.TempPathFactory, environment: dict[str, str]
 ) -> None:
-    """`hadelect replay` runs without the imitation, and compares the digest of every decision."""
+    """`hadelect replay` runs with the normal hashlib, and compares the digest of every decision."""
     home = tmp_path_factory.mktemp("rhel")  # The path of a socket must be short.
     conf, queue, (had, replication) = home / "hadelect.conf", home / "queue", free_ports(2)
     tls = certify(home, "IP:127.0.0.1")

@@ -33,7 +33,7 @@ class Clone:
         for path in (*map(ROOT.joinpath, ours), *(ROOT / "hadelect").glob("*.py")):
             if path.exists():
                 shutil.copy(path, home / path.relative_to(ROOT))
-        if ARCHIVED[0].isdecimal():  # Our own files come from an archive.
+        if ARCHIVED[0].isdecimal():  # `git archive` has filled in the placeholder, so undo that.
             build = home / "hadelect/build.py"
             build.write_text(build.read_text().replace(ARCHIVED, "$Format:%ct %H %D$"))
         self.git("init", "--quiet", "--initial-branch=main")

@@ -49,7 +49,7 @@ class Effort:
 
     trials: int = 30
     long: int = 30  # Trials that take a lease or more.
-    minutes: float = math.inf  # The time limit of the part failover.
+    minutes: float = math.inf  # The time limit of the part `failover`.
     against: Commit | None = None
     idle: float = 45.0  # Seconds, in each mode.
     busy: float = 60.0  # Seconds.
@@ -189,7 +189,7 @@ PARTS: tuple[Part, ...] = (
     floor,
     calm,
 )
-# The part `failover` also measures the floor. The other three take up to half an hour each.
+# `floor` is already included in `failover`. The other parts here take up to half an hour each.
 ONLY_IF_ASKED = (floor, calm, jobs, slurmctld)
 
 

@@ -102,7 +102,7 @@ def _attach(sniffer: socket.socket, deaf_to: bytes, port: int) -> None:
     address = int.from_bytes(deaf_to, "big")
     program = [
         (0x28, 0, 0, 12),  # The Ethernet type …
-        (0x15, 0, 9, ETH_P_IP),  # … is IPv4, else no.
+        (0x15, 0, 9, ETH_P_IP),  # … must be IPv4, or the packet is dropped.
         (0x20, 0, 0, 26),
         (0x15, 7, 0, address),
         (0x20, 0, 0, 30),

@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 from hadelect.config.load import load_pool
 from tests.bench.table import Goal, Row, row
 
-POOL = 2500  # Definitions of an ordinary pool.
+POOL = 2500  # The number of definitions in an ordinary pool's configuration.
 
 
 def measure(rounds: int) -> list[Row]:

@@ -47,7 +47,7 @@ def rows(trials: Sequence[Trial]) -> Iterator[Row]:
 
 
 def main_goals(trials: Sequence[Trial]) -> Iterator[Row]:
-    """Yield the ratios for which both sides were measured."""
+    """Yield the goals that compare two systems, if both systems were measured."""
 
     def times(system: str, blow: Blow) -> list[float]:
         return [compared_ms(it) for it in trials if (it.system, it.blow) == (system, blow)]

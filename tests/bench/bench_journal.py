@@ -73,7 +73,11 @@ def _cost_rows(short: Cost, long: Cost) -> Iterator[Row]:
 
 
 def _cost(size: int, lines: int) -> Cost:
-    """While CPU and bytes are measured, lines are copied one by one, so each makes a version."""
+    """Measure the cost of one line.
+
+    For the CPU time and the bytes, each line waits until the previous line is copied. So every line
+    makes its own version.
+    """
     with _pool(size, files=0, interval=3600) as heads, _journal(heads[0]) as fd:
         _stream(fd, heads[1], _for_lines(WARM_UP_LINES))
         before = [(cpu_ms(host), _read_kb(host)) for host in heads]

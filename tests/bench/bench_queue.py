@@ -22,7 +22,7 @@ from tests.waiting import wait_until
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}
 FEW = 1000  # The jobs in the short queue.
 AT_ONCE = 2500  # The bench waits for the standby after each batch of this many jobs.
-IN_MEMORY = {100_000: "/dev/shm"}  # To make a million files would take a slow disk half an hour.
+IN_MEMORY = {100_000: "/dev/shm"}  # A slow disk would need half an hour to create the files.
 JUDGED = 10_000  # The stream and the moves are measured with this many jobs.
 JOBS_A_SECOND = 9
 JOB_STATE_BYTES = 1000  # For each job. Slurm writes this file anew when it stops.
@@ -67,7 +67,10 @@ def _start(lab: Lab) -> None:
 
 
 def with_own_watches(host: Host) -> tuple[str, ...]:
-    """The kernel counts inotify watches by uid. Each member gets a share, as on its own machine."""
+    """Return a command prefix that runs this host's daemon with a uid of its own.
+
+    The kernel limits inotify watches for each uid, so the members would otherwise share one limit.
+    """
     rights = "+chown,+dac_override,+fowner,+sys_ptrace"
     return (
         *("setpriv", f"--reuid={FIRST_UID + host.number}", "--securebits=+no_setuid_fixup"),
@@ -119,7 +122,7 @@ def cpu_ms_of(pid: int) -> float:
 
 
 def _wait_until_idle(lab: Lab) -> None:
-    """Wait until both daemons are idle, and have made their comparison 10 s after a start."""
+    """Wait until both daemons are idle after the comparison that follows a scheduler's start."""
 
     def is_idle() -> bool:
         before = sum(map(cpu_ms, lab.hosts[:2]))

@@ -31,7 +31,7 @@ HEARTBEAT_MS = 500.0
 PATIENCE = 300.0
 MEMORY = Goal(median=120, p99=120)
 SMALLER = 16
-SUBMISSIONS, LINES = 20, 1000  # Per second, while a spool never rests.
+SUBMISSIONS, LINES = 20, 1000  # New jobs and new log lines per second, in `_busy`.
 JOB = b"#!/bin/sh\nsleep 60\n" * 40
 
 
@@ -40,8 +40,8 @@ class Amount:
     size: int = 1024  # MiB of the large file.
     appends: int = 10
     files: int = 100_000
-    jobs: int = 10_000  # Directories of a spool that never rests.
-    busy: int = 20  # Seconds of submissions to it.
+    jobs: int = 10_000  # The jobs that are in the spool before `_busy` measures.
+    busy: int = 20  # The seconds for which `_busy` submits jobs.
     full_speed: float = 30.0  # Seconds of copying during which Alives are judged.
 
 

@@ -1,7 +1,6 @@
 """What the supervisor alone costs and how fast it is: python -m tests.bench.bench_supervisor [N]
 
-The stand-in daemon is small, so that these are the supervisor's own numbers: in a failover the
-kernel first takes down the memory of the real daemon.
+The stand-in daemon is small, so that the times do not include freeing the real daemon's memory.
 """
 
 import sys

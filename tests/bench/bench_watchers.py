@@ -35,8 +35,8 @@ class Told:
     crash: list[float] = field(default_factory=list)
     # The ms between the replies to the first and to the last watcher.
     spread: list[float] = field(default_factory=list)
-    busy: list[float] = field(default_factory=list)  # How late Alives left meanwhile, ms.
-    calm: list[float] = field(default_factory=list)  # The same while nothing happened.
+    busy: list[float] = field(default_factory=list)  # The delays of Alives around a move, in ms.
+    calm: list[float] = field(default_factory=list)  # The delays of Alives between moves, in ms.
     lags: list[float] = field(default_factory=list)  # Times the loop was > 25 ms late.
 
 

@@ -114,7 +114,7 @@ def main() -> None:
 
 
 def gather(chooser: selectors.BaseSelector, watchers: list[Watcher], wanted: bytes) -> None:
-    """Read until every watcher has been told."""
+    """Read until every watcher has received the bytes `wanted`."""
     left = sum(watcher.told is None for watcher in watchers)
     while left:
         for key, _ in chooser.select():

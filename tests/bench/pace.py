@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 AHEAD = 0.04
-LOOK = 0.2  # Seconds between two looks at the others.
+LOOK = 0.2  # The seconds between two checks of the other systems' progress.
 
 
 class Pace:
@@ -21,7 +21,7 @@ class Pace:
 
     @contextmanager
     def taking_part(self, name: str) -> Iterator[None]:
-        """Afterwards nobody waits for this system, even if it has failed."""
+        """Mark this system as finished after the block, so that nobody waits for a failed one."""
         try:
             yield
         finally:

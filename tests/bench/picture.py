@@ -91,7 +91,6 @@ def _milliseconds(value: float, _: object) -> str:
 
 
 def _legend(panel: Axes) -> None:
-    """The last panel says what the marks mean."""
     panel.axis("off")
     marks = (
         ("o", "0.4", "one trial: never two schedulers at once"),

@@ -1,7 +1,7 @@
-"""When processes began and ended, from the kernel itself (netlink connector, CN_PROC).
+"""The times at which processes begin and end, from the kernel's netlink connector (CN_PROC).
 
-Instants are the kernel's, nanoseconds of CLOCK_MONOTONIC, so that no scheduler's start-up and
-no poll of ours is in a measured time.
+The kernel takes these times, in nanoseconds of CLOCK_MONOTONIC. So they include neither a
+scheduler's initialisation nor any polling.
 """
 
 import os
@@ -23,11 +23,11 @@ _NLMSG = struct.Struct("=IHHII")  # Length, type, flags, sequence, port.
 _CN_MSG = struct.Struct("=IIIIHH")  # Index, value, sequence, ack, length, flags.
 _EVENT = struct.Struct("=IIQII")  # What, CPU, instant, pid, thread group.
 
-Told = Callable[[int, int, int], None]  # EXEC or EXIT, pid, instant in ns; called by the reader.
+Told = Callable[[int, int, int], None]  # A callback that gets EXEC or EXIT, the pid, and the ns.
 
 
 class ProcEvents:
-    """Last exec and exit of every process since `__enter__`. Raises OSError (needs root)."""
+    """The last exec and exit of each process since `__enter__`. Without root, it raises OSError."""
 
     def __init__(self, told: Told | None = None) -> None:
         self.execs: dict[int, int] = {}

@@ -33,7 +33,7 @@ class MachineFacts:
 @dataclass(frozen=True, slots=True)
 class Results:
     machine: MachineFacts
-    arguments: tuple[str, ...]  # Of `python -m tests.bench`.
+    arguments: tuple[str, ...]  # The arguments of `python -m tests.bench`.
     load_before: Load
     load_after: Load
     seconds: float

@@ -33,7 +33,7 @@ class System(Protocol):
         """Return a random wait in seconds, so that the blow comes anywhere between heartbeats."""
 
     def aim(self, blow: Blow) -> Strike:
-        """Return the function that causes the blow. Finding its target is not in the timing."""
+        """Find the blow's target before the timing begins, and return the function that strikes."""
 
     def relieve(self) -> None:
         """Thaw the frozen processes, and restore the cut link."""
@@ -42,7 +42,7 @@ class System(Protocol):
         """Clean up after the blow, and start the nodes that are down."""
 
     def swift(self, blow: Blow) -> bool:
-        """Return whether the takeover takes only milliseconds, so that others must be quiet."""
+        """Return whether the takeover is so short that other systems' trials would disturb it."""
 
     def close(self) -> None: ...
 

@@ -27,7 +27,7 @@ REASONS = {
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """What was promised: upper bounds of median and p99, or a least median."""
+    """Upper limits for the median and the 99th percentile, or a lower limit for the median."""
 
     median: float = INFINITY
     p99: float = INFINITY
@@ -63,15 +63,13 @@ ZERO = Goal(median=0, p99=0)
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line: what was measured, and how it compares."""
-
     what: str
     unit: str
     values: tuple[float, ...]  # One per trial.
     goal: Goal = NOTHING
     blow: str = ""  # The name of a Blow. The row is compared with the peers' trials of that blow.
     floored: bool = False  # Whether the row is also compared with the floor.
-    is_main: bool = False  # Its verdict says that this is one of the main goals.
+    is_main: bool = False  # Whether the table marks this row as a main goal.
 
     @property
     def met(self) -> bool | None:
@@ -79,7 +77,7 @@ class Row:
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """Return the smallest value that at least this share of all do not exceed."""
+    """Return the nearest-rank percentile. `share` is between 0 and 1."""
     ordered = sorted(values)
     return ordered[max(0, min(len(ordered) - 1, -int(-share * len(ordered) // 1) - 1))]
 
@@ -147,7 +145,6 @@ def render(rows: Sequence[Row]) -> str:
 
 
 def aligned(lines: Sequence[Sequence[str]]) -> str:
-    """Columns of text for a terminal."""
     widths = [max(len(line[column]) for line in lines) for column in range(len(lines[0]))]
     return "\n".join(
         "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip()

@@ -92,7 +92,7 @@ def printed(found: Results, *given: Row) -> list[str]:
 
 
 def test_the_page_compares_with_the_peers(found: Results) -> None:
-    """It shows who left its scheduler alive, and who never took over."""
+    """The table shows which system ran two schedulers, and which system never took over."""
     peers = section(report.page(found), "Beside keepalived and a lock file")
     assert f"| {OURS} | 12.0 |  |  |  | 20.0 |  |" in peers
     assert f"| {PEER} | 3000 **two** |  |  | never | 600 |  |" in peers
@@ -146,7 +146,7 @@ def test_a_failed_trial_is_reported_on_the_page_and_in_the_terminal(found: Resul
 
 
 def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
-    """The terminal has its times and the ratios, and the page does not name it."""
+    """The other commit appears only in the terminal's report, and not on the page."""
     same, other = "commit abc majority", "commit abc none"
     trials = (*TRIALS, trial(same, Blow.DAEMON, 16.0), trial(other, Blow.DAEMON, 99.0))
     crash = named(f"{OURS}: daemon killed")

@@ -16,7 +16,7 @@ from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import StandInPool
 
 PAUSE = 4.0  # The longest stall of this process that the tests allow for, in seconds.
-ANSWER_SECONDS = 3 * PAUSE  # A command's two time limits, and one stall.
+ANSWER_SECONDS = 3 * PAUSE  # A command may use up two time limits, and may stall once.
 
 
 @dataclass(frozen=True)

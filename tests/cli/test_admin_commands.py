@@ -288,7 +288,7 @@ def test_the_socket_of_a_dead_member_gets_its_own_message(
 
 @pytest.fixture
 def shared() -> Iterator[Path]:
-    """A directory that other users may enter; pytest closes its own at the start of each run."""
+    """A directory that other users may enter, unlike pytest's tmp_path."""
     with TemporaryDirectory() as made:
         Path(made).chmod(0o755)
         yield Path(made)

@@ -1,4 +1,4 @@
-"""Two configurations name one HAD_STATE_DIR. A command never acts on the pool of the other."""
+"""Two configurations name the same HAD_STATE_DIR. A command never acts on the wrong pool."""
 
 from concurrent import futures
 from typing import Any

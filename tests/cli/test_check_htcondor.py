@@ -66,7 +66,7 @@ def test_a_correct_pool_has_no_findings_even_with_a_dead_execute_node() -> None:
 
 @pytest.mark.parametrize("daemon", ["NEGOTIATOR", "HAD", "REPLICATION"])
 def test_what_hadelect_runs_must_not_be_in_daemon_list(daemon: str) -> None:
-    """HTCondor's own HAD requires the opposite."""
+    """With HTCondor's own HAD, these daemons had to be in DAEMON_LIST."""
     old = {**CM, "DAEMON_LIST": f"MASTER, COLLECTOR, {daemon.lower()}"}
     (text,) = found(cm1=old, cm2=CM).critical
     assert text.startswith(f"DAEMON_LIST on cm1.example.org contains {daemon}: ")

@@ -87,7 +87,7 @@ def test_a_faulty_configuration_is_unknown(hadelect: Terminal) -> None:
 
 
 def test_a_pool_in_which_nobody_answers_is_critical(pool: StandInPool, hadelect: Terminal) -> None:
-    """Perhaps no scheduler runs."""
+    """The check cannot know whether a scheduler still runs."""
     answer = hadelect("check pool")
     assert answer.code == 2
     assert answer.out.startswith("CRITICAL: NOBODY ANSWERED")
@@ -148,7 +148,7 @@ def test_a_warning_about_a_copy_is_printed_once_and_exits_1(
 def test_no_copy_and_an_unknown_lag_are_shown_in_words(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
-    """Members report both as a lag of a year."""
+    """A member reports a missing copy and an unknown lag as a lag of one year."""
     year = 366 * 86_400
     replicating(pool, copy_of(5), copy_of(5, lag=year), ReplicaStatus(lag_seconds=year))
     assert hadelect("check pool").out.splitlines()[-2:] == [

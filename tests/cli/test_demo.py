@@ -83,7 +83,7 @@ def test_a_failover_follows_each_fault_of_a_series(arbitration: str) -> None:
 
 
 def test_a_short_demo_shows_one_failover(tmp_path: Path) -> None:
-    """The file of another pool gives only the timing, and not its members or hooks."""
+    """The demo takes only the timing from --config, and ignores the members and the hooks."""
     pool = tmp_path / "hadelect.conf"
     pool.write_text("HAD_LIST = far:1\nHAD_HEARTBEAT_INTERVAL = 0.3\nHAD_PRE_START = /bin/false\n")
     words = ("--for", "1", "--kill-every", "2", "--config", str(pool), "--format", "json")

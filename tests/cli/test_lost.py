@@ -23,7 +23,7 @@ def entry(member, kind, **fields):
 def test_each_job_is_listed_below_the_start_that_lost_it():
     job = {"job": 7, "user": "alice", "directory": "", "script": "/lost-jobs/7.sh"}
     entries = [
-        entry("cm1", Kind.JOB_LOST, **job),  # The line before it was rotated away.
+        entry("cm1", Kind.JOB_LOST, **job),  # This job's IDS_VOID line was rotated away.
         entry("cm1", Kind.IDS_VOID, first=5, last=10_007, jobs=1),
         entry("cm2", Kind.IDS_VOID, first=10_008, last=20_007, jobs=0),
         entry("cm1", Kind.JOB_LOST, **job),

@@ -229,7 +229,7 @@ def test_a_failed_disk_is_announced_once_even_if_no_history_mentions_it(
 
 
 def test_an_alarm_is_announced_once_however_its_words_change(monitored: MonitoredPool) -> None:
-    """The member is upgraded to a release that names its faults, and then has other advice."""
+    """After an upgrade, the member reports the same alarm with a name and with other texts."""
     alarm = ReplicaStatus(version="64.7", warnings=["look at 64.2"])
     with_copies(monitored, alarm)
     assert (monitored.run(), "look at 64.2" in monitored.new_mail()) == (1, True)
@@ -449,7 +449,7 @@ def test_the_file_stays_small_while_many_failures_cannot_be_announced(
 
 
 def test_events_are_forgotten_after_a_day_unless_they_are_still_needed() -> None:
-    """An event stays while it affects the present state, or a silent member's history is unread."""
+    """The newest event of each kind stays. Others stay while a member's history is unread."""
     now = 100.0 * DAY
     events = tuple(
         Milestone(now - age * DAY, "cm1", kind, 64)

@@ -41,7 +41,7 @@ def test_after_a_power_cut_the_gap_has_only_an_upper_bound(without: str) -> None
 
 @pytest.mark.parametrize("answered", [{"cm2"}, {"cm1", "cm2"}])
 def test_a_false_alarm_ends_no_leadership(answered) -> None:
-    """cm1 has led since before the first line."""
+    """The history begins while cm1 already leads."""
     ordered = [
         Milestone(97, "cm2", Mark.LOST, 64, other="cm1"),
         Milestone(101, "cm2", Mark.FOLLOWS, 64, other="cm1"),

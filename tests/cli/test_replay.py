@@ -45,7 +45,7 @@ def test_replay_prints_the_decisions_and_exits_0_if_they_are_the_same(flight: Pa
 
 @pytest.mark.usefixtures("named_pool")
 def test_a_record_says_which_pool_wrote_it(flight: Path) -> None:
-    """Its decisions may contain advice with that pool's name."""
+    """The recorded decisions may advise commands that contain the pool's name."""
     life = RecordedCore(flight.with_name("named"))
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)

@@ -116,7 +116,7 @@ def test_an_age_is_short_and_has_a_fitting_unit(seconds: float, words: str) -> N
 
 
 def test_standbys_in_a_pause_are_not_shown_as_unfit() -> None:
-    """They may not lead, but nothing is known to be wrong with them."""
+    """A pause keeps the standbys from leading, but that is no fault of theirs."""
     reply = worst(CLUSTER)
     reply.paused.holder = CLUSTER[1]
     assert not any("not fit" in line for line in drawn(reply, 120))

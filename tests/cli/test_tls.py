@@ -22,7 +22,6 @@ def certificates(tmp_path: Path) -> TlsSpec:
 
 
 def secure(pool: StandInPool, tls: TlsSpec) -> None:
-    """Add the certificates to the pool's configuration."""
     with pool.config.open("a") as config:
         config.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
 

@@ -262,7 +262,7 @@ def test_a_scheduler_that_condor_master_also_starts_gets_a_warning(
 
 
 def test_daemon_list_may_name_a_scheduler_that_is_started_by_commands(valid_conf: Path) -> None:
-    """NEGOTIATOR_START may ask condor_master to start it."""
+    """NEGOTIATOR_START may ask condor_master to start the negotiator."""
     (valid_conf.parent / "ha").write_text("DAEMON_LIST = MASTER, NEGOTIATOR")
     valid_conf.write_text(f"{valid_conf.read_text()}include : ha\nNEGOTIATOR =\n")
     sets = [f"NEGOTIATOR_{name}=/bin/true" for name in ("START", "STOP", "STATUS", "KILL")]

@@ -58,7 +58,7 @@ def test_the_torque_examples_load_and_match_their_server_name(tmp_path: Path, fi
 
 
 def test_the_wrapper_of_pbs_server_turns_sigterm_into_qterm(tmp_path: Path) -> None:
-    """Configurations of earlier releases name this wrapper. Only qterm ends the stand-in."""
+    """Configurations that were written for earlier releases still use this wrapper."""
     os.mkfifo(tmp_path / "orders")
     (tmp_path / "qterm").write_text(f'#!/bin/sh\necho "$*" > {tmp_path}/orders\n')
     (tmp_path / "qterm").chmod(0o755)

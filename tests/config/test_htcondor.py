@@ -60,7 +60,7 @@ TEXTS = [
     "X = a \\\n\nY = b",
     "X = a, \\\n# b, \\\n    c",
     "X = a \\\n# b \\\n# c \\\n d",
-    # HTCondor keeps the last character of such a comment in A. hadelect does not.
+    # Here HTCondor appends the comment's last character to A. hadelect does not.
     "A = a, \\\n    b, \\\n# c\nX = 2",
     "\\\nX = 2",
     "# a \\\nX = b",

@@ -63,7 +63,7 @@ def test_a_witness_or_a_small_margin_gets_a_warning(
 def test_a_missing_directory_or_mount_of_the_lock_is_found_but_not_while_loading(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Only `check config` looks there, because a hanging file server must not block a start."""
+    """Loading must not access the lock's directory, because its file server may hang."""
     config = read(tmp_path, "HAD_LOCK_FILE=/no/such/place/x")
     assert (config.warnings, list(shared_place.place_warnings(config))) == (
         (),

@@ -51,7 +51,7 @@ def test_the_settings_of_replication_are_read(loaded: Loaded, tmp_path: Path) ->
 def test_only_its_own_address_needs_a_restart(
     loaded: Loaded, ports: tuple[int, ...], change: Change
 ) -> None:
-    """The other members say themselves where their replication daemons listen."""
+    """Each peer announces the address of its replication daemon in its Hello."""
     daemons = ", ".join(f"127.0.0.1:{port}" for port in ports)
     new = loaded(*USE, f"REPLICATION_LIST = {daemons}")
     (found,) = differences(loaded(*USE), new)

@@ -24,7 +24,7 @@ def state_place(spec):
 def test_a_wildcard_in_state_file_fails_check_config_but_still_loads(
     valid_conf: Path, tmp_path: Path
 ) -> None:
-    """The pool may have run with this file before."""
+    """A pool that has already run with this configuration must still be able to start."""
     sets = [
         "HAD_USE_REPLICATION = true",
         "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",

@@ -38,7 +38,7 @@ def test_mode_majority_shortens_a_long_lease_and_raises_a_small_margin(loaded, s
 
 @pytest.mark.parametrize(("kill", "margin"), [(2, 2.5), (5, 6.25), (7, 7.25)])
 def test_there_is_time_to_kill_in_a_shortened_lease(loaded, kill, margin):
-    """The margin stays above KILL_TIMEOUT while half of the lease allows it."""
+    """The margin must be longer than KILL_TIMEOUT, but at most half of the lease."""
     config = loaded(*COMMANDS, KILL, *LONG, f"NEGOTIATOR_KILL_TIMEOUT={kill}")
     assert config.margin == margin
     assert config.controllee.external.kill_timeout == kill

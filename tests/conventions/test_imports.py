@@ -81,7 +81,7 @@ def test_nothing_needs_what_condas_python_lacks() -> None:
 
 @pytest.mark.full
 def test_the_real_stories_can_be_loaded() -> None:
-    """They run rarely, so a renamed helper would break one of them unnoticed."""
+    """The stories in tests/real run rarely, so a renamed helper could break them unnoticed."""
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
     done = subprocess.run(
         [*command, "tests/real", "tests/real/soak.py", "tests/real/anywhere.py"],

@@ -62,7 +62,7 @@ def test_the_python_program_sees_the_leader_change_beside_an_installed_hadelect(
 
 
 async def test_open_reflection_streams_keep_no_member_out(reader):
-    """The third member must call the first, from the same address as the streams."""
+    """The third member connects to the first from the IP address that has used up the streams."""
     reader.start_member(1)
     async with grpc.aio.insecure_channel(reader.here("127.0.0.1:7451")) as channel:
         await asyncio.wait_for(channel.channel_ready(), PATIENCE_S)

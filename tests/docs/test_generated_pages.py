@@ -22,7 +22,7 @@ def test_the_page_is_current(name: str) -> None:
 
 
 def test_every_alert_says_when_it_fires() -> None:
-    """The page takes that from the comment above the alert."""
+    """The generated page takes each description from the comment above the alert's rule."""
     rules = metrics.RULES.read_text()
     described = [alert["name"] for alert in metrics.ALERT.finditer(rules)]
     assert described == re.findall(r"alert: (\w+)$", rules, re.MULTILINE)

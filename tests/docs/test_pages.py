@@ -38,7 +38,7 @@ def test_the_index_lists_every_page() -> None:
 
 
 def test_no_text_stops_the_replication_daemon_before_had() -> None:
-    """A leader needs that daemon for its last copy, and systemctl keeps the typed order."""
+    """A leader needs replication for its last copy, and systemctl stops units in typed order."""
     units = r"(-replication\S* hadelect-had|REPLICATION_UNIT} {HAD_UNIT)"
     unsafe = re.compile(rf"systemctl.* (\S*restart|stop|disable) .*{units}")
     patterns = ("*.md", "docs/**/*.md", "deploy/**/*", "scripts/**/*", "hadelect/**/*.py")

@@ -94,7 +94,7 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
 
 
 def follow_recipe(shell, command):
-    if command.text.endswith("cable down"):  # A reader waits some seconds, so all members are up.
+    if command.text.endswith("cable down"):  # A human types this only after all members are up.
         wait_until(lambda: shell.type("hadelect status")[0] == 0)
     shell.follow(command)
 

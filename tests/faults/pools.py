@@ -1,7 +1,7 @@
 """Some dozens of states of a pool, each as one member sees it.
 
-cm1 leads, cm2 is its standby, and cm3 is the witness. Only what release 0.4.0 had is used here, so
-that its outputs for these states could be recorded (0.4.0.jsonl).
+cm1 leads, cm2 is its standby, and cm3 is the witness. The states use only features of release
+0.4.0, because 0.4.0.jsonl has the outputs of release 0.4.0 for the same states.
 """
 
 from hadelect.core.frozen import replace

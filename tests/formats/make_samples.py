@@ -223,7 +223,7 @@ def note() -> dict[str, object]:
 
 
 def catalog(into: Path, scratch: Path) -> None:
-    """A store with three versions, the blocks that only the older ones need, and a break."""
+    """Write a store with three versions, of which the second is marked as edited by hand."""
     member = Member(scratch / "member")
     member.spool.mkdir()
     (member.spool / "deep").mkdir()

@@ -1,4 +1,4 @@
-"""`replication.open` is read by a later release that is started under the same scheduler."""
+"""After an upgrade, `replication.open` is still valid while the same scheduler process runs."""
 
 import json
 from pathlib import Path

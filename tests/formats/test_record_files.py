@@ -1,6 +1,6 @@
-"""election.record and tree.json: what a release wrote opens whole in every later one.
+"""Every later release reads all values of an earlier election.record and tree.json.
 
-`make_record_samples.py` made the samples, run with the code of the release (438c4c2 for number 1).
+`make_record_samples.py` wrote the samples with each release's own code (438c4c2 for format 1).
 """
 
 import json
@@ -68,7 +68,7 @@ def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
 
 
 def test_the_machine_id_of_a_voter_is_read_and_written_again(tmp_path: Path) -> None:
-    """The key is optional. It names a voter by its position in the lists."""
+    """The optional key `machines` identifies each voter by its position in the member lists."""
     agreed = body_of(HERE / "election.record-5")["agreed"] | {"machines": [[2, "c0ffee"]]}
     write_changed_sample("election.record-5", tmp_path / record_file.FILE, agreed=agreed)
     found = read_record_file(tmp_path).found
@@ -88,7 +88,7 @@ def test_a_newer_record_is_refused_unless_it_says_that_we_can_read_it(tmp_path: 
 
 @pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
 def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, record):
-    """A change of the members was under way, and a pause began."""
+    """The samples contain an unfinished change of the members, and a pause."""
     sample = HERE / f"election.record-{number}"
     shutil.copy(sample, tmp_path / record_file.FILE)
     assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, record)

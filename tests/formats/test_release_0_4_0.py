@@ -1,4 +1,4 @@
-"""What the code of release 0.4.0 has written (make_samples.py) opens whole."""
+"""Today's code reads all values in the files of release 0.4.0 (see make_samples.py)."""
 
 import json
 import shutil

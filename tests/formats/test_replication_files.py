@@ -1,4 +1,4 @@
-"""Replication's files open whole in every later release, and newer files are refused."""
+"""Replication reads the files of earlier releases, and refuses files of a newer format."""
 
 import json
 import os
@@ -48,7 +48,7 @@ def test_a_sample_of_the_catalog_opens_whole(member_dir: Path) -> None:
         assert [str(one.lineage.version) for one in store.versions()] == ["1.3", "1.2", "1.1"]
         (aside,) = store.saved_copies()
         assert aside.because == "another member wrote without knowing of this one"
-        assert aside.concern is Concern.KEPT  # An upgrade alarms nobody.
+        assert aside.concern is Concern.KEPT  # An earlier release's saved copy gets no alarm.
         assert store.source_named("1.3") == store.versions()[0].lineage.version
         assert store.source_named(str(aside.path)) == "1.3"
         assert (aside.path / "0.job_queue").read_text() == "job 1\njob 2\njob 3\n"
@@ -112,7 +112,7 @@ def test_a_newer_catalog_is_refused_and_left_alone(member_dir: Path) -> None:
 def test_the_daemon_exits_with_78_and_the_remedy_if_a_file_is_newer(
     member_dir: Path, newer: str
 ) -> None:
-    """An administrator meets this after a downgrade."""
+    """The daemon finds newer files after a downgrade."""
     if newer == "catalog":
         set_catalog_column(member_dir, "format", FORMAT + 1)
     state = member_dir / "state"
@@ -247,7 +247,7 @@ print(*(one.line.version for one in opened.versions()))
 
 @pytest.mark.parametrize("release", [RELEASED, "2f9b5c0", "cf9464f"])
 def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> None:
-    """This is why the format keeps its number, although the table of versions has more columns."""
+    """The table `versions` got more columns without a new format number, which relies on this."""
     old, member = unpacked(release, tmp_path / "released"), Member(tmp_path / "member")
     with closing(member.store) as store:
         member.queue.write_text("job 1\n")
@@ -284,7 +284,7 @@ async def test_a_sample_of_the_unsent_messages_is_read(tmp_path: Path) -> None:
 
 
 async def test_newer_unsent_messages_are_moved_aside_with_a_warning(tmp_path: Path) -> None:
-    """They are only log messages, so they must not prevent the start."""
+    """The file has only log messages, so it must not prevent the start."""
     (tmp_path / "replication.unsaid").write_text('{"format": 2, "said": []}')
     troubles: list[str] = []
     unsaid = UnsentMessages(tmp_path, troubles.append)

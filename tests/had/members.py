@@ -194,7 +194,6 @@ class RunningMember:
 async def pool_of(
     home: Path, count: int = 3, change: Callable[[Config], Config] = lambda config: config
 ) -> AsyncIterator[list[RunningMember]]:
-    """Run `count` members until the end of the block."""
     members = free_addresses(count)
     pool = [RunningMember(change(config_of(me, members, home))) for me in members]
     try:

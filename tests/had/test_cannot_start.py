@@ -104,7 +104,7 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
             return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
 
         def knows():
-            """Accept a failed write, too, because a busy machine may cause an election first."""
+            """On a busy machine, an election's write may fail before the disk check notices."""
             fitness = voter.driver.state.fitness
             return fitness.unready.name == FaultName.STATE_DIR_FAILS or fitness.store
 

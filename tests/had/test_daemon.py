@@ -297,7 +297,7 @@ def read_all(reader: int) -> None:
 async def test_a_clean_stop_works_when_no_thread_can_be_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """This happens at the limit TasksMax of systemd."""
+    """No thread can be started once the service has reached systemd's TasksMax."""
 
     def start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")

@@ -105,7 +105,7 @@ def booted(
 ) -> tuple[Driver, RecordingWorld]:
     world = RecordingWorld()
     driver = Driver(RULES, core, crashed, clock)
-    # One object plays every part. Peers and datagrams differ in the arguments of `send`.
+    # RecordingWorld stands in for every part of World.
     driver.boot(World(world, world, world, world, (world,)), None, same_boot=False)  # type: ignore[arg-type]
     return driver, world
 

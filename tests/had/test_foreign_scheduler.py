@@ -132,7 +132,7 @@ def test_a_script_is_found_by_its_own_path_and_not_by_its_interpreter(
 def test_a_script_that_was_started_with_a_relative_path_is_found(
     start: Start, tmp_path: Path, typed, body
 ) -> None:
-    """A script of the same name in another directory is not taken for it."""
+    """A script with the same name in another directory is not taken for the scheduler."""
     scripts = [tmp_path / place / "a/scheduler" for place in ("other", "ours")]
     for script in scripts:
         script.parent.mkdir(parents=True)
@@ -174,7 +174,7 @@ def public() -> Iterator[Path]:
 def test_only_processes_of_root_or_of_the_user_of_the_scheduler_are_found(
     start: Start, public: Path
 ) -> None:
-    """That user is <X>_USER, or the one that the scheduler's own configuration names."""
+    """The scheduler's user comes from <X>_USER, or from the scheduler's own configuration."""
     slurmctld, negotiator = program(public, "slurmctld"), program(public, "condor_negotiator")
     pids = [start(path, "600", user=NOBODY) for path in (slurmctld, negotiator)]
     assert (foreign_pid(slurmctld), foreign_pid(negotiator)) == (0, 0)
@@ -237,7 +237,7 @@ OURS = {
 def test_a_scheduler_with_the_configuration_of_another_pool_is_ignored(
     start: Start, tmp_path: Path, case
 ) -> None:
-    """A process is ours if it names no configuration, or a configuration with our state."""
+    """A process belongs to our pool if it names no configuration, or one with our pool's state."""
     name, arguments, variables, counts = case
     for place in ("ours", "other"):
         (tmp_path / place).mkdir()
@@ -269,7 +269,7 @@ def test_a_scheduler_with_another_configuration_is_found_if_it_has_our_state_ope
 
 
 def test_pbs_server_is_found_without_our_wrapper(start: Start, tmp_path: Path) -> None:
-    """Its own service does not use the wrapper that <X> names."""
+    """TORQUE's own service starts pbs_server directly, while <X> names our wrapper."""
     pid = daemon(start, tmp_path / "pbs_server", "-F", "-d", str(tmp_path))
     wrapper = ROOT / "deploy/pbs/pbs-server"
     assert foreign_pid(wrapper, tmp_path / "pbs_server", "-D", "-d", tmp_path) == pid

@@ -124,7 +124,7 @@ def test_a_damaged_or_newer_list_of_members_is_refused(member: Callable[[str], L
 def test_where_the_file_system_is_not_mounted_no_lock_is_made(
     member: Callable[[str], LockFiles], tmp_path: Path
 ) -> None:
-    """The member has used a lock before. With a new lock, it would lead beside the others."""
+    """A member that replaced the missing lock with a new one could become a second leader."""
     member("one").carry_out(FindClaim())
     away = (tmp_path / "had.lock.d").rename(tmp_path / "away")
     with pytest.raises(LockError, match="mount its file system"):
@@ -242,7 +242,7 @@ async def test_the_lock_port_votes_reports_errors_and_releases_the_lock(
 
 
 def test_a_command_and_the_daemon_remember_a_new_lock_at_once(tmp_path, monkeypatch):
-    """The daemon sees the lock while `lock create` is writing its name down."""
+    """The daemon stores the new lock's id while `lock create` is still storing the same id."""
     command, daemon = (LockDirectory(tmp_path / "had.lock", tmp_path / "state") for _ in range(2))
 
     def daemon_is_faster(_):

@@ -80,7 +80,7 @@ async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> Non
 
 @pytest.mark.full
 async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
-    """The test waits for a much shorter time than the lease."""
+    """The test's wait is shorter than LONG_LEASE, so the lease's end cannot cause the move."""
     async with pool_of(tmp_path) as pool:
         leader = await wait_for_stable_leader(pool)
         others = [r for r in pool if r is not leader]

@@ -1,4 +1,4 @@
-"""HAD's own processes are safe from swapping and from the OOM killer, and pass neither on."""
+"""HAD's processes are protected from swapping and the OOM killer, but the scheduler is not."""
 
 import mmap
 import re
@@ -67,7 +67,7 @@ def test_a_limit_on_locked_memory_makes_no_allocation_fail():
 @needs.OOM_SCORES.mark
 def test_only_had_gets_a_lower_oom_score(had):
     """HAD starts with a high score, because only root with CAP_SYS_RESOURCE may go below 0."""
-    # A command of the daemon gets its score just after its exec.
+    # The scripts must wait, because the daemon sets a command's score only after its exec.
     waits = 'until grep -qx 950 /proc/$$/oom_score_adj; do :; done; touch "$0.done"'
     commands = {
         name: write_script(had.home / name, waits) for name in ("HAD_PRE_START", "NEGOTIATOR_READY")

@@ -98,7 +98,7 @@ def test_without_condor_status_nothing_is_asked(monkeypatch):
 
 
 async def first_reports(config, state, number):
-    """Return the first reports of readiness and targets of handovers. A handover to cm2 fails."""
+    """Return the first `number` readiness reports and handover targets. A handover to cm2 fails."""
     answers: asyncio.Queue = asyncio.Queue()
 
     async def hand_over(to, _):

@@ -182,9 +182,9 @@ async def test_a_change_of_leader_is_told_once(tmp_path: Path) -> None:
 
 
 async def test_the_daemon_is_told_the_members(tmp_path: Path) -> None:
-    """An address from a Hello overrides REPLICATION_LIST.
+    """A peer's address comes from its Hello, or else from REPLICATION_LIST.
 
-    Without either, our own port is assumed.
+    A peer that has neither is assumed to use the same port as our own replication daemon.
     """
     async with connected(tmp_path) as (side, daemon):
         told = daemon.heard[0].daemons.daemons

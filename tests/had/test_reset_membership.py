@@ -1,6 +1,6 @@
-"""`hadelect had --reset-membership` stores the file's list.
+"""`hadelect had --reset-membership` stores the list of members from the configuration.
 
-Only under systemd does HAD then run.
+Afterwards HAD exits, unless it runs under systemd.
 """
 
 import os

@@ -57,9 +57,7 @@ def test_rotation_limits_both_files_and_a_reader_gets_all_their_lines(tmp_path: 
 
 
 def test_since_skips_no_line_that_is_wanted(tmp_path: Path) -> None:
-    """The first pieces of the rotated file have only older lines, but its last pieces are
-    wanted.
-    """
+    """The time `since` lies in the middle of history.old, which takes several reads."""
     path = tmp_path / "history"
     old = "".join(json.dumps(entry(number)) + "\n" for number in range(20))
     path.with_name("history.old").write_text(old)
@@ -73,7 +71,7 @@ def test_since_skips_no_line_that_is_wanted(tmp_path: Path) -> None:
 
 
 def test_one_read_skips_only_a_part_of_a_long_history(tmp_path: Path) -> None:
-    """Each read has the same time limit, however long the history is."""
+    """Skipping a whole long history in one read could exceed the time limit of that read."""
     path = tmp_path / "history"
     old, new = (json.dumps(entry(number), separators=(",", ":")) + "\n" for number in (1, 20))
     path.write_text(old * (8_000_000 // len(old)) + new)

@@ -1,4 +1,4 @@
-"""Only operators learn whose jobs were lost, whichever way they are asked for."""
+"""Only operators learn whose jobs were lost, through whichever interface somebody asks."""
 
 import json
 import stat
@@ -106,7 +106,7 @@ async def test_without_tls_only_operators_see_the_owner_of_a_lost_job(tmp_path: 
 async def test_with_tls_only_a_members_certificate_reveals_the_owner_over_tcp(
     tmp_path: Path,
 ) -> None:
-    """The command of release 0.4.0 asks with a member's certificate."""
+    """The command line of release 0.4.0 requests the history with a member's certificate."""
     members, monitors = (certify(tmp_path, name) for name in ("IP:127.0.0.1", "DNS:monitor"))
     async with pool_of(tmp_path, 2, lambda config: replace(config, tls=members)) as pool:
         leader = await lose_a_job(pool)
@@ -119,7 +119,7 @@ async def test_with_tls_only_a_members_certificate_reveals_the_owner_over_tcp(
 
 
 def test_lines_of_release_0_4_0_become_private_and_keep_their_offsets(tmp_path: Path) -> None:
-    """So the cursor of `monitor` stays valid. Operators read the same lines as before."""
+    """The cursor of `monitor` contains an offset, and must stay valid after an upgrade."""
     path = tmp_path / "history"
     lines = (line_of(logged(Kind.STARTS)), line_of(), line_of(logged(Kind.READY)))
     for name in ("history", "history.old"):

@@ -116,7 +116,7 @@ def test_a_frozen_leader_with_the_higher_term_makes_no_split() -> None:
 
 
 def test_a_history_that_begins_late_makes_no_split() -> None:
-    """cm1 was elected after cm2, in a line that is gone."""
+    """cm1 was elected after cm2, but the history no longer has the line of that election."""
     assert splits_in([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
 
 

@@ -56,9 +56,9 @@ def add_command(listing: Listing, path: str, context: click.Context) -> None:
         about = parameter.to_info_dict()
         if isinstance(parameter, click.Argument):
             arguments += 1
-            kind, names = "argument", [f"#{arguments}"]  # Users do not type its name.
+            kind, names = "argument", [f"#{arguments}"]  # Users never type an argument's name.
         elif parameter is command.get_help_option(context):
-            # click caches this option, also from a test that has called the command by itself.
+            # click caches the help option, so an earlier test may have given it other names.
             kind, names = "option", command.get_help_option_names(context)
         else:
             kind, names = "option", about["opts"] + about["secondary_opts"]

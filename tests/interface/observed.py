@@ -26,7 +26,8 @@ PORTS = {"had": HTTP_PORT, "replication": HTTP_PORT + 1}
 HOOKS = ("PRE_START", "POST_START", "PRE_STOP", "POST_STOP", "ON_LEADER_CHANGE")
 WITH_TEXT_ONLY = ("had", "replication", "help", "certs issue", "certs renew", "certs install")
 GROUPS = ("certs", "check", "lock", "member", "state")
-# The keys below these are not promised, are names of files or members, or depend on chance.
+# The listing leaves out the JSON keys inside these keys. They are not promised, are names of files
+# or members, or depend on chance.
 NOT_ENTERED = {"page", "files", "unread", "facts", "event"}
 # The story causes these events of the history. Whether others happen depends on chance.
 EVENTS = {"starts", "ready", "elected", "follows", "runs", "drained", "undrained", "resigns_to"}
@@ -128,7 +129,6 @@ class User:
                 self.add_json(f"{path}.{key}", inner)
 
     def wait_for_status(self, code: int, host: Host) -> None:
-        """Wait until `status` exits with this code."""
         wait_until(
             lambda: self.run(host, "status").returncode == code,
             2 * START_TIMEOUT,

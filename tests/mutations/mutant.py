@@ -51,7 +51,7 @@ def verdict_days(first: int, count: int) -> Catcher:
 
 
 def explored(depth: int) -> Catcher:
-    """A search through every order of so many events must find a broken invariant."""
+    """A search through every order of `depth` events must find a broken invariant."""
     return Catcher("explored", (str(depth),))
 
 

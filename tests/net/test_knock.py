@@ -89,12 +89,12 @@ async def test_another_grpc_server_is_not_taken_for_a_member() -> None:
 async def test_a_server_that_ends_after_one_handshake_is_not_taken_for_a_member(
     tmp_path: Path, protocol: str
 ) -> None:
-    """It is another program, or a member of our own pool that is going down."""
+    """Such a server is another program, or a member of our own pool that is shutting down."""
     tls = certify(tmp_path, "IP:127.0.0.1")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tls.cert, tls.key)
     context.set_alpn_protocols([protocol])
-    context.num_tickets = 0  # The server would send TLS tickets to a caller that has gone.
+    context.num_tickets = 0  # Otherwise the server would write to a caller that has gone.
 
     def serve(port: socket.socket) -> None:
         with port:

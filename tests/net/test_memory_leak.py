@@ -8,7 +8,7 @@ import pytest
 from tests import needs
 from tests.processes import run_captured
 
-# It prints the bytes that malloc has kept for each dial, in the best of three rounds.
+# This program prints the bytes that malloc has kept for each dial, in the best of three rounds.
 DIALS = """
 import asyncio, contextlib, ctypes, gc, itertools, socket
 from hadelect.net import transport

@@ -1,4 +1,4 @@
-"""A server describes its services, and no caller can keep many streams open for that."""
+"""A server describes its services by reflection, and limits the open reflection streams."""
 
 import asyncio
 

@@ -89,7 +89,7 @@ async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None
 async def test_members_with_different_authorities_report_a_failed_tls_handshake(
     tmp_path: Path,
 ) -> None:
-    """This reason must replace the earlier reason, which was a refused connection."""
+    """The failed handshake must replace the refused connection that was reported before."""
     members = free_addresses(2)
     running = []
     for number, member in enumerate(members):

@@ -159,7 +159,7 @@ def test_an_invalid_field_is_refused_by_name(message: dict[str, typing.Any], rea
 
 
 def test_unknown_enum_values_get_safe_meanings_and_unknown_messages_their_own_error() -> None:
-    """A later release may send them during a rolling upgrade."""
+    """A later release may send unknown values and messages during a rolling upgrade."""
     controllee = pb.Controllee(state=99)  # type: ignore[arg-type]
     newer = pb.Standing(role=99, controllee=controllee)  # type: ignore[arg-type]
     refused = pb.Refused(term=1, refusal=99, standing=newer)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""mypy cannot see a message or a field that the codecs' tables lack, so these tests look."""
+"""The codecs' tables have every message and every field, which mypy cannot check."""
 
 import typing
 

@@ -116,7 +116,7 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
     worker = Worker()
     async with AsyncExitStack() as at_exit:
         store = await worker.do(lambda: AlterableStore.open(*options_of(config)))
-        # A real daemon leaves its store and its threads to the end of its process.
+        # A real daemon relies on its exit to close the store and end the threads. A test cannot.
         at_exit.callback(store.close)
         daemon = Daemon(prepare(config), around, (worker, store))
         for each in (worker, daemon._upload_worker):

@@ -280,7 +280,7 @@ async def test_a_deleted_state_gives_no_backup(one: RunningDaemon, file: Path) -
 async def test_a_backup_is_refused_as_stale_if_the_leader_takes_no_versions(
     tmp_path: Path, file: Path
 ) -> None:
-    """The leader's lag stays 0, so the lag cannot be the measure."""
+    """The leader's own lag is always 0, so the backup must check the version's age instead."""
     settings = with_spec(
         one_member_config(tmp_path), max_lag=0.5, snapshot_command=("/bin/sleep", "50")
     )
@@ -299,7 +299,7 @@ async def test_a_backup_is_refused_as_stale_if_the_leader_takes_no_versions(
 async def test_a_backup_is_refused_as_stale_if_the_standby_has_lost_the_leader(
     tmp_path: Path, file: Path
 ) -> None:
-    """The standby's lag stops growing then, although the leader may only be cut off."""
+    """Without a leader the standby's lag stops growing, but a cut-off leader may still write."""
     members, daemons = free_addresses(2), free_addresses(2)
     first, second = (config(members, place, daemons, tmp_path) for place in range(2))
     async with (

@@ -64,7 +64,7 @@ def test_tar_unpacks_a_backup(tmp_path: Path) -> None:
 @pytest.mark.parametrize("step", [61, pytest.param(1, marks=RELEASE)])
 def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
     data = backup_of(ITEMS)
-    unused = data.index(CHECKSUM.encode()) + 155  # The blank after the last header's own sum.
+    unused = data.index(CHECKSUM.encode()) + 155  # The blank after the last tar header's checksum.
     for at in set(range(0, len(data), step)) - {unused}:
         for damaged in (data[:at], data[:at] + bytes([data[at] ^ 0x11]) + data[at + 1 :]):
             with pytest.raises(InvalidFromPeer):

@@ -210,7 +210,7 @@ def replicate_versions(source: Member, target: Member, versions: int) -> None:
 def test_a_write_to_a_large_copy_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch, versions: int
 ) -> None:
-    """A foreign write to the shadow, or to a future shadow, never goes live."""
+    """Another program writes to both of the standby's copies. The next version undoes that."""
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")
     replicate_versions(source, target, versions)
@@ -237,7 +237,7 @@ def test_a_write_to_a_large_copy_is_noticed(
 def test_a_write_through_a_hard_link_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The periodic full scan finds it, although inotify misses it."""
+    """The periodic full scan finds this write, which inotify does not report."""
     monkeypatch.setattr(watches, "FEW", 0)
     monkeypatch.setattr(shadow, "FILES", 0)
     target = Member(place / "target")

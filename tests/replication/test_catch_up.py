@@ -1,4 +1,4 @@
-"""After an installation the shadow catches up, so that the fetched version exists twice."""
+"""After an installation, the shadow (the second copy) is updated to the fetched version."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -194,7 +194,7 @@ async def test_the_stream_of_a_restarted_had_replaces_the_old_stream(tmp_path: P
             async with ScriptedHad(leader.daemon) as second:
                 await async_wait_until(lambda: leader.daemon.local.update == LeaderUpdate(None))
                 await second.report_leading(71)
-                # Otherwise a slow snapshot of term 7 could include the file.
+                # Wait, so that a slow snapshot of term 7 cannot include the file `job`.
                 await async_wait_until(
                     lambda: leader.state.leads == 71 and not leader.state.working
                 )

@@ -189,7 +189,7 @@ def keep_a_journal(member: Member) -> object:
 
 @pytest.mark.parametrize("then", ["it stays empty", "the scheduler appends"])
 def test_an_emptied_journal_alarms(target: Member, then: str) -> None:
-    """An empty journal gives a version only if another file has content."""
+    """The first case needs a second file, because a wholly empty state gives no version."""
     if then == "it stays empty":
         target.spool.write_bytes(b"a small file")
     before = keep_a_journal(target)
@@ -203,7 +203,7 @@ def test_an_emptied_journal_alarms(target: Member, then: str) -> None:
 
 @pytest.mark.parametrize("file", ["the only one", "a large one"])
 def test_a_truncated_file_alarms_although_nobody_saw_it_grow(target: Member, file: str) -> None:
-    """HTCondor's log is such a file after each compaction."""
+    """After each compaction, HTCondor's log is a new file that the store has not seen growing."""
     if file == "a large one":
         target.spool.write_bytes(b"a small file")
     target.queue.write_bytes(b"entry\n" * (50 if file == "the only one" else 200_000))

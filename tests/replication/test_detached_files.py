@@ -260,7 +260,7 @@ def test_writable_bind_mounts_of_the_state_in_a_container_are_faults(
 
 
 def test_the_search_does_not_keep_a_mount_busy(head: WatchedScheduler) -> None:
-    """`status` advises the operator to unmount it."""
+    """`status` advises the operator to unmount the bind mount."""
     jail = head.home / "jail"
     with bind_mounted(head.root.with_name(".state.hadelect"), jail):
         assert head.detached() == {"state"}

@@ -20,7 +20,7 @@ from tests.waiting import async_wait_until
 
 
 async def test_the_first_write_after_a_snapshot_began_is_reported_at_once(source: Member) -> None:
-    """The pause after a slow snapshot must not delay this, because the lag begins here."""
+    """The lag begins with this write, so the pause after a slow snapshot must not delay it."""
     told: list[Changed] = []
     trigger = SnapshotTrigger(source.watched(), lambda: 0.02, told.append, lambda _: None)
     await trigger.start()
@@ -215,7 +215,7 @@ async def test_a_file_that_is_only_opened_has_not_changed(leader: Leader) -> Non
 async def test_a_write_through_a_hard_link_elsewhere_is_copied(
     leader: Leader, is_new: bool
 ) -> None:
-    """A new link is found by the sweep, which takes one check for each SWEEP entries."""
+    """Each check searches only SWEEP entries for new links, so `is_new` needs a small state."""
     other = leader.member.path / "other name"
     if not is_new:
         for number in range(3 * unseen_writes.SWEEP):
@@ -256,7 +256,7 @@ async def test_without_watches_the_watcher_polls_and_warns_until_they_return(
 async def test_a_switch_is_no_write_and_keeps_the_watches(
     leader: Leader, source: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each new directory is watched once on each side, and a write to any live one is seen."""
+    """A new directory gets one inotify watch in the live files, and one in the second copy."""
     standby = Leader(leader.member.path.with_name("standby"))
     standby.may_run = False
     await standby.trigger.start()

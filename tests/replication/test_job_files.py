@@ -39,7 +39,7 @@ def slurm(leader):
 
 @contextlib.contextmanager
 def before_each_stat(monkeypatch, member, work):
-    """The scheduler does `work` before each stat() of the store in its files."""
+    """Call `work` before each stat() that the store makes in the live files."""
     stat, live = Tree.stat, os.fsencode(member.spool)
 
     def late(self, path):
@@ -96,9 +96,10 @@ def has_script(state, number):
     "case", list(itertools.product(["both", "events", "scans"], range(4))), ids=str
 )
 def test_a_version_is_no_worse_than_a_crash(leader, slurm, target, monkeypatch, case):
-    """A job lacks its script only if it was purged while that job_state was on disk.
+    """Each job in a version has its script, with two exceptions.
 
-    The other exception is a job that came and went within the snapshot.
+    The job was purged before Slurm replaced the version's job_state, or the job came and went
+    during the snapshot.
     """
     found_by, seed = case
     if found_by == "events":

@@ -132,7 +132,7 @@ def test_a_standby_that_missed_versions_gets_each_changed_chunk(pair: Pair) -> N
 def test_a_standby_soon_drops_the_versions_that_a_line_has_extended(
     pair: Pair, monkeypatch
 ) -> None:
-    """The version before any other change stays, because that change may be an accident."""
+    """The version before a change other than an append stays, in case that was an accident."""
     monkeypatch.setattr(store_parts, "EXTENDED_KEPT_SECONDS", 0)
     monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 999)
     pair.leader.store.keep = pair.standby.store.keep = 1
@@ -199,7 +199,7 @@ def test_an_overwrite_at_the_beginning_or_the_end_is_copied(pair: Pair, at: int)
 
 def test_a_mapped_journal_is_read_whole(pair: Pair) -> None:
     with mmap.mmap(pair.writer.fd, 0) as memory:
-        # A check would note the mapping in this way.
+        # Record the mapping, as the regular check in unseen_writes.py would.
         pair.leader.store.watches.unseen.mapped = frozenset({(1, NAME.encode())})
         memory[MIDDLE] ^= 1
         pair.line()
@@ -280,7 +280,7 @@ def hide_a_change(pair: Pair) -> None:
 
 
 def test_the_periodic_comparison_finds_a_hidden_change_and_warns(pair: Pair) -> None:
-    """From then on the file is read whole, until another one takes its place."""
+    """After the warning, each snapshot reads the whole journal, until a compaction replaces it."""
     hide_a_change(pair)
     assert run_comparison(pair.leader, is_written=True)
     snap_and_replicate(pair.leader, pair.standby)

@@ -28,7 +28,7 @@ async def test_a_clean_stop_writes_the_note_that_still_waits(tmp_path, monkeypat
         async def stop_with_a_last_note(grace):
             await asyncio.gather(stop(grace), one.daemon._socket_server.stop(grace))
             notes.keep(Note(None, Millis(0)))
-            await asyncio.sleep(0)  # That write begins, so the next one must wait.
+            await asyncio.sleep(0)  # The first note's write begins, so the second must wait.
             notes.keep(Note(None, Millis(0), Term(64)))
 
         monkeypatch.setattr(server, "stop", stop_with_a_last_note)

@@ -92,7 +92,7 @@ def test_after_lost_events_all_files_are_read(leader: Member) -> None:
 
 
 def test_a_link_that_is_made_during_the_stop_loses_nothing(leader: Member) -> None:
-    """The last snapshot misses that write, so it must be saved when the files are replaced."""
+    """The last snapshot misses a write through a new hard link, so a saved copy must have it."""
     successor = Member(leader.path.with_name("successor"))
     leader.store.compare_early()
     os.link(leader.spool / "db", leader.path / "other name")

@@ -19,7 +19,7 @@ def test_a_file_name_cannot_forge_a_line_of_proc_maps(tmp_path: Path) -> None:
 
 @needs.PTRACE.mark
 def test_files_mounted_over_the_state_are_ignored_unless_their_user_owns_the_state() -> None:
-    """The owner may run the scheduler in a container without root."""
+    """The state's owner may run the scheduler in a rootless container."""
     with (
         public_directory() as state,
         users_container(f"mount -t tmpfs x {state}; exec 3>{state}/j"),

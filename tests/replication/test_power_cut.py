@@ -86,7 +86,7 @@ def submit_and_replicate(leader: Member, standby: Member, term: int, job: int) -
 def test_what_our_scheduler_never_synced_is_synced_before_it_goes_live_again(
     pair: tuple[MemberOnExt4, Member], catches_up: bool
 ) -> None:
-    """A former leader's files become its shadow, and the live files with the next version."""
+    """A former leader's files become its shadow. The next version makes them live again."""
     machine, other = pair
     submit_and_replicate(machine, other, 1, 1)
     for job in (2, 3):
@@ -187,7 +187,7 @@ def append_lines(leader: Member, standby: Member, term: int, dice: random.Random
 def test_a_journal_is_copied_exactly_through_power_cuts(
     pair: tuple[MemberOnExt4, Member], seed: int
 ) -> None:
-    """A leader's journal may lose an end that is in a version already, and then grows again."""
+    """A power cut may remove lines that are already in a version. The journal then grows again."""
     machine, other = pair
     dice = random.Random(seed)
     (machine.spool / JOURNAL).write_bytes(dice.randbytes(5 * BLOCK))

@@ -63,7 +63,7 @@ def test_only_the_last_write_is_copied_after_the_stop(member, is_version, monkey
     monkeypatch.setattr(disk, "before", steps.append)
     member.store.restore(source, member.lineage_of(1))
     assert not member.store.catch_up()
-    # The queue's six replaced blocks go into a pack.
+    # Six writes store the queue's replaced blocks for the older versions.
     assert (steps.count("create"), steps.count("write")) == (1, 1 + 6)
     assert files_of(member) == saved_files(member, "1.1")
 
@@ -102,7 +102,7 @@ def test_the_held_version_and_the_last_files_are_saved(member, write, is_early):
 
 @pytest.mark.parametrize("write", [Path.unlink, lambda path: path.write_text("rewritten")])
 def test_older_versions_outlast_a_file_that_changes_at_the_stop_and_at_the_start(member, write):
-    """All versions share the file. The scheduler starts before the second copy is updated."""
+    """The file is equal in all versions, and changes again before the second copy is updated."""
     oldest = member.store.versions()[-1].lineage.version
     member.store.prepare_restore("1.1")
     write(member.spool / "deep/er/file")

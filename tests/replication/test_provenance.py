@@ -61,7 +61,7 @@ def test_the_next_run_finds_the_record(source: Member) -> None:
 
 @pytest.mark.parametrize("rebooted", [False, True])
 def test_without_a_record_the_note_tells_of_a_reboot(source: Member, rebooted: bool) -> None:
-    """This happens after an upgrade. The present directory is then assumed to be the right one."""
+    """The provenance file is missing after an upgrade. The store then trusts its directory."""
     source.snap()
     file_of(source).unlink()
     write(source.path / NOTE_FILE, put_note(Note(None, Millis(0))))

@@ -30,7 +30,11 @@ MEMORY = "/dev/shm" if needs.MEMORY_DISK.is_met else None
 
 
 class Journals(RuleBasedStateMachine):
-    """A change may be followed by an append and a copy, because only an append skips reads."""
+    """Random changes of a journal.
+
+    A change may be followed by an append and a copy, because the store skips the unchanged part of
+    a journal only after an append.
+    """
 
     def __init__(self) -> None:
         super().__init__()

@@ -18,7 +18,7 @@ DAY = 86400
 @pytest.mark.parametrize(("keep", "cost"), [(3, 48), (5, 25), (10, 5), (20, 3)])
 @pytest.mark.parametrize("each", [20, 600])
 def test_a_mistake_of_the_last_day_can_be_undone(keep: int, cost: int, each: int) -> None:
-    """At any time at most `keep` versions exist, with the newest and one from before the mistake.
+    """At most `keep` versions exist. They include the newest, and one that is a day old or more.
 
     Undoing a mistake of an hour ago costs at most `cost` hours of other changes.
     """
@@ -79,7 +79,7 @@ def test_old_versions_are_whole_and_the_disk_is_bounded(
 
 
 def test_a_version_that_was_held_a_moment_ago_stays(source: Member, monkeypatch) -> None:
-    """Otherwise an older version would be saved as the last one before an accident."""
+    """After an accident, the store must still be able to save the last version before it."""
     source.store.keep = 1
     quiet = source.snap()
     later = time.time() + 3600

@@ -1,4 +1,4 @@
-"""The store does not fill a disk: it warns, drops old versions, then copies without an alarm."""
+"""When a disk fills, the store warns, drops old versions, and then drops routine saved copies."""
 
 import os
 import shutil
@@ -151,7 +151,7 @@ def test_old_versions_are_deleted_only_for_a_version_that_then_fits(place: Path)
 
 @needs.NAMESPACES.mark
 def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Path) -> None:
-    """Otherwise its scheduler could not move. The precautionary copy is skipped."""
+    """The scheduler cannot move without new versions. Only the routine saved copy is left out."""
 
     def story() -> None:
         small, standby = on_a_small_disk(place), Member(place / "standby")

@@ -131,7 +131,7 @@ def test_a_version_is_saved_without_the_live_files(
 
 
 def test_a_lost_version_gets_no_copy_of_its_name(source: Member, target: Member) -> None:
-    """Only the live files had this version. They are saved as they are now."""
+    """Only the live files had version 1.1, and they were edited. The edited files are saved."""
     source.snap()
     replicate(source, target)
     target.queue.write_bytes(b"a stranger's")

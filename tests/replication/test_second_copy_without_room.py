@@ -29,7 +29,7 @@ from tests.replication.stores import (
 
 pytestmark = needs.NAMESPACES.mark
 INODES = 3000
-JOBS = 800  # Their 2,400 inodes fit once, but not twice.
+JOBS = 800  # The disk has enough inodes for these jobs, but not for their second copy.
 
 
 def with_few_inodes(place):

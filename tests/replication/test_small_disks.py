@@ -145,7 +145,7 @@ def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
 
 
 def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) -> None:
-    """Otherwise the first directory's stale files would be taken for the state on its return."""
+    """Otherwise the stale files below the mount would be taken for the state after an unmount."""
 
     def story() -> None:
         source, state = filled(place / "source"), place / "state"

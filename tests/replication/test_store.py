@@ -405,7 +405,7 @@ def test_a_failed_installation_leaves_no_saved_copy(source: Member, target: Memb
 def test_a_first_installation_does_not_save_empty_files_and_directories(
     source: Member, target: Member
 ) -> None:
-    """The scheduler's package creates them on a new standby."""
+    """The scheduler's package creates empty files and directories on a new standby."""
     source.snap()
     target.spool.mkdir()
     (target.spool / "empty").touch()
@@ -545,7 +545,7 @@ def test_a_lower_limit_of_kept_versions_applies_from_the_next_version_on(source:
 def test_a_version_is_consistent_if_a_block_changes_between_hashing_and_copying(
     source: Member, monkeypatch: pytest.MonkeyPatch, room: int
 ) -> None:
-    """With room in the cache, the version has the hashed block. Without, it has the new one."""
+    """The version has the block's old content if that fits into the cache, and else the new."""
     monkeypatch.setattr(blocks, "MAX_CACHED_BYTES", room)
     source.snap()
     with source.queue.open("r+b") as file:
@@ -713,7 +713,7 @@ def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
 def test_a_shadow_that_is_deleted_during_an_installation_is_fetched_again(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch, lost: str
 ) -> None:
-    """condor_preen may delete it, for example."""
+    """For example, condor_preen may delete the shadow."""
     source.snap()
     replicate(source, target)
     before = target.store.held

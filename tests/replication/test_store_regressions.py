@@ -176,7 +176,7 @@ def test_a_byte_that_is_changed_only_during_a_reflink_is_not_in_the_copy(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, _ = pair
-    content = b"0" * 5 * RUN * BLOCK  # Too large to be kept while it is read.
+    content = b"0" * 5 * RUN * BLOCK  # Too large for the BlockCache.
     leader.queue.write_bytes(content)
     time.sleep(NOT_RECENT_SECONDS)
 
@@ -240,7 +240,7 @@ def test_a_read_only_file_is_replicated_repeatedly_without_root(tmp_path: Path) 
 
 
 def _as_nobody(home: Path) -> None:
-    # The user `nobody` may enter this directory.
+    # Use /dev/shm, because the user `nobody` may not enter pytest's directories.
     place = Path("/dev/shm", f"hadelect-{os.getpid()}")
     place.mkdir()
     os.chown(place, 65534, 65534)

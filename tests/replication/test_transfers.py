@@ -171,7 +171,7 @@ async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(
         assert "longer than MAX_TRANSFER_LIFETIME" in because
         breaks = await fetch_with_retries(leader, standby) + len(standby.state.failures)
         assert sum(stored_sizes) == 9 * MIB
-        # A break wastes at most two messages: one waits for the store, and one was read ahead.
+        # An interruption wastes at most two messages: one waits for the store, one was read ahead.
         wasted, headers = breaks * 2 * wire.PART_BYTES, (breaks + 1) * (16 << 10)
         assert standby.daemon.metrics.bytes_in < 9 * MIB + wasted + headers
 
@@ -311,7 +311,7 @@ async def test_a_small_change_does_not_wait_for_a_large_one() -> None:
 
 
 async def test_a_process_that_the_snapshot_command_leaves_behind_is_killed(tmp_path: Path) -> None:
-    """That process keeps the command's output open, which must not delay the snapshot."""
+    """The leftover process keeps the command's output open, which must not delay the snapshot."""
     command = ("/bin/sh", "-c", f"sleep 1000 & echo $! > {tmp_path}/live0/pid")
     async with (
         pool(tmp_path, snapshot_command=command) as (leader, standby),

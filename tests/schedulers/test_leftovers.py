@@ -11,7 +11,8 @@ from hadelect.schedulers.service import Fate, Loss
 from tests.schedulers.condor_tools import install_tool
 
 START = 1_800_000_000
-# The file POOL has the old claims at that collector, and POOL-newer the slots that have changed.
+# Each collector has two files. For cm1, the file `cm1` has the old claims, and `cm1-newer` has the
+# slots that have changed.
 STATUS = 'case $4 in member*) cat "$HOME/$2-newer";; *) cat "$HOME/$2";; esac'
 CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/"'
 QUEUE = 'case $5 in RemoteHost) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'

@@ -304,7 +304,7 @@ def test_a_standby_needs_the_port_only_at_the_service_address(head, ip):
         texts = [
             str(head.service.obstacles(leads=leads, in_doubt=False)) for leads in (False, True)
         ]
-        head.service.is_in_daemon = False  # The port may then be that of our own schedd.
+        head.service.is_in_daemon = False  # A command cannot know whether our schedd has the port.
         texts.append(str(head.service.obstacles(leads=False, in_doubt=False)))
     assert ["has the schedd's port" in text for text in texts] == [ip == "127.0.0.1", False, False]
 

@@ -364,7 +364,7 @@ def test_the_owners_and_modes_of_job_directories_are_repaired_before_a_start(hea
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert [path.stat().st_uid for path in (job.parent, job, outside)] == [uid, uid, 0]
         assert not head.service.plan_start(0, is_unplanned=False).repair
-        job.chmod(0)  # Only hash.7 is right now, as after an interrupted repair.
+        job.chmod(0)  # An interrupted repair may have corrected hash.7, but not job.7.
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert job.stat().st_mode & 0o777 == 0o700
 
@@ -413,7 +413,7 @@ def unreadable(head, *, leads=False):
         ("26.05", 46, False),
         ("31.11", 56, True),
         ("31.11", 57, False),
-        ("31.08", 99, True),  # Nothing is known about a release in another month.
+        ("31.08", 99, True),  # The protocol of a release in an unusual month is unknown.
     ],
 )
 def test_a_standby_is_unable_if_its_slurm_cannot_read_the_protocol_of_the_state(

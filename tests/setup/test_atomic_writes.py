@@ -72,7 +72,7 @@ def steps_of(place: FileSet) -> range:
 
 
 def test_at_every_moment_a_reader_gets_all_old_or_all_new_files(places):
-    """A daemon that starts after a kill is such a reader. Other users can never read a key."""
+    """A daemon may start after the writer was killed. No step lets other users read a key."""
     place, seen = next(places), []
 
     def look(*_: object) -> None:
@@ -281,7 +281,7 @@ def test_a_member_could_start_at_every_moment_of_a_command(
 
 
 def renames_of(run) -> list[int]:
-    """Return the numbers of the steps before and after each rename."""
+    """Return the step number of each rename, and of the step after the last rename."""
     calls = []
     with Disk(watch=lambda call, _: calls.append(call)).in_use():
         run()

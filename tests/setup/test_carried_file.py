@@ -104,7 +104,7 @@ def test_a_missing_file_or_a_directory_is_refused(tmp_path: Path, name: str):
 
 
 def test_release_0_3_0_finds_the_number_of_a_newer_format():
-    """That release then asks for an upgrade, and does not call the file damaged."""
+    """Release 0.3.0 then asks for an upgrade, instead of reporting a damaged file."""
     assert json.loads(TEXT)["format"] > 1
 
 

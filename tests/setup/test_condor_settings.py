@@ -91,7 +91,7 @@ def test_a_failed_check_of_daemon_list_shows_advice_and_not_its_command(local: P
 
 
 def test_htcondors_own_failover_of_a_schedd_is_named(local: Path):
-    """`activate` refuses only if that schedd has the same queue."""
+    """`activate` refuses only if the schedd in MASTER_HA_LIST uses the pool's queue."""
     local.write_text("MASTER_HA_LIST = SCHEDD\nALLOW_WRITE_SCHEDD = ann\n")
     recipe, same_queue = ScheddRecipe(), dataclasses.replace(POOL, state=(Path("/spool"),))
     beside, access, _ = recipe.preparations(POOL)

@@ -198,4 +198,4 @@ def test_no_order_of_the_commands_gives_two_schedulers(ages):
                 paths[tuple(after.values())] = [*path, after]
                 waiting.append(after)
     is_reached = any(all(head.may_lead for head in heads.values()) for heads in waiting)
-    assert is_reached == (1 not in ages)  # A second state needs consent.
+    assert is_reached == (1 not in ages)  # A head node with an older state needs consent.

@@ -193,7 +193,7 @@ def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
 
 
 def test_after_an_error_of_the_check_no_step_starts_anything(machine: SetupMachine, tmp_path: Path):
-    """The steps come when the same command is run after the correction."""
+    """`init` prints the steps for the start only when it is run again after the correction."""
     hook = tmp_path / "hook"
     options = (*PROGRAM, *MEMBERS, "--set", f"HAD_POST_STOP={hook}")
     report = json.loads(machine.init(*options, "--format", "json", code=2).stdout)

@@ -74,7 +74,7 @@ def test_without_had_state_mounts_init_warns_unless_a_hook_checks_the_mount(
 def test_check_config_warns_while_the_share_is_away(
     machine: SetupMachine, tmp_path: Path, monkeypatch
 ):
-    """The file has no guard, and only /etc/fstab shows that the state is on a share."""
+    """hadelect.conf lacks HAD_STATE_MOUNTS, so only /etc/fstab shows that the state is shared."""
     machine.init(*SHARED, *WITNESS, "--state", tmp_path / "share/jobs")
     (tmp_path / "fstab").write_text(f"files:/state {tmp_path}/share nfs defaults 0 0\n")
     monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
@@ -97,7 +97,7 @@ def test_a_line_in_fstab_prevents_only_a_start_without_files(tmp_path: Path, mon
 def test_init_changes_nothing_in_a_file_whose_hook_checks_the_mount(
     machine: SetupMachine, share: Path
 ):
-    """Release 0.5.0 wrote such a file."""
+    """Release 0.5.0 wrote a HAD_PRE_START hook instead of HAD_STATE_MOUNTS."""
     machine.init(*SHARED, *WITNESS, "--state", share)
     hook = f"HAD_PRE_START = /usr/bin/mountpoint -q {share}\nHAD_POST_STOP = /bin/true\n"
     older, count = re.subn(r"\n#.*\nHAD_STATE_MOUNTS.*\n", hook, machine.conf.read_text())

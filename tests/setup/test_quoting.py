@@ -116,7 +116,7 @@ def test_a_shell_reads_the_commands_that_carry_a_file(tmp_path: Path, host: str,
     file = layout.carried_file_of(host)
     file.parent.mkdir(parents=True)
     file.touch()
-    (file.parent / "f:").touch()  # [fd77::4]: would match this name.
+    (file.parent / "f:").touch()  # The shell would expand an unquoted [fd77::4]: to this name.
     stand_ins = ['scp() { printf "%s\\n" "$@"; }', 'ssh() { printf "%s\\n" "$@"; }']
     script = "\n".join([*stand_ins, *carry(layout, [host], "hadelect init --from").commands])
     printed = subprocess.check_output(

@@ -106,7 +106,7 @@ def test_init_avoids_the_ports_of_other_pools_and_programs(machine: SetupMachine
 def test_a_port_path_or_address_of_another_pool_is_refused(
     machine: SetupMachine, tmp_path: Path, options, said
 ):
-    """That pool does not run, and has some of its lines in config.d."""
+    """The other pool does not run, and has some of its settings in config.d."""
     (tmp_path / "link").symlink_to(tmp_path / "a")
     machine.init(*POOL, "--state", tmp_path / "a/jobs", "--lock-file", tmp_path / "lock")
     (machine.etc / "config.d").mkdir()
@@ -193,7 +193,7 @@ def test_a_later_machine_refuses_a_port_that_another_of_its_pools_uses(
 
 @pytest.mark.ci
 def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: SetupMachine, carried: Path):
-    """That release would install the file as its only pool."""
+    """An earlier release would install the carried file as the machine's only pool."""
     assert json.loads(carried.read_text())["format"] > 1
     machine.run(
         "--pool-name", "b", "certs", "renew", "--old-format", "--config", conf(machine, "b"), code=1

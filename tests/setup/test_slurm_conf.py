@@ -180,7 +180,7 @@ def test_a_huge_file_a_pipe_and_includes_that_multiply_are_refused(
 @pytest.mark.ci
 @pytest.mark.parametrize("piece", ["a", " ", "a ", "\\\\", "\\\n", 'a="', "a=b ", "\\ "])
 def test_a_long_line_is_read_quickly(slurm: SlurmInstallation, piece: str):
-    """If the time were quadratic, this test would reach its limit."""
+    """A parser with quadratic run time would exceed the test's timeout."""
     slurm.write(f"x{piece * 200_000}x")
     assert SlurmConf(slurm.conf).values["clustername"] == "Demo"
 

@@ -169,7 +169,7 @@ def test_errors_with_different_effects_each_name_their_own(machine: MemberSetup)
 def test_a_check_beside_a_running_member_finds_nothing_and_changes_nothing(
     machine: MemberSetup,
 ) -> None:
-    """The member has its port and the lock of its record."""
+    """The running member already uses the port, and has locked election.record."""
     running = prepare(load(machine.written()))
     before = {path: path.read_bytes() for path in machine.state_dir.iterdir()}
     errors = machine.report().errors
@@ -179,7 +179,7 @@ def test_a_check_beside_a_running_member_finds_nothing_and_changes_nothing(
 
 
 def test_the_http_address_of_another_machines_file_is_no_error(machine: MemberSetup) -> None:
-    """The file is only checked here, so its HTTP address need not be here."""
+    """The configuration is for another machine, so this machine need not have its HTTP address."""
     machine.foreign_http_address()
     machine.settings |= {"HAD_LIST": "192.0.2.77:51450 192.0.2.78:51450", "HAD_MEMBER": ""}
     assert machine.report().status == "warning"

@@ -160,7 +160,7 @@ def test_a_refusal_keeps_nothing_open(tmp_path: Path) -> None:
 
 def test_the_record_in_an_earlier_state_directory_is_not_current(tmp_path: Path) -> None:
     """The promises that the member has made meanwhile are in the other directory."""
-    key = str(tmp_path)  # It names a file in /dev/shm, which all runs on this machine share.
+    key = str(tmp_path)  # The key must be unique, because all test runs share /dev/shm.
     for number, name in enumerate(("a", "b", "a")):
         store = RecordFile(tmp_path / name, VOTERS, key)
         assert not store.current

@@ -207,7 +207,7 @@ def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings(
     )
     told = status_of(facts, {}, alone, NOW).warnings
     assert f"the changes of the leader {B} reach no standby: no answer" in told
-    for own in (OWN, None):  # Every other member says so, a witness, too.
+    for own in (OWN, None):  # A standby and a witness must both report the fault.
         follows = replicating(OWN, replace(THEIRS, problem=unnamed_fault("no answer")))
         view = status_of(facts, {}, replace(follows, replica=own), NOW)
         said = f"the changes of the leader {A} reach no standby: no answer"
@@ -216,7 +216,7 @@ def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings(
 
 
 def test_replication_daemons_that_cannot_talk_are_one_fault_for_each_pair() -> None:
-    """Either daemon may report it. An unreachable member does not get this fault."""
+    """Either daemon may report the fault. A member that is unreachable anyway does not get it."""
     lost = {name: replace(OWN, unreachable=((name, "no answer"),)) for name in (A, B, C)}
     for own, theirs in ((lost[A], THEIRS), (OWN, lost[B]), (lost[A], lost[B])):
         view = status_of(FACTS, {}, replicating(own, theirs), NOW)
@@ -422,7 +422,7 @@ CURRENT = Replica(OWN.version, ready=True)
 def test_a_standby_that_would_not_start_degrades_the_pool(
     me: Name, copy: Replica, said: str
 ) -> None:
-    """Every member says so, in the status, on the page and in the metrics."""
+    """Every member reports the fault, in the status, on the page and in the metrics."""
     facts, state = pools.pool(me, cm2={"replica": copy})
     view = status_of(facts, {}, state, NOW)
     health, shown = judge_pool(view), status_dict(view)["page"]

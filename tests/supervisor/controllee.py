@@ -94,7 +94,7 @@ def leaves_a_helper() -> None:
 
 
 def wraps() -> None:
-    """Act as a wrapper script. Its scheduler kills a helper, and prints the fatal signal."""
+    """Act as a wrapper script whose scheduler prints which signal has ended its helper."""
 
     def scheduler() -> None:
         helper = child(run)

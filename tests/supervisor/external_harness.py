@@ -82,8 +82,6 @@ class ExternalManager:
 
 
 class ExternalSetup:
-    """One supervisor, and the other manager beside it."""
-
     def __init__(self, had: SupervisorProcess, manager: ExternalManager, *, kill: bool) -> None:
         self.had, self.manager, self._kill = had, manager, kill
 

@@ -166,9 +166,9 @@ class SupervisorProcess:
         return before[: before.index(self.wait_for(event, **fields)) + 1]
 
     def wait_for_death_proof(self) -> Report:
-        """Return the report of the stop with the secret.
+        """Return the `stopped` report that has the term's secret.
 
-        A late supervisor sends a second report.
+        If the supervisor is late, the daemon first reports the stop without the secret.
         """
         report = self.wait_for("ControlleeChanged", state="stopped")
         return report if report["secret"] else self.wait_for("ControlleeChanged", state="stopped")
@@ -210,7 +210,7 @@ class SupervisorProcess:
         return self.wait_for("SupervisorReady")
 
     def configure_and_start(self, kind: str = "runs", term: int = 1, **given: object) -> Report:
-        """Also start the scheduler with a distant deadline, and wait until it prints `up`."""
+        """Configure, start the scheduler with a distant deadline, and wait until it prints `up`."""
         self.configure_and_wait(kind, **given)
         self.order("start", term=term, for_ms=FAR_MS)
         return self.wait_for_scheduler(term)
@@ -266,7 +266,7 @@ class SupervisorProcess:
 
 
 def is_readable(endpoint, seconds):
-    """select() fails in a worker in which earlier tests have left 1,024 files open."""
+    """Use poll(), because select() fails for a descriptor above 1023."""
     waiting = select.poll()
     waiting.register(endpoint, select.POLLIN)
     return bool(waiting.poll(1000 * seconds))

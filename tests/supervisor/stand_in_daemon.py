@@ -136,12 +136,12 @@ class StandIn:
                 self.client.change_term(ChangeTerm(term, Term(order["to"])))
             case "raw":  # Send any text as one packet.
                 os.write(self.fd, order["packet"].encode("latin-1"))
-            case "start-and-die":  # The start is queued when the supervisor sees our end.
+            case "start-and-die":  # The order may still be unread when the daemon dies.
                 self.client.start(Start(term, deadline))
                 os.kill(os.getpid(), signal.SIGKILL)
             case "half-die":  # Look like a process whose memory the kernel is still freeing.
                 threading.Thread(target=signal.pause).start()
-                ctypes.CDLL(None).syscall(SYS_EXIT[os.uname().machine], 0)  # This thread alone.
+                ctypes.CDLL(None).syscall(SYS_EXIT[os.uname().machine], 0)  # End only this thread.
             case "ping":
                 self.say(event="pong")
             case "settle":
@@ -149,7 +149,7 @@ class StandIn:
             case "patience":
                 self.wait_no_longer(order["ms"])
             case "exit":
-                if order.get("unmarked"):  # The kernel finds no mutex of ours.
+                if order.get("unmarked"):  # Unmap the mutex that would signal our death.
                     self.life = None
                 sys.stdout.flush()
                 os._exit(order["code"])

@@ -7,7 +7,7 @@ import pytest
 
 from tests.processes import run_captured
 
-# It prints the descriptors that stay open, and how many numbers os.closerange had to try.
+# This program prints the descriptors that stay open, and how many numbers os.closerange tried.
 CLOSING = """
 import json, os, resource, sys
 from hadelect.supervisor import child_process, linux

@@ -19,7 +19,8 @@ from tests.had.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
 from tests.waiting import wait_until
 
-# For the standard streams, the event loop, the daemon, the lock and the notices, and the init.
+# An idle supervisor's descriptors. The numbers are for the standard streams, the event loop, the
+# daemon, the lock with the death notices, and the init.
 IDLE_DESCRIPTORS = 3 + 4 + 5 + 2 + 5
 
 CONDOR_PREFIXES = ("_CONDOR_", "CONDOR_")
@@ -174,7 +175,7 @@ def test_a_scheduler_that_daemonises_is_followed_and_its_crash_ends_the_tree(
 def test_a_scheduler_that_replaces_itself_is_followed_to_its_new_pid(
     had: SupervisorProcess,
 ) -> None:
-    """A reconfigure makes slurmctld do this."""
+    """A reconfigure makes slurmctld replace itself."""
 
     def main() -> int:
         """Return the scheduler's pid if only the scheduler and its helper run, and otherwise 0."""
@@ -201,7 +202,7 @@ def test_a_scheduler_that_replaces_itself_is_followed_to_its_new_pid(
 
 @pytest.mark.ci
 def test_the_tree_goes_on_if_one_of_two_equal_daemons_crashes(had: SupervisorProcess) -> None:
-    """The init cannot know which of them is the scheduler."""
+    """The init cannot know which of the two daemons is the scheduler."""
     had.configure_and_wait("daemonises-and-obeys")
     had.order("start", term=1, for_ms=FAR_MS)
     had.wait_for("ControlleeChanged", state="running")

@@ -41,7 +41,7 @@ def test_a_daemon_is_restarted_after_exit_code_78_if_its_configuration_has_worke
 ) -> None:
     """The cause may be temporary, such as a name server that is down.
 
-    The watchdog is fed meanwhile.
+    The supervisor keeps notifying systemd's watchdog between the attempts.
     """
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:

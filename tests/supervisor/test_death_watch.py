@@ -94,7 +94,7 @@ def test_a_watch_that_gets_no_thread_is_refused_and_leaks_no_descriptor() -> Non
     """The supervisor still learns of the daemon's death when the socket closes."""
     page = memory_file("test", mmap.PAGESIZE)
     loop, before = EventLoop(), descriptors_of("self")
-    size = _thread.stack_size(1 << 46)  # More than there is room for.
+    size = _thread.stack_size(1 << 46)  # No thread can get a stack of this size.
     try:
         with pytest.raises(JunkError, match="can't start new thread"):
             death_watch.DeathWatch(loop, mortal_packet(page), lambda: None)

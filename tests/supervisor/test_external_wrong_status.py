@@ -191,9 +191,9 @@ def test_a_stop_fails_while_a_foreign_scheduler_cannot_be_killed(with_kill: Exte
 
 
 def test_a_unit_that_is_killed_while_it_starts_also_gets_the_stop_command() -> None:
-    """Its cgroup may be empty only between ExecStartPre and the scheduler."""
+    """An empty cgroup may only mean that ExecStartPre has ended, and the scheduler comes next."""
     external = Mock(cgroup="/nowhere", kill=[], stop=["stop"])
-    external.has_processes.return_value = True  # ExecStartPre.
+    external.has_processes.return_value = True  # The unit's ExecStartPre runs.
     guard = ExternalFence(external, None, Mock())
     assert not guard.is_gone()
     external.has_processes.return_value = False

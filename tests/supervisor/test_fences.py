@@ -107,7 +107,7 @@ def test_the_tree_is_killed_if_the_init_is_frozen(
 def test_a_process_whose_first_thread_has_ended_is_killed_too(
     had: SupervisorProcess, victim: str
 ) -> None:
-    """/proc shows it as a zombie, although its other threads still run."""
+    """/proc shows such a process as a zombie, although its other threads still run."""
     had.configure_and_wait(
         "goes-on-without-its-first-thread", fence="subreaper", allow_unfenced=True
     )

@@ -299,9 +299,9 @@ def test_the_kill_of_a_monitor_process_does_not_affect_the_next_command(
 def test_unkillable_probes_fail_the_next_probes_but_block_no_hook(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A dead file server has this effect.
+    """A dead file server makes probes unkillable.
 
-    The probes must fail, so that another member takes over.
+    The next probes must fail, so that another member takes over.
     """
     monkeypatch.setattr(commands, "_SLACK_MS", 20)
     monkeypatch.setattr(fence, "STUCK_MS", 20)

@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 @pytest.mark.ci
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
 def test_the_time_of_the_first_kill_is_reported(had: SupervisorProcess, kind: str) -> None:
-    """The init kills alone. The daemon wakes next, and must not take its own kill for the first."""
+    """The init kills the scheduler while the daemon is frozen. The daemon's kill comes second."""
     init = had.configure_and_start(fence=kind, allow_unfenced=True)["init"]
     before = boottime_ms()
     had.extend_and_wait(1, 2000)

@@ -65,7 +65,7 @@ def test_a_killed_preforked_process_is_replaced_at_the_start(had: SupervisorProc
 
 @pytest.mark.ci
 def test_a_stop_before_the_exec_reaches_the_scheduler(had: SupervisorProcess) -> None:
-    """The waiting process is held up, so the stop signal comes while it still ignores signals."""
+    """The preforked process is frozen, so the stop signal comes while it still ignores signals."""
     had.configure_and_wait(controllee={"stop_timeout": 600.0})
     warm = preforked_pid(had)
     wait_until(lambda: Path(f"/proc/{warm}/comm").read_text() == "hadelect-warm\n")
@@ -162,7 +162,7 @@ def test_the_preforked_process_exits_if_the_init_ends_without_an_order(tmp_path:
         os._exit(0)
     os.close(out)
     os.waitpid(init, 0)
-    assert os.read(ends, 16) == b""  # Nobody holds the other end: all have ended.
+    assert os.read(ends, 16) == b""  # EOF shows that all processes with this pipe have ended.
     os.close(ends)
     assert not ran.exists()
 

@@ -148,7 +148,7 @@ def test_a_thread_with_the_recorded_pid_does_not_prevent_the_start(
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EINVAL, errno.ESRCH])
 def test_the_id_of_a_thread_gives_no_pidfd(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
-    """Kernels differ in the error that they return for it."""
+    """Kernels differ in the error that pidfd_open returns for a thread's id."""
     monkeypatch.setattr(linux, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
     assert linux.pidfd_of(7) is None
 

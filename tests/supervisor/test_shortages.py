@@ -61,7 +61,7 @@ def test_a_lack_of_descriptors_is_reported_and_the_same_fence_is_used_afterwards
 
 @pytest.mark.full
 def test_a_daemon_without_a_descriptor_for_the_new_init_exits(had: SupervisorProcess) -> None:
-    """It must not report the death of a scheduler that it cannot observe."""
+    """The daemon must not report the death of a scheduler that it cannot observe."""
     had.configure_and_start()
     with no_descriptors(had.daemon):
         end_controllee(had)
@@ -83,7 +83,7 @@ def test_the_start_waits_until_descriptors_are_available(had: SupervisorProcess)
 
 
 def test_a_configuration_is_tried_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """The daemon does not send the configuration again, nor a reload that came meanwhile."""
+    """The supervisor must retry, because the daemon sends a configuration or a reload only once."""
     look = Mock(side_effect=[OSError(errno.EMFILE, "Too many open files"), None])
     monkeypatch.setattr(controllee_manager, "find_leftover", look)
     monkeypatch.setattr(supervisor, "_RECONFIGURE_MS", 1)
@@ -137,7 +137,7 @@ def test_the_lock_is_taken_even_if_the_pid_cannot_be_written_into_it(tmp_path: P
 
 @pytest.mark.full
 def test_an_exec_that_hangs_is_reported_as_failed(had: SupervisorProcess) -> None:
-    """This happens if the file server of the program does not answer."""
+    """An exec hangs if the program's file server does not answer."""
     had.configure_and_wait()
     (warm,) = wait_until(lambda: [p for p in children(had.init) if name_of(p) == "hadelect-warm"])
     had.kill(warm, signal.SIGSTOP)
@@ -151,7 +151,7 @@ def test_an_exec_that_hangs_is_reported_as_failed(had: SupervisorProcess) -> Non
 @pytest.mark.ci
 @needs.PRIORITY.mark
 def test_all_processes_keep_the_nice_value_of_the_administrator(tmp_path: Path) -> None:
-    # A higher nice value would starve the processes on a busy machine.
+    # The nice value is only 1, because more would starve the processes on a busy machine.
     os.setpriority(os.PRIO_PROCESS, 0, 1)
     try:
         had = SupervisorProcess(tmp_path / "state")

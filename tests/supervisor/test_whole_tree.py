@@ -148,7 +148,7 @@ def test_the_supervisor_keeps_the_mount_namespace_open_until_the_tree_is_dead(
 
 @needs.PRIORITY.mark
 def test_only_supervisor_and_init_have_real_time_priority(had: SupervisorProcess) -> None:
-    """They must meet their deadlines on a busy machine."""
+    """The supervisor and the init must meet their deadlines on a busy machine."""
     if os.getpriority(os.PRIO_PROCESS, 0) != 0:
         needs.excuse("the nice value 0, because HAD keeps any other")
     controllee = had.configure_and_start()["pid"]

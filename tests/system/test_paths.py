@@ -57,7 +57,10 @@ def test_links_are_followed_as_far_as_possible(home: Path) -> None:
 
 
 def test_no_source_uses_a_method_that_depends_on_the_python() -> None:
-    """`entry` is an os.DirEntry, whose methods raise errors in every Python."""
+    """Since Python 3.14, Path.exists and similar methods hide errors. Use hadelect.system.paths.
+
+    Calls on `entry` are allowed, because an os.DirEntry raises errors in every Python.
+    """
     names = "(exists|is_dir|is_file|is_mount|is_symlink|is_socket|is_fifo|resolve)"
     method = re.compile(rf"(?<!entry)\.{names}\((strict=True)?\)|\(Path\.{names},")
     sources = ROOT.glob("hadelect/**/*.py")

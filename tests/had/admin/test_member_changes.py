@@ -155,7 +155,7 @@ async def test_the_result_of_a_change_is_unknown_if_the_leader_stops(tmp_path: P
 
 @pytest.mark.full
 async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
-    """Like the real command, it is refused until the lost members have been silent for a while."""
+    """A dry run, too, is refused until the lost members have been silent for a while."""
     async with pool_of(tmp_path, 3, lambda one: replace(one, arbitration="majority")) as pool:
         await wait_for_leader(pool)
         await async_wait_until(lambda: all(one.member.status().HasField("agreed") for one in pool))

@@ -131,7 +131,7 @@ def test_a_leader_without_a_history_is_shown_from_the_histories_of_its_peers(
 
 
 def test_the_end_of_a_dead_leader_without_a_successor_is_estimated() -> None:
-    """Both head nodes lose power. The witness writes nothing, but knows their last messages."""
+    """Both head nodes lose power. The estimate is the time when the witness last heard cm1."""
     script = Script()
     for command in ("pool 2 majority witness", "run 5s", "power-off cm1", "power-off cm2"):
         script.obey(command)

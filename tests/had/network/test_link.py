@@ -1,4 +1,4 @@
-"""The link to one peer: when it is taken as silent, and when a second caller is a twin."""
+"""When a link regards its peer as silent, and when it finds a twin (a second HAD of that name)."""
 
 import asyncio
 from types import SimpleNamespace
@@ -91,7 +91,7 @@ async def test_the_refusal_of_a_twin_names_both_addresses(monkeypatch: pytest.Mo
 
 
 async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Both members dial at once. The peer's call waits while our own call is connected."""
+    """Both members dial at once. Our call reaches the restarted peer while its call still waits."""
     monkeypatch.setattr("hadelect.had.network.peers.OLD_STREAM_SECONDS", 0.01)
     link, hello = new_link(), Hello(IDENTITY, "0.1.0", "new life")
     link.life = "old life"
@@ -101,7 +101,7 @@ async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_a_peer_is_dialled_before_it_would_lead_alone() -> None:
-    """A peer whose file names only itself waits CALL_MS for a call, whatever our timing is."""
+    """A peer whose HAD_LIST names only itself waits CALL_MS for a call, whatever our timing is."""
     local = first_member(IDENTITY, [])
     local.rules = replace(local.rules, heartbeat_ms=Millis(3750), lease_ms=Millis(15_000))
     pause = Link(Name("cm2:1"), local, Handshake(local))._pause()

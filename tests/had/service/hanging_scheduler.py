@@ -10,9 +10,9 @@ import pytest
 from hadelect.had.service.stuck import take_sample
 from tests.waiting import wait_until
 
-# One thread waits for requests. Two others do what the first request says. As in Slurm, each
-# request is awaited by another thread. Each must wait at the same depth of its stack. So it
-# calls `read` through a partial, because Python optimises a direct call when it is repeated.
+# A listener thread waits for a request, and two workers carry out the first request. As in Slurm, a
+# new listener starts after each request. All listeners must wait at the same stack depth. So they
+# call `read` through a partial, because Python would optimise a repeated direct call.
 SCHEDULER = """
 import functools, os, queue, socket, sys, threading
 work, lock, pair = queue.SimpleQueue(), threading.Lock(), socket.socketpair()

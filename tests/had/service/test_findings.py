@@ -13,7 +13,7 @@ SAME, DIFFERS = Comparison(SetupMatch.SAME), Comparison(SetupMatch.DIFFERENT, "d
 
 @pytest.fixture
 def findings():
-    """This member was served at second 0, and has compared itself with the leader."""
+    """A member whose scheduler answered at second 0, and whose set-up matches the leader's."""
     findings = Findings(CheckTiming())
     findings.begin_run(0, runs=True)
     findings.note(0, DONE)

@@ -75,7 +75,7 @@ async def pool_with(process, module, home, monkeypatch, count, **probe):
 
 @pytest.mark.full
 async def test_a_slow_look_does_not_hide_that_another_member_is_answered(tmp_path, monkeypatch):
-    """The fake clock jumps past the time limit each time that `module.looks` grows."""
+    """Each check of the scheduler's threads takes an hour on the fake clock."""
     module = Silent(ANSWERED)
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 3600 * module.looks)
     with running_scheduler() as process:

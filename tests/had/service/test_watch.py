@@ -204,7 +204,7 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
 
 @pytest.mark.ci
 async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
-    """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
+    """As with hadelect 0.4.0, the standby does not report its newer scheduler as an obstacle."""
     async with pool_of(tmp_path, 2, with_slow_timing) as pool:
         first = await wait_for_stable_leader(pool)
         (second,) = (one for one in pool if one is not first)

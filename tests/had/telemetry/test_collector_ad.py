@@ -30,8 +30,8 @@ from tests.had.members import free_addresses, pool_of, wait_for_stable_leader
 from tests.schedulers.condor_tools import install_tool
 from tests.waiting import async_wait_until
 
-# As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
-# file for each Name. A file beside it makes the program hang or fail.
+# This script takes a command and an ad on stdin, as condor_advertise does. The collector is a
+# directory with one file for each Name. A file beside that directory makes the script hang or fail.
 PROGRAM = """\
 #!/bin/sh
 set -eu

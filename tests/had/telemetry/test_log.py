@@ -79,10 +79,7 @@ def test_a_log_is_rotated_to_old(tmp_path: Path) -> None:
 
 
 def test_two_daemons_may_write_to_one_log(tmp_path: Path) -> None:
-    """HTCondor's tutorial sets this up.
-
-    After one daemon has rotated the log, the other must not.
-    """
+    """HTCondor's tutorial gives both daemons one log. They must not rotate it twice."""
     path = tmp_path / "HADLog"
     had, replication = (opened(LogSpec(path=path, max_bytes=500)) for _ in range(2))
     for handler, text in ((had, "a" * 300), (replication, "b" * 300), (had, "c")):

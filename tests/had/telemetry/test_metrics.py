@@ -112,7 +112,7 @@ def test_a_removed_member_shows_only_its_release_unless_its_scheduler_is_stuck()
 
 @pytest.mark.parametrize("daemon", [Metrics, ReplicationMetrics])
 def test_only_gauges_have_a_member_as_a_label(daemon) -> None:
-    """The series of a counter or a histogram would outlast the member."""
+    """A counter or a histogram would keep its series after the member has left the pool."""
     lasting = (family for family in families(daemon()) if family.type != "gauge")
     labels = {label for family in lasting for label in family.samples[0].labels}
     assert labels.isdisjoint({"peer", "member"})
