@@ -83,7 +83,6 @@ class ReplicaStore:
         self.no_room_to_save = False
         self.wiped: Content = NOTHING  # The content that the store held before its last wipe.
         self.full = False
-        self.switching = False  # The lock is held exclusively.
         self.waived = False  # The next start is allowed even without the state's files.
 
     # -- what is there ---------------------------------------------------------------------------
