@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.room import Amount
 from hadelect.replication.files import disk, file_tree
@@ -31,7 +32,14 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.store.named_copy import items_of
 from hadelect.replication.watching import watches
 from tests import needs
-from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
+from tests.replication.stores import (
+    Member,
+    finish_catch_up,
+    have_same_files,
+    read_tree,
+    replace_files,
+    replicate,
+)
 from tests.seeds import few_first
 
 Pair = tuple[Member, Member]
@@ -228,17 +236,44 @@ def test_a_deep_tree_is_copied_up_to_the_path_limit_with_a_warning_for_the_rest(
     assert have_same_files(leader, standby)
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("cause", ["too large", "shorten"])
-def test_a_restore_saves_what_no_version_has_and_that_copy_is_refused_at_once(pair, cause):
-    leader, _ = pair
-    version = leader.snap().version
+def exceed_a_limit(member: Member, cause: str, *, restarts: bool) -> None:
     if cause == "too large":
-        with (leader.spool / "sparse").open("wb") as file:
+        with (member.spool / "sparse").open("wb") as file:
             file.truncate(2 << 40)
     else:
-        nest(leader.spool, MAX_PATH // 2 + 1)
-    leader.snap()
+        deepest = member.spool.joinpath(*["d" * 239] * (MAX_PATH // 240))
+        deepest.mkdir(parents=True)
+        (deepest / "job").write_bytes(b"the only copy")
+    member.snap()
+    if restarts:
+        member.reopen()
+        member.store.look()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("is_dirty", [False, True])
+@pytest.mark.parametrize(("cause", "name"), [("too large", "sparse"), ("shorten", "job")])
+def test_an_old_leader_saves_what_no_version_has(pair, cause, name, is_dirty, restarts):
+    old, new = pair
+    exceed_a_limit(old, cause, restarts=restarts)
+    replicate(old, new)
+    new.queue.write_bytes(b"after the failover")
+    new.store.snapshot(new.lineage_of(2))
+    (saved,) = replace_files(new, old, Save("changed", Concern.KEPT) if is_dirty else None)
+    assert any(name in files for _, _, files, _ in os.fwalk(old.store.saved_copy(saved).path))
+    new.queue.write_bytes(b"later")
+    new.store.snapshot(new.lineage_of(2))
+    assert not replace_files(new, old)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("cause", ["too large", "shorten"])
+def test_a_restore_saves_what_no_version_has_and_that_copy_is_refused(pair, cause, restarts):
+    leader, _ = pair
+    version = leader.snap().version
+    exceed_a_limit(leader, cause, restarts=restarts)
     leader.store.restore(version, leader.lineage_of(2), unsaved=True)
     assert not any(copy.alarms for copy in leader.store.just_saved)
     with pytest.raises(StoreError, match=cause):

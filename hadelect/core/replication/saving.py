@@ -28,6 +28,7 @@ HARMLESS = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, Bre
 RANK = (Concern.LEFTOVER, Concern.KEPT, Concern.ALARM)
 SHRUNK = Save("files were emptied or became much shorter, probably by the scheduler", Concern.KEPT)
 DRAINED = Save("most files were deleted, probably by the scheduler", Concern.KEPT)
+NOT_REPLICATED = Save("a file was too large for replication, or its path too long", Concern.KEPT)
 WRITTEN_LATE = Save("somebody changed these files while they were being replaced", Concern.ALARM)
 
 

@@ -32,7 +32,11 @@ async def forget_in_pool(
         digest = (await exchange.read_through(copy)).digest
         await exchange.forget_own(copy, because)
     except StoreError as error:
-        return pb.OrderReply(ok=False, text=f"on {me}, {error}; no other head node was asked")
+        text = (
+            f"on {me}, {error}; no other head node was asked. Without --pool, the command deletes"
+            " the copy on this head node without reading it"
+        )
+        return pb.OrderReply(ok=False, text=text)
     asked = (_ask(exchange, peer, copy.name, digest, because) for peer in peers)
     answers = await asyncio.gather(*asked)
     texts = [f"{copy.name} is deleted on {me}", *(text for _, text in answers)]

@@ -122,13 +122,10 @@ class Saver:
         if live is not None:
             self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
 
-    def before_restore(
-        self, source: VersionRow | SavedCopy, *, dirty: bool, left_out: bool
-    ) -> None:
+    def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
         """Make a saved copy of the held version, before the restore of `source` replaces it.
 
-        `dirty` means that the live files differ from the held version. `left_out` means that they
-        have entries which no version can contain. In both cases, the live files are saved too.
+        `dirty` means that the live files differ from the held version. Then they are saved too.
         `source` is protected from being deleted to make room for these copies.
         """
         if isinstance(source, SavedCopy):
@@ -137,10 +134,7 @@ class Saver:
             self._room.spared_versions.add(source.id)
         held, how = self._held(), saving.before_break(BreakCause.RESTORED)
         is_saved = held is not None and self.version(held, how)
-        if left_out:
-            self.compared = late_writes.fingerprints_of_changes(self._parts)
-            self.copy_live(how)
-        elif dirty:
+        if dirty:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
     def on_request(self, version: VersionRow, because: str, series: Series | None) -> SavedCopy:
@@ -282,7 +276,9 @@ class Saver:
             snapshot = SnapshotTaker(self._parts)
             snapshot.collect(PathsToCheck(exact=True))
             pending = snapshot.pending.number
-            is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
+            is_safe = not snapshot.not_copied() and (
+                not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
+            )
             catalog.erase(pending)
         if not is_safe:
             self.copy_live(how)

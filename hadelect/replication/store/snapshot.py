@@ -656,12 +656,18 @@ class SnapshotTaker:
         entries = sorted(self._collector.unreadable.items())[:MAX_WARNINGS]
         return tuple(f"{self._shown(entry)} is not replicated: {why}" for entry, why in entries)
 
+    def exceeds_limits(self) -> bool:
+        """Return whether a readable entry was left out because no version can contain it."""
+        return any(why is not NOT_PERMITTED for why in self._collector.unreadable.values())
+
     def _shown(self, entry: EntryPath) -> str:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
 
     def result(self, lineage: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
         again = self.growing.union(self._collector.unreadable, self._jobs.drafts, self._vanished)
-        return SnapshotResult(lineage, self.warnings(), self.not_copied(), again, shadow)
+        return SnapshotResult(
+            lineage, self.warnings(), self.not_copied(), self.exceeds_limits(), again, shadow
+        )
 
 
 def _sizes(found: list[ScannedEntry]) -> list[int]:
@@ -681,6 +687,7 @@ class SnapshotResult:
     lineage: Lineage | None  # None if nothing has changed.
     warnings: tuple[str, ...]
     not_copied: tuple[str, ...]  # The warnings about entries that could not be read.
+    exceeds_limits: bool
     # The entries that the next snapshot must read, because they have grown since, could not be
     # read, or were left out.
     again: frozenset[EntryPath]

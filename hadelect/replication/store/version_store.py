@@ -29,6 +29,7 @@ from typing import Self
 
 from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication import saving
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.room import Series
@@ -256,6 +257,7 @@ class Store:
     warnings: tuple[str, ...]  # From the last look() or snapshot().
     # The warnings about the entries that the last snapshot could not read.
     not_copied: tuple[str, ...] = ()
+    _exceeds_limits: bool = False  # The live files have an entry that no version can contain.
     was_deleted: bool = False  # Somebody has deleted a part of the store. Open the store again.
     watches: Watches  # Any thread may use this object.
     read_only: ReadOnlyStore  # Serves the peers, in another thread.
@@ -484,7 +486,7 @@ class Store:
             else:
                 paths = () if self._is_just_restored() else EVERYWHERE
                 dirty = snapshot.dirty(PathsToCheck(paths, exact))
-            self.warnings = snapshot.warnings()
+            self.warnings, self._exceeds_limits = snapshot.warnings(), snapshot.exceeds_limits()
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
             if dirty and not missing and not empty:
                 missing = self.expected_files.missing()
@@ -603,6 +605,7 @@ class Store:
         if order.exact:
             self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
+        self._exceeds_limits = taken.exceeds_limits
         self._after_new_version()
         # Skip this check in adopt(), which alone sets `always`. adopt() has locked state.lock, so
         # the check would believe that a scheduler runs.
@@ -768,6 +771,8 @@ class Store:
         self._doubt_received()
         if lineage not in {self.received, self.held}:
             raise GoneError(f"version {lineage.version} was not received: nothing is installed")
+        if self._exceeds_limits and lineage == self.received:
+            save_live = save_live or saving.NOT_REPLICATED
         with self._replacing("STATE_FILE", unsaved=unsaved):
             self._saver.before_install(lineage, save_live, save_held)
             if lineage == self.received:
@@ -810,6 +815,7 @@ class Store:
         ):
             yield
             if self._parts.catalog.live != side:
+                self._exceeds_limits = False
                 self._last_writes.mark_content_known(self._last_writes.gaps())
                 self.watches.journals.forget()
                 self._saver.save_late_writes()
@@ -903,8 +909,8 @@ class Store:
             self._parts.room.for_restore(),
         ):
             prepared_restore.remove_drafts(self._directory)
-            dirty = self.look(exact=True).dirty
-            self._saver.before_restore(wanted, dirty=dirty, left_out=bool(self.not_copied))
+            dirty = self.look(exact=True).dirty or self._exceeds_limits or bool(self.not_copied)
+            self._saver.before_restore(wanted, dirty=dirty)
             return restore(self._parts, wanted, name)
 
     def _restore_as_prepared(
