@@ -303,6 +303,44 @@ def test_a_start_that_is_under_way_does_not_reach_the_damaged_files(keyed, tmp_p
     assert len(pool.ledger.starts()) == starts + 1
 
 
+def test_a_leader_that_is_being_stopped_begins_no_restore(keyed, tmp_path):
+    """An unfinished restore would keep the scheduler from starting after the leader's return."""
+    hook, stops = tmp_path / "hook", tmp_path / "stops"
+    hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
+    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}", HAD_HOOK_TIMEOUT=START_TIMEOUT)
+    leader, restore = after_rm_rf(pool)
+    run_hadelect(leader, "disable", "--reason", "my own")
+    leader.had.terminate()
+    wait_until(stops.exists, START_TIMEOUT, leader.tail)
+    hook.unlink()
+    hook.touch()
+    try:
+        assert "given up the leadership" in run_hadelect(leader, *restore, "--yes", code=1)
+    finally:
+        stops.unlink()
+    leader.had.wait(START_TIMEOUT)
+    leader.start()
+    pool.wait_for_more_jobs()
+
+
+def test_a_path_that_is_too_long_survives_a_failover_in_a_saved_copy(keyed):
+    pool = keyed("majority")
+    old = pool.start_and_wait(scripts=SCRIPTS)
+    deepest = pool.state(old).joinpath(*["d" * 239] * 16)
+    deepest.mkdir(parents=True)
+    (deepest / "mine").write_text("the only copy")
+    wait_for_status_text(old, "is not replicated")
+    old.end()
+    pool.wait_for_more_jobs()
+    old.start()
+    wait_until(lambda: not (deepest / "mine").exists(), START_TIMEOUT, old.tail)
+    (copy,) = pool.saved(old)
+    assert any("mine" in files for _, _, files, _ in os.fwalk(copy.path))
+    assert "Without --pool" in run_hadelect(old, "state", "forget", copy.name, "--pool", code=1)
+    run_hadelect(old, "state", "forget", copy.name)
+    wait_for_status_ok(pool.lab.hosts)
+
+
 def test_with_daemons_of_an_old_release_a_restore_needs_a_stopped_scheduler(
     keyed: Replicated, tmp_path: Path
 ) -> None:

@@ -86,6 +86,10 @@ def is_unknown_call(error: BaseException | None) -> bool:
     return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
 
 
+def _has_left(state: State) -> bool:
+    return state.leading is None or state.leaving is not None
+
+
 def _joined(*sentences: str) -> str:
     return "; ".join(filter(None, sentences))
 
@@ -232,6 +236,7 @@ class Restorer:
 
     async def _keep_others_out(self, order: Order) -> UnfinishedRestore:
         """Note the restore on disk and pause the pool, so that no member starts a scheduler."""
+        self._require_leading(self._driver.state)
         rules, before = self._driver.rules, self._noted
         there = reached(rules, self._driver.state, self._driver.now)
         absent: list[Name] = [name for name in rules.others if name not in there]
@@ -329,17 +334,16 @@ class Restorer:
 
         `late` is the beginning of the message for a timeout.
         """
-
-        def has_left(state: State) -> bool:
-            return state.leading is None or state.leaving is not None
-
         seconds = self._patience()
         try:
             async with asyncio.timeout(seconds):
-                state = await self._driver.until(lambda state: has_left(state) or condition(state))
+                state = await self._driver.until(lambda state: _has_left(state) or condition(state))
         except TimeoutError:
             raise StepFailed(f"{late} within {seconds:g} s") from None
-        if has_left(state):
+        self._require_leading(state)
+
+    def _require_leading(self, state: State) -> None:
+        if _has_left(state):
             raise StepFailed(f"{self._driver.rules.me} has given up the leadership meanwhile")
 
     async def _ask_daemon(self, method: Callable[[StateStub], Any], request: Any) -> Any:
