@@ -189,7 +189,7 @@ def _require_copy(pool: PoolView) -> None:
 @click.option(
     "--accept-unsaved",
     is_flag=True,
-    help="Go on even if the leader has no room for a saved copy of the present state.",
+    help="Go on even if the leader cannot make a saved copy of the present state.",
 )
 @click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore that is not finished.")

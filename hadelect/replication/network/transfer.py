@@ -417,7 +417,7 @@ class Downloads:
             raise PeerError(
                 f"the transfer of {lineage.version} from {source} took longer than"
                 f" MAX_TRANSFER_LIFETIME ({limit:g} s);"
-                " the next attempt continues where this one stopped"
+                " if the next attempts get no further, raise that variable on all head nodes"
             ) from None
 
     async def _fetch(self, source: Name, lineage: Lineage) -> None:
