@@ -148,7 +148,7 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
 def on_started(state: Draft) -> None:
     """Record that our scheduler was started on the live files, which makes them the state."""
     gap = state.provenance.gap
-    if state.live.missing and state.consent.empty:
+    if state.live.missing and (state.consent.empty or gap is BreakCause.EMPTY_START):
         gap = BreakCause.EMPTY_START
     elif state.shares_with:  # Another head node's scheduler has written to these shared files.
         gap = BreakCause.ADOPTED

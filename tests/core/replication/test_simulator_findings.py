@@ -28,6 +28,8 @@ from tests.core.replication.scenarios import (
     THIRD,
     ask_for_permit,
     crash_leader,
+    last_break_cause,
+    paused_pool,
     pool_with_leader,
     pool_with_lost_state,
 )
@@ -160,6 +162,21 @@ def test_an_empty_start_is_remembered_until_it_has_a_version(then: str) -> None:
     pool.wait(6_000)
     assert pool.live(C) == [7]
     assert pool.disks[C].saved_copies == [frozenset({1})]
+
+
+def test_a_restart_on_another_and_empty_disk_keeps_the_consent_to_an_empty_state() -> None:
+    pool = paused_pool()
+    pool.mount(A)
+    pool.disks[A].put(None, pool.now)
+    pool.start(A, work=False)
+    pool.daemons[A].fails[Install] = Failure.GONE
+    pool.tell_leader(A, FIRST, stopped=True)
+    pool.run()
+    pool.daemons[A].feed(events.Accept(5, "begin anew (ann)", empty=True))
+    assert pool.ask_again(A, FIRST).ok
+    pool.start_scheduler(A, FIRST)
+    pool.wait(11_000)
+    assert last_break_cause(pool) is BreakCause.EMPTY_START
 
 
 def test_an_empty_start_is_forgotten_when_the_files_come_back() -> None:
