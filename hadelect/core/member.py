@@ -833,6 +833,7 @@ def on_reloaded(rules: Rules, state: Draft, reloaded: Reloaded) -> None:
         return
     state.report_due = state.now
     actions.hooks_reloaded(rules, new, state)
+    start_gate.run_added_hook(rules, new, state)
     actions.check_reloaded(rules, new, state)
     if state.leading:
         # Send a heartbeat under the new rules at once. A smaller margin applies only to new acks.

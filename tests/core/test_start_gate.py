@@ -9,6 +9,7 @@ from hadelect.core.events import (
     Drain,
     Handover,
     Persisted,
+    Reloaded,
     ReplicaChanged,
     ReplicationLogged,
     Restart,
@@ -315,6 +316,18 @@ def test_pre_start_runs_after_the_state_is_prepared() -> None:
     hook = member.state.hooks.running
     assert hook is not None
     assert of_type(member.feed(ActionFinished(hook.id, DONE)) + store_record(member), Start)
+
+
+@pytest.mark.parametrize("outcome", [DONE, FAILED])
+def test_a_pre_start_that_is_added_while_the_voters_record_the_start_decides_it(outcome) -> None:
+    member, _ = elected(copy_of(5))
+    answer_request(member, DONE)
+    rules = replace(RULES, actions=(ActionKind.PRE_START,))
+    hook = only_run(member.feed(Reloaded(rules, "a new hook")))
+    member.rules = rules
+    assert not of_type(store_record(member), Start)
+    effects = member.feed(ActionFinished(hook.id, outcome))
+    assert bool(of_type(effects, Start)) == (outcome is DONE)
 
 
 def test_a_state_that_is_heard_of_during_the_hook_is_prepared_first() -> None:

@@ -122,6 +122,15 @@ def after_hook(rules: Rules, state: Draft) -> None:
         state.gate = Gate(awaits_mark=True)
 
 
+def run_added_hook(rules: Rules, new: Rules, state: Draft) -> None:
+    """Run a HAD_PRE_START that a reload has added while the start waited for the voters."""
+    is_added = ActionKind.PRE_START in new.actions and ActionKind.PRE_START not in rules.actions
+    if is_added and state.gate.awaits_mark:
+        assert state.leading is not None
+        state.gate = Gate()
+        run_hook(new, state, state.leading.cause, state.leading.old)
+
+
 def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
     """Begin the scheduler's first start again, if a newer version of the state has become known.
 
