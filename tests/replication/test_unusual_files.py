@@ -260,7 +260,8 @@ def test_an_old_leader_saves_what_no_version_has(pair, cause, name, is_dirty, re
     replicate(old, new)
     new.queue.write_bytes(b"after the failover")
     new.store.snapshot(new.lineage_of(2))
-    (saved,) = replace_files(new, old, Save("changed", Concern.KEPT) if is_dirty else None)
+    (saved,) = replace_files(new, old, Save("changed", Concern.LEFTOVER) if is_dirty else None)
+    assert old.store.saved_copy(saved).concern is Concern.KEPT
     assert any(name in files for _, _, files, _ in os.fwalk(old.store.saved_copy(saved).path))
     new.queue.write_bytes(b"later")
     new.store.snapshot(new.lineage_of(2))
@@ -338,6 +339,22 @@ def test_an_unreadable_file_refuses_a_restore_before_the_stop(pair: Pair, remedy
         leader.store.restore(version, leader.lineage_of(2))
     assert leader.queue.read_bytes() == b"queue"
     assert not (leader.spool / "secret").exists()
+
+
+@needs.OTHER_USERS.mark
+def test_after_a_restart_an_unreadable_file_blocks_a_restore_but_no_repair(pair: Pair) -> None:
+    leader, _ = pair
+    (leader.spool / "other").write_bytes(b"other")
+    held = leader.snap()
+    (leader.spool / "secret").write_bytes(b"new")
+    (leader.spool / "secret").chmod(0)
+    with without_privileges():
+        leader.reopen()
+        with pytest.raises(StoreError, match="secret: Permission denied"):
+            leader.store.restore(held.version, leader.lineage_of(2))
+        (leader.spool / "other").unlink()
+        leader.store.install(held, Save("changed", Concern.ALARM))
+    assert (leader.spool / "other").read_bytes() == b"other"
 
 
 @needs.OTHER_USERS.mark

@@ -135,7 +135,8 @@ class Saver:
         held, how = self._held(), saving.before_break(BreakCause.RESTORED)
         is_saved = held is not None and self.version(held, how)
         if dirty:
-            self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
+            others = (self._parts.catalog.live_number if is_saved else NOTHING,)
+            self.live(how, others=others, insists=True)
 
     def on_request(self, version: VersionRow, because: str, series: Series | None) -> SavedCopy:
         """Make a saved copy of this version. Of a `series`, only the newest copies are kept.
@@ -262,11 +263,12 @@ class Saver:
         prefix = PREFIXES[series] if series else ""
         return dataclasses.replace(source, name=f"{prefix}{source.name}")
 
-    def live(self, how: Save, *, others: tuple[int, ...]) -> None:
+    def live(self, how: Save, *, others: tuple[int, ...], insists: bool = False) -> None:
         """Make a saved copy of the live files, unless their content is already stored elsewhere.
 
         `others` has the numbers of the versions that will stay available. No copy is made if these
-        versions have all of the content, or if an equivalent saved copy exists.
+        versions have all of the content, or if an equivalent saved copy exists. With `insists`, an
+        unreadable file needs a copy too, so that only an operator can decide to lose it.
         """
         how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self.name_of_files(catalog.live_number)
@@ -276,11 +278,11 @@ class Saver:
             snapshot = SnapshotTaker(self._parts)
             snapshot.collect(PathsToCheck(exact=True))
             pending = snapshot.pending.number
-            is_safe = not snapshot.not_copied() and (
-                not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
-            )
+            is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
             catalog.erase(pending)
-        if not is_safe:
+        if snapshot.exceeds_limits():  # A leftover would soon be deleted.
+            self.copy_live(saving.NOT_REPLICATED if how.concern is Concern.LEFTOVER else how)
+        elif not is_safe or (insists and snapshot.not_copied()):
             self.copy_live(how)
 
     def copy_live(self, how: Save) -> None:

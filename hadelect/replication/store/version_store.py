@@ -255,7 +255,7 @@ class Store:
     # A version that is complete in the shadow copy, but is not installed yet.
     received: Lineage | None
     warnings: tuple[str, ...]  # From the last look() or snapshot().
-    # The warnings about the entries that the last snapshot could not read.
+    # The warnings about the entries that the last snapshot or clean look() could not read.
     not_copied: tuple[str, ...] = ()
     _exceeds_limits: bool = False  # The live files have an entry that no version can contain.
     was_deleted: bool = False  # Somebody has deleted a part of the store. Open the store again.
@@ -492,6 +492,7 @@ class Store:
                 missing = self.expected_files.missing()
             catalog.erase(snapshot.pending.number)
         if not dirty and not missing:
+            self.not_copied = snapshot.not_copied()
             self.expected_files.write()
             self._note_directory()
         elsewhere = dirty and self.provenance_file.is_other_directory
@@ -909,7 +910,7 @@ class Store:
             self._parts.room.for_restore(),
         ):
             prepared_restore.remove_drafts(self._directory)
-            dirty = self.look(exact=True).dirty or self._exceeds_limits or bool(self.not_copied)
+            dirty = self.look(exact=True).dirty or bool(self.not_copied)
             self._saver.before_restore(wanted, dirty=dirty)
             return restore(self._parts, wanted, name)
 
