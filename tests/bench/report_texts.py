@@ -133,10 +133,19 @@ METHOD = """- Each machine is a network namespace on one kernel. A real network 
   of which the leader's snapshot takes half. A restore takes 0.7 ms to unpack and verify the backup,
   2.9 ms to [prepare](replication.md#the-preparation), and 0.02 ms while no scheduler runs. The
   kernel uses a third of these times. The rest is spread over Python and SQLite.
-  In one run of `make bench BENCH='--only jobs --jobs 10000'` on two quiet cores, a restore took
-  38 s. No scheduler ran for 0.24 s, which is 0.11 times `cp -a`. The backup took 6.1 times as long
-  as tar, and the first copy 5.5 times as long as rsync. A daemon needed at most 134 MB.
-  With 100,000 jobs, it needed 197 MB for the first copy and the backup.
+  These figures are from one run of `make bench BENCH='--only jobs --only slurmctld'` for each size,
+  on two cores. With 100,000 jobs, one other test ran beside the restore and the burst.
+
+  | | 10,000 jobs | 100,000 jobs |
+  |---|--:|--:|
+  | a whole restore | 38 s | 11 min |
+  | of that, without a scheduler | 0.24 s | 1.2 s |
+  | the same, against `cp -a` | 0.11 x | 0.06 x |
+  | a backup, against tar | 6.1 x | 3.5 x |
+  | the first copy, against rsync | 5.5 x | 5.6 x |
+  | a burst: the leader's CPU, against a slurmctld without munge or nodes | 1.6 x | 1.6 x |
+  | a replication daemon's peak memory | 134 MB | 196 MB |
+
 - **Locked memory** (`/proc/PID/smaps_rollup`, with Python 3.11). The supervisor, the init and the
   daemon have 21, 21 and 73 MB resident, against 13, 11 and 58 MB without the lock. Most of the
   difference is shared code."""
