@@ -58,6 +58,7 @@ from hadelect.replication.files.file_tree import (
     mode_of,
     recent,
     signature,
+    too_long,
 )
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -124,6 +125,7 @@ class Collector:
         self.unproven: set[EntryPath] = set()
         # The entries that were not copied, each with the reason.
         self.unreadable: dict[EntryPath, str] = {}
+        self.has_too_large_file = False
         # While this is false, a file that has grown is read again, and is not added to `growing`.
         self.first_round_is_over = False
         self.is_live = True  # The signatures of a saved copy's files are not recorded.
@@ -250,6 +252,7 @@ class Collector:
             if kind_of(stat) is not EntryKind.FILE:
                 return True
             if why := why_too_large(stat):
+                self.has_too_large_file = True
                 return self._leave_out(found, why)
             ours = self.first_round_is_over and row is not None and row.born == self.pending.number
             if ours and row and row.size < stat.st_size and self._was_only_appended(fd, stat, row):
@@ -658,7 +661,8 @@ class SnapshotTaker:
 
     def exceeds_limits(self) -> bool:
         """Return whether a readable entry was left out because no version can contain it."""
-        return any(why is not NOT_PERMITTED for why in self._collector.unreadable.values())
+        paths = (path for _, path in self._collector.unreadable)
+        return self._collector.has_too_large_file or any(map(too_long, paths))
 
     def _shown(self, entry: EntryPath) -> str:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
