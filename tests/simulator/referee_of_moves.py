@@ -3,8 +3,9 @@
 1. If a replication daemon says that its flush is done, the successor has the last writes.
 2. If a scheduler ended by a planned stop and a later one starts without its last writes, these
    writes end up in a saved copy with an alarm, however few seconds they cover. They may stay in the
-   old leader's files until then, also on a disk that is no longer mounted. No alarm is needed if an
-   operator replaced the writes, or if the disk that had them was lost.
+   old leader's files until then, also on a disk that is no longer mounted. If the old leader could
+   not save them, they may stay in a standby's version instead. No alarm is needed if an operator
+   replaced the writes, or if the disk that had them was lost.
 """
 
 from typing import TYPE_CHECKING
@@ -117,17 +118,19 @@ class RefereeOfMoves:
         self.check_owed()
 
     def check_owed(self) -> None:
-        """Require an alarm for missed writes once the old leader's files no longer have them."""
+        """Require an alarm for missed writes once they have been replaced."""
         for one in list(self._owed):
-            if not one.ended_as_planned or not self._still_has(one):
+            if not one.ended_as_planned or not self._may_alarm_later(one):
                 self._owed.remove(one)
                 self._check_alarm(one)
                 one.ended_as_planned = False
 
-    def _still_has(self, leadership: Leadership) -> bool:
+    def _may_alarm_later(self, leadership: Leadership) -> bool:
         store, last = self._pool.stores[leadership.name], leadership.content
-        own = (store.live, store.content, store.unmounted)
-        return any(self._contents.contains(one, last) for one in own)
+        places = [store.live, store.content, store.unmounted]
+        if not store.saved(last):
+            places += [other.content for other in self._pool.stores.values()]
+        return any(self._contents.contains(one, last) for one in places)
 
     def _check_alarm(self, leadership: Leadership) -> None:
         contains, last = self._contents.contains, leadership.content

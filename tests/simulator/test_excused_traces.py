@@ -38,6 +38,12 @@ def test_a_planned_stop_that_reached_the_disk_needs_its_alarm(monkeypatch) -> No
         play(STALLED, {"disk-stalls cm1 2s": "disk-stalls cm1 500ms"})
 
 
+def test_a_standby_with_the_only_copy_of_the_last_writes_must_raise_the_alarm(monkeypatch) -> None:
+    monkeypatch.setattr(saving, "HARMLESS", tuple(saving.CAUSES))
+    with pytest.raises(BrokenPromise, match="raise no alarm"):
+        play("state_last_writes_survive_only_on_a_standby")
+
+
 def test_the_note_of_the_replication_daemon_is_enough_for_the_alarm() -> None:
     script = play(
         RESTORED,
