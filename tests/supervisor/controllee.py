@@ -101,7 +101,8 @@ def wraps() -> None:
 
         def stop(*_: object) -> None:
             os.kill(helper, signal.SIGUSR1)
-            print("helper", os.WTERMSIG(os.waitpid(helper, 0)[1]), flush=True)
+            # print() would fail if the signal has interrupted the printing of "up".
+            os.write(1, b"helper %d\n" % os.WTERMSIG(os.waitpid(helper, 0)[1]))
             os._exit(0)
 
         signal.signal(signal.SIGTERM, stop)
