@@ -5,6 +5,7 @@ import fcntl
 import os
 import random
 import stat
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -12,12 +13,14 @@ from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import MIB
 from hadelect.core.replication.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
+from hadelect.replication.files.file_tree import RECENT_NS
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
 from hadelect.schedulers.habits import Habits
 from tests import needs
 from tests.replication.slurm_writer import SlurmWriter
+from tests.waiting import wait_until
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)
@@ -53,6 +56,11 @@ class Member:
 
     def snap(self) -> Lineage | None:
         return self.store.snapshot(self.lineage_of(1))
+
+    def wait_until_no_file_is_recent(self) -> None:
+        """The store reads a recent file again, because its stat() may not show a further write."""
+        changed_at = self.store.last_changed()
+        wait_until(lambda: time.time() > changed_at + RECENT_NS / 1e9)
 
     def lineage_of(self, term: int) -> Callable[[str], Lineage]:
         return lambda digest: continued(self.store.held, Term(term), digest, self.store.number)

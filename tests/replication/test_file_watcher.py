@@ -76,6 +76,7 @@ async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     (leader.spool / "d").mkdir(parents=True)
     (leader.spool / "d" / "db").write_bytes(b"0")
     leader.member.queue.write_bytes(b"0")
+    leader.member.wait_until_no_file_is_recent()
     leader.member.snap()
     yield leader
     leader.trigger.close()

@@ -35,6 +35,7 @@ def member(place: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     member.snap()
     member.store.save_held("a backup", None)
     write_jobs(member, "new")
+    member.wait_until_no_file_is_recent()
     member.snap()
     yield member
     member.store.close()
@@ -123,6 +124,7 @@ def test_unchanged_files_are_saved_once(member):
 def test_a_write_through_a_mapping_is_saved(member):
     with (member.spool / "jobs/1/script").open("r+b") as file, mmap.mmap(file.fileno(), 0) as view:
         view[:1] = b"n"
+        member.wait_until_no_file_is_recent()
         member.snap()
         member.store.prepare_restore("1.1")
         view[:1] = b"N"
@@ -132,6 +134,7 @@ def test_a_write_through_a_mapping_is_saved(member):
 
 def test_a_write_through_a_hard_link_is_saved(member):
     (member.path / "outside").hardlink_to(member.spool / "jobs/1/script")
+    member.wait_until_no_file_is_recent()
     member.snap()
     member.store.prepare_restore("1.1")
     (member.path / "outside").write_text("changed")

@@ -3,7 +3,6 @@
 import mmap
 import os
 import struct
-import time
 import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,8 +19,6 @@ from hadelect.replication.store.shadow import Shadow
 from hadelect.replication.store.version_store import Options, Store
 from tests import needs
 from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
-
-NOT_RECENT_SECONDS = 0.03  # After this time, the store trusts a file's timestamp.
 
 
 @pytest.fixture
@@ -85,7 +82,7 @@ def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_shadow(
     former.queue.write_bytes(b"q" * 12 * BLOCK)
     with data.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[0:1] = mapped[BLOCK : BLOCK + 1] = b"p"
-        time.sleep(NOT_RECENT_SECONDS)
+        former.wait_until_no_file_is_recent()
         former.snap()
         replicate(former, leader)
         finish_catch_up(leader)
@@ -107,7 +104,7 @@ def test_a_former_leader_catches_up_in_pieces(
     former.queue.write_bytes(os.urandom(12 * BLOCK))
     for number in range(100):
         (former.spool / f"{number}").write_bytes(b"%d" % number)
-    time.sleep(NOT_RECENT_SECONDS)
+    former.wait_until_no_file_is_recent()
     former.snap()
     replicate(former, leader)
     (leader.spool / "7").write_bytes(b"new")
@@ -160,7 +157,7 @@ def test_a_write_that_leaves_the_files_time_unchanged_is_still_copied(
     leader, _ = pair
     data = leader.spool / "data"
     data.write_bytes(b"half")
-    time.sleep(NOT_RECENT_SECONDS)
+    leader.wait_until_no_file_is_recent()
     leader.snap()
     leader.snap()  # From here on, inotify watches the file.
     before = signature(data.stat())
@@ -178,7 +175,7 @@ def test_a_byte_that_is_changed_only_during_a_reflink_is_not_in_the_copy(
     leader, _ = pair
     content = b"0" * 5 * RUN * BLOCK  # Too large for the BlockCache.
     leader.queue.write_bytes(content)
-    time.sleep(NOT_RECENT_SECONDS)
+    leader.wait_until_no_file_is_recent()
 
     def clone(source: int, target: int, at: int, length: int) -> bool:
         """Imitate a file system with reflinks."""
