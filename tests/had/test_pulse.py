@@ -2,6 +2,8 @@
 
 import asyncio
 import math
+import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -36,6 +38,7 @@ async def test_a_blocked_event_loop_is_seen_from_another_thread_and_logged_after
     monkeypatch.setattr(driver, "DEAD_AFTER", 0.05)
     warnings: list[str] = []
     pulse = Pulse(lambda: None, seconds=0.001, warn=warnings.append)
+    began = time.monotonic()
     pulse.beat()
     assert not warnings
     with ThreadPoolExecutor(1) as other:
@@ -43,4 +46,5 @@ async def test_a_blocked_event_loop_is_seen_from_another_thread_and_logged_after
         wait_until(lambda: not other.submit(lambda: pulse.beats).result(), math.inf)
     await async_wait_until(lambda: pulse.beats)
     pulse.stop()
-    assert warnings[0].startswith("this daemon did not run for 0.")
+    (seconds,) = re.findall(r"^this daemon did not run for (\S+) s", warnings[0])
+    assert driver.DEAD_AFTER <= float(seconds) <= round(time.monotonic() - began, 1)

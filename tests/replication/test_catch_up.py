@@ -8,6 +8,7 @@ import pytest
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store import version_store
 from tests.replication.stores import (
     ALARM,
     Member,
@@ -17,6 +18,7 @@ from tests.replication.stores import (
     send,
     write_sample_state,
 )
+from tests.waiting import PATIENCE_S
 
 
 @pytest.fixture
@@ -52,8 +54,9 @@ def held(member: Member) -> Lineage:
     return member.store.held
 
 
-def test_a_fetched_version_is_restored_after_a_promotion(fetched: Member) -> None:
+def test_a_fetched_version_is_restored_after_a_promotion(fetched, monkeypatch):
     """The standby becomes the leader, and its scheduler overwrites the fetched files."""
+    monkeypatch.setattr(version_store, "LEADER_CATCH_UP_SECONDS", PATIENCE_S)
     second, before = held(fetched), read_tree(fetched.queue)
     first = fetched.store.versions()[1].lineage
     fetched.store.mark(fetched.lineage_of(2))

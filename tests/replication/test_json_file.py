@@ -6,8 +6,10 @@ import pytest
 
 from hadelect.core.replication.effects import Note
 from hadelect.core.vocabulary import Millis, Term
+from hadelect.replication.store import json_files
 from hadelect.replication.store.json_files import JsonFile
 from tests.replication.daemons import one_member_config, running
+from tests.waiting import PATIENCE_S
 
 
 async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
@@ -21,6 +23,7 @@ async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):
 
 @pytest.mark.ci
 async def test_a_clean_stop_writes_the_note_that_still_waits(tmp_path, monkeypatch):
+    monkeypatch.setattr(json_files, "FLUSH_SECONDS", PATIENCE_S)
     async with running(one_member_config(tmp_path)) as one:
         notes, server = one.daemon.note_file, one.daemon._port_server
         stop = server.stop
