@@ -66,6 +66,12 @@ class RunningDaemon:
         files = [path for path in self.root.rglob("*") if path.is_file()]
         return {str(path.relative_to(self.root)): path.read_bytes() for path in files}
 
+    def replace_file(self, name: str, content: bytes) -> None:
+        """Write atomically, because the daemon may take a truncated file for a deleted state."""
+        draft = self.root.with_suffix(".draft")
+        draft.write_bytes(content)
+        draft.replace(self.root / name)
+
     @contextmanager
     def scheduler_lock(self) -> Iterator[None]:
         """Hold the lock on the state, as a running scheduler does."""

@@ -142,7 +142,7 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
             await async_wait_until(lambda: standby.store.held)
         with bind_mounted(tmp_path / "server", tmp_path / ".live0.hadelect/mnt"):
             (leader.root / "mnt/new").write_text("2")
-            (leader.root / "job").write_text("2")
+            leader.replace_file("job", b"2")
             await async_wait_until(lambda: leader.state.failures)
             assert "in the second copy" in leader.state.failures[0].because
             assert not list((tmp_path / "server").iterdir())

@@ -149,7 +149,7 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
         assert (refused.exit_code, "nothing to adopt" in refused.stderr) == (1, True)
         (one.root / "job").write_bytes(b"first")
         await assert_command_succeeds(one, "adopt")
-        (one.root / "job").write_bytes(b"second")  # An edit on the last leader becomes a version.
+        one.replace_file("job", b"second")  # An edit on the last leader becomes a version.
         await async_wait_until(lambda: one.daemon.state_view.asides)
         name = (await state_list(one))["asides"][0]["name"]
         for content in (b"first", b"second"):

@@ -224,7 +224,7 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         await had.report_leading(7)
         for turn in range(4):
-            (leader.root / "job").write_bytes(b"%d" % turn)
+            leader.replace_file("job", b"%d" % turn)
             await async_wait_until(lambda: standby.content() == leader.content() != {})
         await async_wait_until(lambda: len(leader.store.versions()) >= 4)
         leader.written = replace(
@@ -233,7 +233,7 @@ async def test_fewer_versions_are_kept_after_a_reload(tmp_path: Path) -> None:
         )
         leader.daemon.reload("alice")
         await async_wait_until(lambda: leader.store.keep == 1)
-        (leader.root / "job").write_bytes(b"last")
+        leader.replace_file("job", b"last")
         await async_wait_until(lambda: len(leader.store.versions()) <= 2)
 
 
