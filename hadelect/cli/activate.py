@@ -54,7 +54,7 @@ def shared_options(command: Command) -> Command:
 def activate(here: bool, standby: bool, wait: float, form: str, **given: object) -> None:
     """Let hadelect run the scheduler. Run this on every member, after `hadelect init`.
 
-    On a member where the scheduler does not run, the command disables the scheduler's own service
+    On a member where the scheduler does not run, the command blocks the scheduler's own service
     and starts hadelect. That member then waits for the cut-over.
 
     On the head node where the scheduler runs, the command makes the cut-over. It stops the

@@ -130,6 +130,7 @@ class FaultName(StrEnum):
     RELOAD_REFUSED = auto()
     RESTART_PENDING = auto()
     UNIT_NOT_ENABLED = auto()
+    OWN_UNIT_CAN_START = auto()
     MODULE_MISSING = auto()
     RELEASE_DIFFERS = auto()
     CERTIFICATE_EXPIRES = auto()

@@ -98,6 +98,12 @@ class ProcessMatcher:
         is_other_script = self._interpreter and not self._has_script(process)
         return not is_other_script and self._scheduler.is_run_by(process)
 
+    def is_command(self, argv: Sequence[str]) -> bool:
+        """Return whether this command line would start the scheduler's program."""
+        if not argv or os.path.realpath(shutil.which(argv[0]) or argv[0]) != self._path:
+            return False
+        return not self._is_general or tuple(argv[1:]) == self._scheduler.argv[1:]
+
     @functools.cached_property
     def _users(self) -> set[int]:
         return self._scheduler.users()

@@ -41,6 +41,7 @@ from hadelect.had.network.datagrams import Datagrams
 from hadelect.had.network.grpc_server import GrpcServer
 from hadelect.had.network.peers import Peers
 from hadelect.had.network.session import LocalMember
+from hadelect.had.own_unit_check import OwnUnitCheck
 from hadelect.had.readiness import Readiness, keep_asking, keep_checking_disk, keep_checking_start
 from hadelect.had.replication_client import client_of
 from hadelect.had.replication_reload import reload_replication
@@ -159,6 +160,7 @@ class Member:
         self._address = self._new_address_keeper()
         self._splits = SplitWatch(self.driver)
         self._boot_check = BootCheck(self._on_boot_warning)
+        self._own_unit_check = OwnUnitCheck(lambda: self.config, self._on_own_unit_warning)
         self._reporter = self._new_status_reporter()
         self.watchers = Watchers(rules, self._reporter.status)
         deps = self._command_deps()
@@ -270,6 +272,7 @@ class Member:
             service=self._service,
             splits=self._splits,
             boot_check=self._boot_check,
+            own_unit_check=self._own_unit_check,
             replication=self._hello.replication,
             is_unfenced=self._is_unfenced,
         )
@@ -369,6 +372,7 @@ class Member:
             self._start_task(part)
         self._start_task(self._splits.keep(self._pool_history, self._events.add))
         self._start_task(self._boot_check.keep(replicates=replication is not None))
+        self._start_task(self._own_unit_check.keep())
         config, state = lambda: self.config, lambda: self.driver.state
         disk_fails = self._readiness.add_source(FaultName.STATE_DIR_FAILS, unable=True)
         self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))
@@ -509,6 +513,11 @@ class Member:
 
     def _on_boot_warning(self, warning: str) -> None:
         self.wire.tell_of_boot(warning)
+        if warning:
+            self.note(f"on {self.rules.me}: {warning}", warning=True)
+
+    def _on_own_unit_warning(self, warning: str) -> None:
+        self.wire.tell_of_own_unit(warning)
         if warning:
             self.note(f"on {self.rules.me}: {warning}", warning=True)
 

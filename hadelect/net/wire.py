@@ -107,6 +107,7 @@ class Opened:
     message: core.Message
     file_differs: str = ""
     boot_warning: str = ""
+    own_unit_warning: str = ""
 
 
 def identity_digest(identity: Identity) -> str:
@@ -134,7 +135,7 @@ class Wire:
         self._me = me
         self._config_digest = config_digest
         self._file_differs = ""
-        self._boot_warning = ""
+        self._boot_warning = self._own_unit_warning = ""
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
 
@@ -165,6 +166,11 @@ class Wire:
         self._boot_warning = warning
         self._last = None
 
+    def tell_of_own_unit(self, warning: str) -> None:
+        """Send this warning about the scheduler's own unit with every message from now on."""
+        self._own_unit_warning = warning[:MAX_WORDS]
+        self._last = None
+
     def encode(self, message: core.Message) -> bytes:
         """Return the message as bytes, in an envelope that names this member as its sender.
 
@@ -180,6 +186,7 @@ class Wire:
             config_digest=self._config_digest,
             file_differs=self._file_differs,
             boot_warning=self._boot_warning,
+            own_unit_warning=self._own_unit_warning,
         )
         put(envelope, message)
         data = envelope.SerializeToString()
@@ -207,6 +214,7 @@ class Wire:
             message=take(envelope),
             file_differs=words(envelope.file_differs, "file_differs"),
             boot_warning=words(envelope.boot_warning, "boot_warning"),
+            own_unit_warning=words(envelope.own_unit_warning, "own_unit_warning"),
         )
         if not isinstance(opened.message, core.Hello):
             self._check_membership(opened)

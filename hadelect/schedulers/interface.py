@@ -354,6 +354,7 @@ class Module:
     advertiser: Callable[[], Advertiser] | None = None
     habits: Habits = NO_HABITS  # Used only if HAD_SCHEDULER names this module.
     has_queue: bool = True  # The scheduler stores jobs, so a kill can lose some.
+    unit: str = ""  # The recipe's `unit`. HAD warns if that unit can be started.
 
 
 def is_path(text: str) -> bool:

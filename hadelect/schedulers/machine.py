@@ -15,16 +15,18 @@ from typing import Any
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.replication import room
+from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system.accounts import rights_of
 from hadelect.system.commands import run_command, start_process
 from hadelect.system.disks import disk_of
-from hadelect.system.paths import exists, real_path
+from hadelect.system.paths import real_path
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
-UNITS = Path("/etc/systemd/system")
+ROOT = Path("/")  # Of the unit files.
 SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
 LONGEST_COMPLAINT = 200
@@ -137,14 +139,11 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
 
 def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
     """Yield a fault if systemd would start the scheduler's own unit `name` at the next boot."""
-    unit = f"{name}.service"
-    is_masked = os.path.realpath(UNITS / unit) == os.devnull
-    wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))
-    if not is_masked and any(exists(directory / unit) for directory in wanting):
+    unit = OwnUnit(name, UnitFiles(ROOT))
+    if unit.is_wanted and unit.can_start:
         yield Obstacle(
             Severity.NOT_READY,
-            f"{unit} is enabled, so a reboot would start a second scheduler;"
-            f" run `systemctl disable {name}; systemctl mask {name}`",
+            f"{unit.name} is enabled, so a reboot would start a second scheduler; {unit.advice}",
             FaultName.OWN_SERVICE_ENABLED,
         )
 

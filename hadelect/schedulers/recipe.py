@@ -26,10 +26,9 @@ from hadelect.config.load import controllee_of
 from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
-from hadelect.system.paths import exists, is_file, is_symlink, real_path
+from hadelect.system.paths import exists, real_path
 
 SYSTEM_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
-UNITS = Path("/etc/systemd/system")
 PACKAGED = Path("/usr/share/hadelect")
 
 
@@ -230,6 +229,7 @@ SCHEDULER_ARGS = {self._arguments}
     #
     # Each command runs in `/bin/sh -ec` without a time limit, and must be safe to run twice. If a
     # command fails, the later ones do not run. The default commands act on `unit` with `systemctl`.
+    # The set-up itself blocks `unit` before `takeover`, and frees it before `handback`.
 
     def stop(self, pool: Pool) -> list[str]:
         """Return the shell commands that stop the scheduler so that it saves its state.
@@ -240,12 +240,13 @@ SCHEDULER_ARGS = {self._arguments}
         return self._systemctl("stop")
 
     def takeover(self, pool: Pool) -> list[str]:
-        """Return the shell commands that keep the scheduler from starting without hadelect.
+        """Return the shell commands that prepare this machine for hadelect.
 
-        The commands may also prepare this machine in other ways. `activate` runs them on each head
-        node before it starts hadelect there, and after `stop` if the scheduler was running.
+        If anything else than `unit` can start the scheduler, the commands must prevent that.
+        `activate` runs them on each head node before it starts hadelect there, and after `stop` if
+        the scheduler was running.
         """
-        return self._systemctl("disable --now", "mask")
+        return []
 
     def handback(self, pool: Pool) -> list[str]:
         """Return the shell commands that make the scheduler's own service run the scheduler again.
@@ -254,7 +255,7 @@ SCHEDULER_ARGS = {self._arguments}
         them after a failed cut-over. Both then wait up to 150 s for the scheduler's process. If the
         list is empty, the administrator must start the scheduler.
         """
-        return self._systemctl("unmask", "enable --now")
+        return self._systemctl("enable --now")
 
     def _as_user(self, command: str) -> str:
         """Return the shell command that runs one of the scheduler's own commands as <X>_USER."""
@@ -265,18 +266,8 @@ SCHEDULER_ARGS = {self._arguments}
         )
         return f"{shlex.join(('runuser', '-u', self.user, '--', 'env', *own))} {command}"
 
-    def _systemctl(self, *verbs: str) -> list[str]:
-        """Return `systemctl VERB UNIT` for each verb, or [] if the scheduler's unit is unknown.
-
-        `mask` is left out if the unit's own file is in /etc/systemd/system, because systemd cannot
-        mask such a unit.
-        """
-        if not self.unit:
-            return []
-        file = UNITS / (self.unit if "." in self.unit else f"{self.unit}.service")
-        is_local = is_file(file) and not is_symlink(file)
-        wanted = (verb for verb in verbs if not (is_local and verb == "mask"))
-        return [f"systemctl {verb} {shlex.quote(self.unit)}" for verb in wanted]
+    def _systemctl(self, verb: str) -> list[str]:
+        return [f"systemctl {verb} {shlex.quote(self.unit)}"] if self.unit else []
 
 
 def environ_of(spec: ControlleeSpec | None) -> dict[str, str]:

@@ -15,6 +15,7 @@ from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.interface import Advertiser, ClusterFindings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
+from hadelect.schedulers.unit_files import full_name
 from hadelect.system.manual import manual
 from hadelect.system.paths import is_file
 
@@ -148,6 +149,12 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
     known = (one for one in MODULES if name in (one.started, one.program.wrapper))
     module = next(known, None) if name else None
     return module.recipe(spec) if module else Recipe(program, spec)
+
+
+def usual_unit(spec: ControlleeSpec) -> str:
+    """Return the name of the unit that runs this scheduler without hadelect, or "" if unknown."""
+    module = _module_that_starts(spec.argv)
+    return full_name(module.unit) if module and module.unit else ""
 
 
 async def check_machines(pool: PoolView, seconds: float) -> ClusterFindings:

@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 
 from hadelect.schedulers.recipe import SetupError
-from hadelect.system.paths import is_file, real_path
+from hadelect.system.paths import is_file, is_symlink, real_path
 
 # A file in an earlier directory hides a file of the same name in a later one.
 DIRECTORIES = (
@@ -37,6 +37,9 @@ OF_PACKAGES = ("usr", "lib")
 UNIT_NAME = re.compile(r".+\.(service|socket|target|timer|path|mount|automount|swap|slice|scope)")
 # What these specifiers mean in every system unit.
 PLACES = {"C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t": "/run"}
+RELOAD = "systemctl daemon-reload"
+# For each setting of [Install], the ending of the directory in which `systemctl enable` links.
+LINKED_IN = {"WantedBy": "wants", "RequiredBy": "requires", "UpheldBy": "upholds"}
 MAX_FILE_BYTES = 1 << 20
 ASSIGNMENT = re.compile(
     r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
@@ -80,6 +83,11 @@ class UnitFiles:
         """Return the unit's name and its aliases."""
         return {unit} | {name for name, at in self._entries.items() if _target_of(at[0]) == unit}
 
+    def own_name(self, unit: str) -> str:
+        """Return the name of the unit for which `unit` is an alias, or else `unit`."""
+        target = _target_of(self._entries[unit][0]) if unit in self._entries else unit
+        return target if target in self._entries and "@." not in target else unit
+
     def files_of(self, unit: str) -> list[Path]:
         """Return the unit's own file, and then the files that it hides. A mask is left out."""
         found = (
@@ -97,8 +105,38 @@ class UnitFiles:
                 found.setdefault(path.name, path)
         return [found[name] for name in sorted(found) if re.fullmatch(r"[^.].*\.conf", name)]
 
+    def _read_for(self, unit: str) -> list[Path]:
+        return [*self.files_of(unit)[:1], *self.drop_ins(unit)]
+
     def settings_of(self, unit: str) -> list[Setting]:
-        return settings_in([*self.files_of(unit)[:1], *self.drop_ins(unit)])
+        return settings_in(self._read_for(unit))
+
+    def install_links(self, unit: str) -> list[Path]:
+        """Return the links by which a boot starts the unit after `systemctl enable`."""
+        files = self.files_of(unit)[:1]
+        settings = [one for file in files for one in parse(text_of(file), file, of_install=True)]
+        return [
+            self.local / f"{other}.{ending}" / unit
+            for name, ending in LINKED_IN.items()
+            for other in " ".join(values_of(resolved(settings, unit), name)).split()
+        ]
+
+    def local_links_to(self, unit: str) -> list[Path]:
+        """Return all links in /etc/systemd/system that lead to the unit, without a mask."""
+        top, names = _listed(self.local), self.names_of(unit)
+        endings = tuple(f".{ending}" for ending in LINKED_IN.values())
+        below = [path for one in top if one.name.endswith(endings) for path in _listed(one)]
+        links = (path for path in (*top, *below) if path.name in names and is_symlink(path))
+        return [link for link in links if os.path.realpath(link) != os.devnull]
+
+    def services_that_name(self, word: str) -> list[str]:
+        """Return the services whose files contain this word. Templates are left out."""
+        names = (name for name in sorted(self._entries) if name.endswith(".service"))
+        return [
+            name
+            for name in names
+            if "@." not in name and any(word in text_of(file) for file in self._read_for(name))
+        ]
 
     def services_that_start(self, program: str) -> list[str]:
         """Return the services with this program in ExecStart=."""
@@ -118,10 +156,13 @@ class UnitFiles:
                 variables |= variables_in(self.root / value.lstrip("-/"))
         return variables
 
+    def variables_of(self, unit: str) -> dict[str, str]:
+        settings = resolved(self.settings_of(unit), unit)
+        return environment_of(settings) | self.variables_of_files(settings)
+
     def command_of(self, unit: str) -> list[str]:
         """Return the words of ExecStart= with its variables replaced, or [] if there are none."""
-        settings = resolved(self.settings_of(unit), unit)
-        variables = environment_of(settings) | self.variables_of_files(settings)
+        settings, variables = resolved(self.settings_of(unit), unit), self.variables_of(unit)
         words: list[str] = []
         for word in words_in("".join(values_of(settings, "ExecStart")[-1:]).lstrip(PREFIXES)):
             if re.fullmatch(r"\$\w+", word):
@@ -186,8 +227,8 @@ def settings_in(files: Iterable[Path]) -> list[Setting]:
     return [setting for file in files for setting in parse(text_of(file), file)]
 
 
-def parse(text: str, file: Path) -> Iterator[Setting]:
-    """Yield the settings in the text of a unit file, without those of [Install]."""
+def parse(text: str, file: Path, *, of_install: bool = False) -> Iterator[Setting]:
+    """Yield the settings in the text of a unit file: either those of [Install], or all others."""
     section, lines = "", []
     for line in (*text.split("\n"), ""):
         if line.lstrip().startswith(("#", ";")):
@@ -199,7 +240,7 @@ def parse(text: str, file: Path) -> Iterator[Setting]:
         name, equals, value = whole.partition("=")
         if whole.startswith("["):
             section = whole
-        elif equals and section != "[Install]":
+        elif equals and (section == "[Install]") == of_install:
             yield Setting(name.strip(), value.strip(), file, tuple(lines))
         lines = []
 

@@ -1,7 +1,7 @@
 """Finds the systemd units that depend on a unit which `activate` or `deactivate` switches off.
 
 For example, a unit has `Requires=slurmctld.service`. systemd stops that unit together with
-slurmctld.service, and cannot start it while slurmctld.service is masked.
+slurmctld.service, and cannot start it while slurmctld.service is blocked.
 
 A drop-in cannot reset a dependency, so the printed commands edit the file that has it. They only
 remove the dependency, which is right both with hadelect and without it.
@@ -16,14 +16,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.schedulers.recipe import Instruction
-from hadelect.schedulers.unit_files import Setting, UnitFiles, full_name
+from hadelect.schedulers.unit_files import RELOAD, Setting, UnitFiles, full_name
 from hadelect.system.commands import run_command
-from hadelect.system.paths import is_dir, is_file, is_symlink, real_path
+from hadelect.system.paths import is_dir, real_path
 
 REQUIRING = ("Requires", "Requisite", "BindsTo", "PartOf")
 REQUIRED_BY = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf"
-WANTING = ("Wants", "Upholds")
-RELOAD = "systemctl daemon-reload"
 ANSWER_SECONDS = 30
 
 
@@ -35,31 +33,23 @@ class Advice:
 
 def of_scheduler(unit: str, files: UnitFiles) -> Iterator[Advice]:
     """Yield the step that makes all other units independent of the scheduler's own unit."""
-    unit = full_name(unit)
-    file = files.local / unit
-    if is_file(file) and not is_symlink(file):
-        harm = f"cannot be masked, because its file is in {files.local}. So these units would start"
-        harm += " a second scheduler"
-        for advice in _advice(unit, files, (*REQUIRING, *WANTING), harm):
-            yield Advice(advice.step, is_required=True)
-    else:
-        harm = "gets stopped and masked, so these units would stop and could not start again"
-        yield from _advice(unit, files, REQUIRING, harm)
+    harm = "gets stopped and blocked, so these units would stop and could not start again"
+    yield from _advice(full_name(unit), files, harm)
 
 
 def of_hadelect(unit: str, files: UnitFiles) -> Iterator[Advice]:
     """Yield the step that makes all other units independent of one of hadelect's units."""
     harm = "gets stopped, so these units would stop, too"
-    yield from _advice(full_name(unit), files, REQUIRING, harm)
+    yield from _advice(full_name(unit), files, harm)
 
 
-def _advice(unit: str, files: UnitFiles, kinds: tuple[str, ...], harm: str) -> Iterator[Advice]:
+def _advice(unit: str, files: UnitFiles, harm: str) -> Iterator[Advice]:
     """Yield the step that removes the dependencies on `unit`, if other units have any.
 
     The step is required if systemd has loaded a dependent unit, which then runs or may be started.
     """
     names, loaded = files.names_of(unit), _loaded_dependents(unit, files)
-    edits = {one: list(_edits(one, names, kinds, files)) for one in files.units() if one != unit}
+    edits = {one: list(_edits(one, names, files)) for one in files.units() if one != unit}
     edits = {one: commands for one, commands in edits.items() if commands}
     if not (edits or loaded):
         return
@@ -80,10 +70,10 @@ def _loaded_dependents(unit: str, files: UnitFiles) -> list[str]:
     return []
 
 
-def _edits(unit: str, names: set[str], kinds: tuple[str, ...], files: UnitFiles) -> Iterator[str]:
+def _edits(unit: str, names: set[str], files: UnitFiles) -> Iterator[str]:
     """Yield the commands that remove each dependency of `unit` on one of `names`."""
     for setting in files.settings_of(unit):
-        if setting.name in kinds and names.intersection(setting.value.split()):
+        if setting.name in REQUIRING and names.intersection(setting.value.split()):
             file = real_path(setting.file)
             if files.is_packaged(file) or file.is_relative_to(files.root / "run/systemd/generator"):
                 # Edit a copy, because a package upgrade or a daemon-reload overwrites this file.

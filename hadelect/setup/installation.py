@@ -201,7 +201,7 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     if me in pool.witnesses:
         installed = _recipe_if_installed(pool)
         next_steps = steps.of_witness(me, carried.purpose, pool, installed)
-        # `activate` masks the scheduler's unit on a witness, too.
+        # `activate` blocks the scheduler's unit on a witness, too.
         unit = installed.unit if installed else ""
         advice = list(dependents.of_scheduler(unit, UnitFiles())) if unit else []
     else:

@@ -15,17 +15,20 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.had.foreign import find_foreign, scheduler_of
+from hadelect.had.own_unit_check import startable_units
 from hadelect.schedulers.machine import listening_ports, run_tool
+from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
 from hadelect.schedulers.unit_files import UnitFiles
-from hadelect.system.paths import is_dir
+from hadelect.system.paths import is_dir, real_path
 
 POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
-# Makes sure that a disabled unit is still disabled after a power cut.
+SHARED_PREFIXES = ("/", "/usr")
+# Makes sure that a change of a unit is still there after a power cut.
 FLUSH = "sync -f /etc"
 
 
@@ -52,15 +55,21 @@ class OwnScheduler:
             self._spec,
         )
         self.recipe = self._recipe()
-        self.recipe.unit = unit or self.recipe.unit
+        if unit:
+            named = OwnUnit(unit)
+            if not (named.exists or named.is_masked):
+                raise SetupError(f"--unit: this machine has no {named.name}; correct the name")
+            self.recipe.unit = named.short_name
 
-    def unnamed_units(self) -> list[str]:
-        """Return the units that start the scheduler's program, if no module knows that program.
+    @property
+    def unit(self) -> OwnUnit | None:
+        """The scheduler's own unit, as its files are at this moment."""
+        return OwnUnit(self.recipe.unit) if self.recipe.unit else None
 
-        The list is empty on a witness, and if --unit has named the scheduler's unit.
-        """
-        is_known = self._config.witness or self.recipe.unit or self.recipe.example
-        return [] if is_known else UnitFiles().services_that_start(self.recipe.program)
+    def other_units(self) -> list[OwnUnit]:
+        """Return the further units that could start the scheduler, which --unit has not named."""
+        known = self.unit.name if self.unit else ""
+        return [one for one in startable_units(self._config, UnitFiles()) if one.name != known]
 
     def _recipe(self) -> Recipe:
         """Return the `Recipe` that has the commands to stop and start the scheduler's own service.
@@ -111,6 +120,30 @@ class OwnScheduler:
                 " only if you want this difference"
             )
 
+    def require_unit_to_go_back_to(self) -> None:
+        """Raise SetupError if the unit is missing, or starts another installation of the program.
+
+        Releases up to 0.6.0 have deleted the link of a unit whose file is below /opt.
+        """
+        if (unit := self.unit) is None:
+            return
+        ours = Path(self.recipe.program)
+        theirs = Path(*UnitFiles().command_of(unit.name)[:1])
+        is_other = theirs.is_absolute() and theirs.name == ours.name
+        if not unit.exists:
+            problem = f"{unit.name} has no file here"
+        elif is_other and real_path(theirs) != real_path(ours):
+            problem = f"{unit.name} starts {theirs}, but hadelect runs {ours}"
+        else:
+            return
+        link = f"{unit.systemctl('unmask')}; " * unit.is_masked
+        link += shlex.join(("systemctl", "link", _unit_file_near(ours, unit.name) or "/PATH/FILE"))
+        raise SetupError(
+            f"{problem}, so nothing was changed. Install or correct that unit, and repeat this"
+            " command. If the unit was a link, an earlier release of hadelect has deleted the link."
+            f" Make it again with `{link}`"
+        )
+
     # --- The commands ---
 
     @property
@@ -123,17 +156,27 @@ class OwnScheduler:
 
     def takeover(self) -> list[str]:
         """Return the commands that keep the scheduler from starting without hadelect."""
-        return [*self.recipe.takeover(self.pool), FLUSH]
+        commands = []
+        if unit := self.unit:
+            # The stop ends a start that has passed the assertion already.
+            commands = [*unit.block(), *[unit.systemctl("stop")] * unit.exists, *unit.disable()]
+        return [*commands, *self.recipe.takeover(self.pool), FLUSH]
 
-    def disable(self) -> list[str]:
-        """Return the commands that disable the scheduler's own unit, or [] if it is not enabled."""
-        unit = self.recipe.unit
-        is_enabled = unit and _systemctl("is-enabled", unit)
-        return [f"systemctl disable {shlex.quote(unit)}", FLUSH] if is_enabled else []
+    def block_again(self) -> list[str]:
+        """Return the commands that block and disable the unit, or [] if nothing is left to do.
+
+        An active unit is left alone, because it runs something else than this pool's scheduler.
+        """
+        if (unit := self.unit) is None or _systemctl("is-active", unit.name):
+            return []
+        commands = [*(unit.block() if unit.can_start else ()), *unit.disable()]
+        return [*commands, FLUSH] if commands else []
 
     def handback(self) -> list[str]:
         """Return the commands that start the scheduler's own service, or [] if none are known."""
         commands = self.recipe.handback(self.pool)
+        if unit := self.unit:
+            commands = [*unit.unblock(), *commands]
         return [*commands, FLUSH] if commands else []
 
     def start_hadelect(self) -> list[str]:
@@ -225,6 +268,15 @@ def unit_of(pid: int, program: str) -> str:
         asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
         if run_tool(asked, ANSWER_SECONDS).output.strip() == str(pid):
             return unit
+    return ""
+
+
+def _unit_file_near(program: Path, unit: str) -> str:
+    """Return a file of this unit in the installation of `program`, or "" if none is found."""
+    homes = (home for home in program.parents[:2] if not any(map(home.samefile, SHARED_PREFIXES)))
+    with contextlib.suppress(OSError):
+        found = (path for home in homes for up in range(4) for path in home.glob("*/" * up + unit))
+        return str(next(found, ""))
     return ""
 
 

@@ -19,8 +19,10 @@ from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
 from hadelect.core.texts.pool_name import HAD_UNIT
+from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import Instruction, Recipe, SetupError, quoted_list
 from hadelect.schedulers.unit_files import (
+    RELOAD,
     Setting,
     UnitFiles,
     environment_of,
@@ -34,11 +36,11 @@ from hadelect.schedulers.unit_files import (
     words_in,
 )
 from hadelect.setup import dependents
-from hadelect.setup.dependents import RELOAD, REQUIRING, WANTING, Advice
+from hadelect.setup.dependents import REQUIRING, Advice
 from hadelect.setup.files import File
 from hadelect.system.paths import real_path
 
-NEEDING = (*(name for name in REQUIRING if name != "PartOf"), *WANTING)
+NEEDING = (*(name for name in REQUIRING if name != "PartOf"), "Wants", "Upholds")
 LIMITS = ("LimitNOFILE", "LimitMEMLOCK", "LimitSTACK", "LimitNPROC")
 # These settings are ignored, because hadelect starts, watches and stops the scheduler in its own
 # way.
@@ -117,7 +119,9 @@ class SiteSettings:
         self._unit = unit
         self._all = resolved(files.settings_of(unit), unit)
         lost = resolved(_additions(unit, files), unit) if recipe.example else self._all
-        self._added = [one for one in lost if one.value]
+        self._added = [
+            one for one in lost if one.value and one.file != OwnUnit(unit, files).drop_in
+        ]
         had = f"{HAD_UNIT}.service"
         texts = [text_of(file) for file in (*files.files_of(had)[:1], *files.drop_ins(had))]
         texts += [one.content.decode() for one in planned if HAD_UNIT.plain in str(one.path)]

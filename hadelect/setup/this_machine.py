@@ -48,7 +48,7 @@ from hadelect.setup.cutover import (
     plan_deactivation,
 )
 from hadelect.setup.dependents import Advice
-from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
+from hadelect.setup.own_scheduler import FLUSH, POLL_SECONDS, OwnScheduler
 from hadelect.setup.sessions import Sessions
 from hadelect.setup.site_settings import advice_on_units
 from hadelect.setup.survey import ANSWER_SECONDS, take_survey
@@ -149,7 +149,7 @@ class ThisMachine:
     ) -> None:
         """`consents` shows a doubt to the user, and asks whether to begin on this machine."""
         survey = self._survey()
-        # On an active member the scheduler's own unit is disabled already, so a refusal would
+        # On an active member the scheduler's own unit is off already, so a refusal would
         # prevent no harm.
         if self._refuses(self._advice_on_units(), may_refuse=survey.stored not in LEADING):
             return
@@ -221,7 +221,7 @@ class ThisMachine:
         self._start_hadelect()
 
     def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Stop and disable the scheduler's own service here, and store this member's `stage`."""
+        """Stop and block the scheduler's own service here, and store this member's `stage`."""
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
             with _uninterrupted():  # The stop of a scheduler cannot be undone halfway.
@@ -230,10 +230,11 @@ class ThisMachine:
         if me.runs_own_scheduler or me.stage in {None, Stage.DEACTIVATED}:
             self._run(own.takeover())
         else:
-            self._run(own.disable())
-        for unit in own.unnamed_units():
+            self._run(own.block_again())
+        for unit in own.other_units():
             self._say(
-                f"warning: {unit} starts the same program; if that is the scheduler, disable it"
+                f"warning: {unit.name} starts the same program; if it is the scheduler's unit,"
+                f" {unit.advice}"
             )
         self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
         wanted = Activation(
@@ -261,6 +262,8 @@ class ThisMachine:
         The scheduler must answer within `wait` seconds. If the cut-over fails, undo it and raise
         SetupError.
         """
+        unit = self._own.unit
+        was_disabled = bool(survey.me.runs_own_scheduler and unit and not unit.is_enabled)
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
                 self._start_hadelect()
@@ -273,7 +276,7 @@ class ThisMachine:
         except (SetupError, Failure, KeyboardInterrupt) as error:
             because = str(error) or "it was interrupted"
             with _uninterrupted(drops_signals=True):
-                now = self._go_back(survey)
+                now = self._go_back(survey, was_disabled=was_disabled)
             raise SetupError(f"the cut-over has failed: {because}\n{now}") from error
         self._set(self._me, Activation())
         self._release(survey)
@@ -335,7 +338,7 @@ class ThisMachine:
             if not reply.ok:
                 raise SetupError(f"{reply.text}; `journalctl -u {HAD_UNIT}` says more")
 
-    def _go_back(self, survey: Survey) -> str:
+    def _go_back(self, survey: Survey, *, was_disabled: bool) -> str:
         """Undo a failed cut-over, and return a text that says which scheduler runs now.
 
         No other head node can have started a scheduler, because all of them still wait for the
@@ -346,6 +349,8 @@ class ThisMachine:
             self._store(Activation(Stage.WAITING))
             if survey.me.runs_own_scheduler or survey.stored is Stage.CUTTING_OVER:
                 self._start_own_scheduler()
+            if was_disabled and (unit := self._own.unit):
+                self._run([*unit.disable(), FLUSH])
         except SetupError as error:
             return (
                 f"the old scheduler could not be put back: {error}\nNO SCHEDULER MAY BE RUNNING."
@@ -392,6 +397,7 @@ class ThisMachine:
         self._warn(sessions.at_way_back(has_rescue=bool(rescue)))
         if restore := unfinished_restore.read(self._config.state_dir):
             raise SetupError(restore.advice)
+        own.require_unit_to_go_back_to()
         _require_none(own.recipe.required_changes_without_pool(own.pool))
         if way is WayBack.STOP_POOL:
             self._deactivate_all(survey)
@@ -432,7 +438,7 @@ class ThisMachine:
     def _leave(self, survey: Survey) -> None:
         """Stop hadelect on a member that is not to get the scheduler back.
 
-        The scheduler's own service stays disabled, because the newest state may be on another
+        The scheduler's own service stays off, because the newest state may be on another
         machine.
         """
         self._stop_hadelect()
@@ -445,7 +451,7 @@ class ThisMachine:
             self.report.steps = [Instruction(how, tuple(commands))]
         text = f"hadelect is stopped on {self._me}"
         if not survey.me.is_witness and not survey.me.runs_own_scheduler:
-            text += ". The scheduler's own service stays disabled here"
+            text += ". The scheduler's own service stays off here"
         self._end(Stage.DEACTIVATED, text)
 
     def _stop_hadelect(self) -> None:

@@ -36,6 +36,23 @@ def restart() -> str:
     return documented("upgrade.md", "\n".join(commands))
 
 
+def free_unit(unit: str = "slurmctld") -> str:
+    """Return the commands that let the scheduler's own unit start, as the manual gives them."""
+    commands = (
+        "rm -f /etc/systemd/system/slurmctld.service.d/hadelect.conf",
+        "systemctl unmask slurmctld",
+        "systemctl daemon-reload",
+    )
+    return documented("cut-over.md", "\n".join(commands)).replace("slurmctld", unit)
+
+
+def type_advice(machine: Machine, fault: str) -> None:
+    """Wait until `status` reports this fault of the machine, and type the command that it names."""
+    line = f"hadelect status | grep 'on {machine}.*\\[{fault}]'"
+    machine.wait_for(line)
+    print(machine.sh(re.findall("`(.*?)`", machine.sh(line))[0]))
+
+
 def install(machines: Sequence[Machine], package: Path) -> list[str]:
     """Install the package, and return what apt printed on each machine."""
     shared = machines[0].site.shared

@@ -366,9 +366,9 @@ def state_is_read_only_for_slurm(judge, leader, standby):
 @fault()
 def own_unit_is_enabled(judge, leader, standby):
     for head in (standby, leader):
-        head.sh("systemctl unmask slurmctld; systemctl enable slurmctld")
+        head.sh(f"{manual.free_unit()}; systemctl enable slurmctld")
         wait_for_degraded(judge, f"{head}.*slurmctld.service is enabled")
-        head.sh("systemctl disable slurmctld; systemctl mask slurmctld; sync")
+        head.sh("hadelect activate")
 
 
 # --- What administrators do ---

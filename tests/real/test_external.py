@@ -218,9 +218,10 @@ def test_hadelect_takes_slurmctld_over_from_its_unit_without_harm(cluster: Slurm
     with assert_harmless(cluster, "changing over") as (judge, leader, standby):
         for head in (standby, leader):
             head.sh(documented("systemctl stop hadelect-had"))
-            head.sh(f"rm {' '.join(manual.files(PAGE))}; {documented('systemctl mask slurmctld')}")
+            head.sh(f"rm {' '.join(manual.files(PAGE))}")
             head.sh(documented("hadelect check config"))
             head.sh(documented("\n".join(f"systemctl {words}" for words in start)))
+            head.sh(documented("hadelect activate"))
             wait_for_status_ok(head)
             judge.wait_for_jobs()
     assert "hadelect-had.service" in standby.sh("cat /proc/$(pgrep -ox slurmctld)/cgroup")

@@ -177,8 +177,8 @@ def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, pac
             head.write("/etc/slurm/slurm.conf", OLD_CONF)
         for member in (login, second):
             print(member.sh(manual.documented("slurm.md", "hadelect deactivate")))
-        backup = "systemctl unmask slurmctld\nsystemctl enable --now slurmctld"
-        second.sh(manual.documented("slurm.md", backup))
+        second.sh(manual.free_unit())
+        second.sh(manual.documented("slurm.md", "systemctl enable --now slurmctld"))
 
         assert first.pids_of("slurmctld") == pids
         second.reboot()

@@ -273,7 +273,7 @@ def test_the_queue_survives_the_way_back_to_a_shared_state(cluster: SlurmCluster
     leader.sh(f"rsync -a --delete {STATE}/ {SHARED_STATE}/")
     for machine in cluster.machines:
         machine.write("/etc/slurm/slurm.conf", OLD_CONF)
-    on_all(cluster.heads, "systemctl unmask slurmctld; systemctl enable --now slurmctld")
+    on_all(cluster.heads, f"{manual.free_unit()}; systemctl enable --now slurmctld")
     cluster.wait_for_answer()
     assert cluster.queue() == before
 

@@ -285,9 +285,9 @@ def standby_has_an_old_server_name(judge, leader, standby):
 
 @fault()
 def own_unit_is_enabled(judge, leader, standby):
-    standby.sh("systemctl unmask pbs_server; systemctl enable pbs_server")
+    standby.sh(f"{manual.free_unit('pbs_server')}; systemctl enable pbs_server")
     wait_for_degraded(judge, f"{standby}.*pbs_server.service is enabled")
-    standby.sh("systemctl disable pbs_server; systemctl mask pbs_server; sync")
+    standby.sh("hadelect activate")
 
 
 # --- What administrators do ---

@@ -215,16 +215,6 @@ def test_a_full_disk_moves_no_slurmctld_that_would_lose_more_than_in_a_crash(
     assert ("the jobs from 1 on" in head.service.harm_of_move()) is stays
 
 
-def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
-    monkeypatch.setattr(machine, "UNITS", tmp_path)
-    assert not list(machine.enabled_unit_obstacles("slurmctld"))
-    (tmp_path / "multi-user.target.wants").mkdir()
-    (tmp_path / "multi-user.target.wants/slurmctld.service").touch()
-    assert "systemctl mask slurmctld" in next(machine.enabled_unit_obstacles("slurmctld")).text
-    (tmp_path / "slurmctld.service").symlink_to("/dev/null")
-    assert not list(machine.enabled_unit_obstacles("slurmctld"))
-
-
 def test_had_scheduler_is_advised_and_must_fit_the_program(head):
     head.write("slurm.conf", f"{CONF}MessageTimeout=30\nUnkillableStepTimeout=150\n")
     config = head.config

@@ -150,7 +150,7 @@ def test_maui_or_moab_must_run_only_if_its_unit_is_enabled_or_the_leader_runs_it
     head.kill("pbs_sched")
     assert not head.obstacles()
     assert "maui does not run" in head.differs_from(**{service.STARTER: "maui"})
-    (head.home / "units/multi-user.target.wants/moab.service").touch()
+    (head.home / "etc/systemd/system/multi-user.target.wants/moab.service").touch()
     assert "moab does not run" in head.obstacles()[0].text
 
 

@@ -26,7 +26,12 @@ class TorqueHeadNode:
 
     def __init__(self, home: Path):
         self.home, self.state, self.daemons = home, home / "server_priv", {}
-        for name in ("bin", "proc", "units/multi-user.target.wants", "server_priv/jobs"):
+        for name in (
+            "bin",
+            "proc",
+            "etc/systemd/system/multi-user.target.wants",
+            "server_priv/jobs",
+        ):
             (home / name).mkdir(parents=True)
         text = f"{SHEBANG}\n{Path(torque_stand_in.__file__).read_text()}"
         for name in PROGRAMS:
@@ -79,7 +84,7 @@ class TorqueHeadNode:
 def head_in(home, monkeypatch):
     head = TorqueHeadNode(home)
     monkeypatch.setattr(fitness, "PROCESSES", home / "proc")
-    monkeypatch.setattr(machine, "UNITS", home / "units")
+    monkeypatch.setattr(machine, "ROOT", home)
     monkeypatch.setattr(room, "AMPLE_BYTES", 0)
     fitness.destination_of.cache_clear()
     try:

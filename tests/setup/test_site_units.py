@@ -10,9 +10,10 @@ import pytest
 
 from hadelect.config.load import controllee_of
 from hadelect.core.texts import pool_name
+from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import Recipe
-from hadelect.schedulers.unit_files import UnitFiles
-from hadelect.setup.dependents import RELOAD, Advice
+from hadelect.schedulers.unit_files import RELOAD, UnitFiles
+from hadelect.setup.dependents import Advice
 from hadelect.setup.pool import settings_with_config_d
 from hadelect.setup.site_settings import advice_on_units
 
@@ -94,17 +95,22 @@ def test_the_commands_remove_only_the_dependency(host: SystemdHost, file, lines,
     assert (path.read_bytes() == before) == (not file.startswith("etc"))
 
 
-def test_units_that_the_mask_does_not_harm_are_not_named(host: SystemdHost):
+def test_units_that_the_block_does_not_harm_are_not_named(host: SystemdHost):
     host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n#Requires=queued.service\n")
     host.write(f"{PACKAGED}/b.service", "[Unit]\nRequires=queued.service\n")
     (host.root / LOCAL / "b.service").symlink_to("/dev/null")
     assert not host.advice()
 
 
-def test_a_unit_that_wants_a_local_unit_would_start_a_second_scheduler(host: SystemdHost):
+def test_a_unit_may_want_a_local_unit_because_that_is_blocked_too(host: SystemdHost):
     host.write(f"{LOCAL}/queued.service", OWN)
     host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n")
-    assert host.follow_advice().is_required
+    assert not host.advice()
+
+
+def test_the_drop_in_that_blocks_the_unit_is_no_setting_of_the_site(host: SystemdHost):
+    host.type(OwnUnit("queued", UnitFiles(host.root)).block())
+    assert not host.advice()
 
 
 def test_variables_and_the_user_reach_only_the_scheduler(host: SystemdHost):

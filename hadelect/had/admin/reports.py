@@ -29,6 +29,7 @@ from hadelect.had.boot_check import BootCheck
 from hadelect.had.config_in_force import ConfigInForce
 from hadelect.had.driver import Driver, Pulse
 from hadelect.had.network.peers import Peers
+from hadelect.had.own_unit_check import OwnUnitCheck
 from hadelect.had.service.watch import ServiceWatch
 from hadelect.had.service_address import AddressKeeper
 from hadelect.had.telemetry.metrics import Metrics, health_readings
@@ -63,6 +64,7 @@ class StatusReporter:
     service: ServiceWatch | None
     splits: SplitWatch
     boot_check: BootCheck
+    own_unit_check: OwnUnitCheck
     # The address of this member's replication daemon, or "" if it has none.
     replication: str
     # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
@@ -74,7 +76,7 @@ class StatusReporter:
         links = [self.peers.link(name) for name in in_force.rules.others]
         digests = {link.name: link.config_digest for link in links}
         other_files = tuple((link.name, link.file_differs) for link in links)
-        notices = (*self._warnings(), *self._boot_warnings(), *self._notes())
+        notices = (*self._warnings(), *self._unit_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
         reply.replication = self.replication
@@ -108,13 +110,16 @@ class StatusReporter:
             if not peer.refused_because and peer.name in rules.voters:
                 yield from self.peers.link(peer.name).warnings()
 
-    def _boot_warnings(self) -> Iterator[Notice]:
+    def _unit_warnings(self) -> Iterator[Notice]:
         rules = self.in_force.rules
         heard = reached(rules, self.driver.state, self.driver.now)
-        told = {name: self.peers.link(name).boot_warning for name in rules.others if name in heard}
-        told[rules.me] = self.boot_check.warning
+        links = {name: self.peers.link(name) for name in rules.others if name in heard}
+        told = {name: (link.boot_warning, link.own_unit_warning) for name, link in links.items()}
+        told[rules.me] = (self.boot_check.warning, self.own_unit_check.warning)
+        faults = (FaultName.UNIT_NOT_ENABLED, FaultName.OWN_UNIT_CAN_START)
         for name in filter(told.get, rules.voters):
-            yield from warnings(FaultName.UNIT_NOT_ENABLED, [f"on {name}: {told[name]}"], name)
+            for fault, text in zip(faults, told[name], strict=True):
+                yield from warnings(fault, [text and f"on {name}: {text}"], name)
 
     def _notes(self) -> Iterator[Notice]:
         service, stop, now = self.service, self.driver.state.killed_stop, time.time()

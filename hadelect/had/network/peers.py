@@ -149,7 +149,7 @@ class Link:
         self.config_digest = ""  # Empty until the peer has sent a message.
         # The peer's own text on how its configuration file differs from the agreed lists and lease.
         self.file_differs = ""
-        self.boot_warning = ""
+        self.boot_warning = self.own_unit_warning = ""
         # The next fields detect silence. Their times are on the event loop's clock.
         self._heard_at = 0.0  # When the peer's last message arrived.
         self._last_was_beat = False  # A beat is an Alive or an AliveAck from the peer.
@@ -441,7 +441,7 @@ class Link:
             self._pace = now - self._beat_at if self._beat_at else 0.0
             self._beat_at = now
         self.config_digest, self.file_differs = opened.config_digest, opened.file_differs
-        self.boot_warning = opened.boot_warning
+        self.boot_warning, self.own_unit_warning = opened.boot_warning, opened.own_unit_warning
         self.wanted.clear()
         self._local.listener.hear(Received(self.name, message))
 

@@ -16,4 +16,6 @@ HABITS = Habits(
     job_directories=tuple(f"hash.{one}" for one in range(10)),
     drafts=tuple(f"{name}.new" for name in SAVED_BY_DRAFT),
 )
-MODULE = Module("slurm", "slurmctld", Slurmctld, SlurmRecipe, SlurmService, habits=HABITS)
+MODULE = Module(
+    "slurm", "slurmctld", Slurmctld, SlurmRecipe, SlurmService, habits=HABITS, unit=SlurmRecipe.unit
+)

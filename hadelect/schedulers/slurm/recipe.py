@@ -117,10 +117,8 @@ SLURMCTLD_START_GRACE  = 120
 """
 
     def takeover(self, pool: Pool) -> list[str]:
-        commands = super().takeover(pool)
-        if pool.replicates and not is_dir(pool.state[0]):
-            commands.append(state_directory.make_directory(self._conf, pool.state[0]))
-        return commands
+        is_missing = pool.replicates and not is_dir(pool.state[0])
+        return [state_directory.make_directory(self._conf, pool.state[0])] if is_missing else []
 
     # --- Steps for `init` and `activate` ---
 

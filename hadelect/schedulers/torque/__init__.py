@@ -5,4 +5,6 @@ from hadelect.schedulers.torque.program import PbsServer
 from hadelect.schedulers.torque.recipe import TorqueRecipe
 from hadelect.schedulers.torque.service import TorqueService
 
-MODULE = Module("torque", "pbs_server", PbsServer, TorqueRecipe, TorqueService)
+MODULE = Module(
+    "torque", "pbs_server", PbsServer, TorqueRecipe, TorqueService, unit=TorqueRecipe.unit
+)

@@ -17,6 +17,7 @@ from hadelect.schedulers import machine
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.recipe import host_in
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system import proc
 
 # Every client asks this daemon first, and so does the daemon that starts jobs.
@@ -77,9 +78,8 @@ class Daemons:
         its trqauthd is down, because the other hosts have their own trqauthd.
         """
         running = self.running()
-        enabled = (
-            name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
-        )
+        units = UnitFiles(machine.ROOT).local
+        enabled = (name for name in JOB_STARTERS if any(units.glob(f"*.wants/{name}.service")))
         expected = "" if starter_among(running) else self._last_starter or next(enabled, "")
         if AUTHORIZER not in running and leads and not (expected or starter_among(running)):
             yield Obstacle(

@@ -136,14 +136,14 @@ PBS_SERVER_START_GRACE  = 120
         return [self._as_user(f"qterm -t quick localhost{self._port}"), *super().stop(pool)]
 
     def takeover(self, pool: Pool) -> list[str]:
-        """Return the commands that mask pbs_server's unit, and restart TORQUE's other daemons.
+        """Return the commands that restart TORQUE's other daemons.
 
         trqauthd and the daemon that starts jobs must read server_name again.
         """
         starter = _starter()
         restarts = RESTART_PBS_SCHED if starter == "pbs_sched" else ()
         run_starter = (f"systemctl enable {starter}", f"systemctl restart {starter}")
-        return [*super().takeover(pool), RESTART_TRQAUTHD, *restarts, *run_starter]
+        return [RESTART_TRQAUTHD, *restarts, *run_starter]
 
     def handback(self, pool: Pool) -> list[str]:
         return [RESTART_TRQAUTHD, *super().handback(pool), f"systemctl restart {_starter()}"]

@@ -1,0 +1,104 @@
+"""Keeps the scheduler's own systemd unit from starting, and brings that unit back.
+
+A drop-in with an assertion that fails **blocks** the unit. Unlike a mask, it works wherever the
+unit's file lies, and can say why the start was refused. The unit is also disabled, so that a boot
+does not start it even if a tool such as Puppet has deleted the drop-in.
+"""
+
+import os
+import shlex
+from pathlib import Path
+
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.schedulers.unit_files import RELOAD, UnitFiles, full_name, values_of
+from hadelect.system.paths import is_file, is_symlink
+
+DROP_IN = "hadelect.conf"
+ASSERTION = "AssertPathExists"
+
+
+class OwnUnit:
+    """Reads the unit's files, and returns shell commands. It changes nothing itself."""
+
+    def __init__(self, unit: str, files: UnitFiles | None = None) -> None:
+        self._files = files or UnitFiles()
+        self.name = self._files.own_name(full_name(unit))
+        self.drop_in = self._files.local / f"{self.name}.d" / DROP_IN
+
+    @property
+    def short_name(self) -> str:
+        return self.name.removesuffix(".service")
+
+    @property
+    def exists(self) -> bool:
+        return bool(self._files.files_of(self.name))
+
+    @property
+    def is_masked(self) -> bool:
+        """Releases up to 0.6.0 have masked the unit. A mask in /run ends with the next boot."""
+        return os.path.realpath(self._files.local / self.name) == os.devnull
+
+    @property
+    def is_blocked(self) -> bool:
+        settings = self._files.settings_of(self.name)
+        return self._assertion in values_of(settings, ASSERTION)
+
+    @property
+    def can_start(self) -> bool:
+        return self.exists and not (self.is_masked or self.is_blocked)
+
+    @property
+    def is_wanted(self) -> bool:
+        """Return whether a link makes another unit, such as multi-user.target, start it."""
+        return any(link.parent != self._files.local for link in self._links())
+
+    @property
+    def is_enabled(self) -> bool:
+        """Return whether the unit has a link that its section [Install] asks for."""
+        return any(map(is_symlink, self._files.install_links(self.name)))
+
+    @property
+    def advice(self) -> str:
+        return f"run `{HADELECT} activate --unit {shlex.quote(self.short_name)}` there"
+
+    @property
+    def _assertion(self) -> str:
+        """The drop-in asserts its own absence, so deleting it frees the unit without a reload."""
+        return f"!{self.drop_in}".replace("%", "%%")
+
+    def block(self) -> list[str]:
+        """Return the commands after which the unit cannot start. They do not stop the unit."""
+        # systemd shows the description in the journal's line about a refused start.
+        why = f"Blocked, because hadelect runs this scheduler. Use: {HADELECT} restart"
+        lines = ("[Unit]", f"Description={why}", f"{ASSERTION}={self._assertion}")
+        write = f"printf '%s\\n' {shlex.join(lines)} > {shlex.quote(str(self.drop_in))}"
+        return [shlex.join(("mkdir", "-p", str(self.drop_in.parent))), write, RELOAD]
+
+    def unblock(self) -> list[str]:
+        commands = []
+        if is_file(self.drop_in):
+            commands += [shlex.join(("rm", "-f", str(self.drop_in))), RELOAD]
+        return [*commands, *[self.systemctl("unmask")] * self.is_masked]
+
+    def disable(self) -> list[str]:
+        """Return the command that disables the unit, or [] if the unit is not enabled.
+
+        `systemctl disable` deletes every link to the unit, even the one by which systemd finds a
+        file below /opt. So the command makes those links again that `systemctl enable` would not.
+        """
+        if self.is_masked or not self.is_enabled:
+            return []
+        installed = self._files.install_links(self.name)
+        kept = [link for link in self._links() if link not in installed]
+        links = [
+            f"mkdir -p {shlex.quote(str(link.parent))}; " * (link.parent != self._files.local)
+            + shlex.join(("ln", "-sfn", str(link.readlink()), str(link)))
+            for link in kept
+        ]
+        return ["; ".join([self.systemctl("disable"), *links, *[RELOAD] * bool(links)])]
+
+    def systemctl(self, verb: str) -> str:
+        return f"systemctl {verb} {shlex.quote(self.short_name)}"
+
+    def _links(self) -> list[Path]:
+        return self._files.local_links_to(self.name)

@@ -1,0 +1,141 @@
+"""Each kind of unit is blocked by `activate`, and comes back as it was. The pool has one member."""
+
+import re
+
+import pytest
+
+from tests.real import manual, packages
+from tests.real.machines import Site
+
+LOCAL, PACKAGED, OPT = "/etc/systemd/system", "/usr/lib/systemd/system", "/opt/app/current/lib"
+PROGRAM = "/opt/app/current/bin/app 9999"
+SERVICE = f"[Service]\nExecStart={PROGRAM}\n"
+UNIT = f"{SERVICE}[Install]\nWantedBy=multi-user.target\n"
+AT_BOOT = f"{LOCAL}/multi-user.target.wants"
+# The unit's name, its file, the file's text, and how the administrator installs it.
+KINDS = {
+    "in a package": ("app", f"{PACKAGED}/app.service", UNIT, "systemctl enable app"),
+    "in etc": ("app", f"{LOCAL}/app.service", UNIT, "systemctl enable app"),
+    "enabled by its path": (
+        "app",
+        f"{OPT}/app.service",
+        UNIT,
+        f"systemctl enable {OPT}/app.service",
+    ),
+    "linked, and started by hand": (
+        "app",
+        f"{OPT}/app.service",
+        UNIT,
+        f"systemctl link {OPT}/app.service",
+    ),
+    "linked under another name": (
+        "app",
+        f"{OPT}/site.service",
+        UNIT,
+        f"ln -s {OPT}/site.service {LOCAL}/app.service; ln -s ../app.service {AT_BOOT}/",
+    ),
+    "without a section Install": (
+        "app",
+        f"{LOCAL}/app.service",
+        SERVICE,
+        f"ln -s ../app.service {AT_BOOT}/",
+    ),
+    "named by its alias": (
+        "alias",
+        f"{PACKAGED}/app.service",
+        f"{UNIT}Alias=alias.service\n",
+        "systemctl enable app",
+    ),
+    "an instance": ("app@a", f"{LOCAL}/app@.service", UNIT, "systemctl enable app@a"),
+}
+UNIT_FILES = f"find {LOCAL} {PACKAGED} {OPT} -path '*/app[.@]*' -o -name alias.service"
+LISTING = f"{UNIT_FILES} | sort | xargs -I @@ find @@ -maxdepth 0 ! -type d -printf '%p %Y\\n'"
+RUNS = "pgrep -cx app || true"
+LAST_RELEASE_WITH_MASKS = "0683ce9a"
+
+
+@pytest.fixture(scope="module")
+def site(root, tmp_path_factory):
+    site = Site(tmp_path_factory.mktemp("units"), root, ["cm1"])
+    with site.running():
+        site.machines[0].sh("""
+            mkdir -p /opt/app/1/{bin,lib}; ln -s 1 /opt/app/current
+            cp /bin/sleep /opt/app/1/bin/app""")
+        yield site
+
+
+@pytest.fixture
+def head(site):
+    (head,) = site.machines
+    yield head
+    head.sh(f"""
+        systemctl stop 'app*' hadelect-had; apt-get purge -qq hadelect
+        rm -rf /etc/hadelect /var/lib/hadelect $({UNIT_FILES}); systemctl daemon-reload""")
+
+
+def set_up(head, package, kind):
+    """Start the program by its unit, and run `init`. Return the unit's name."""
+    name, file, text, command = KINDS[kind]
+    head.write(file, text)
+    head.sh(f"{command}; systemctl daemon-reload; systemctl start {name}")
+    manual.install([head], package)
+    head.sh(f"hadelect init --scheduler '{PROGRAM}' --members cm1")
+    return name
+
+
+def assert_is_blocked(head, name):
+    for verb in ("start", "restart"):
+        assert "Assertion failed" in head.sh(f"systemctl {verb} {name}", code=1)
+    assert "hadelect restart" in head.sh(f"systemctl status {name}", code=3)
+    head.sh(f"systemd-run --wait --property=Wants={name}.service --property=After={name}.service :")
+    assert head.sh(RUNS) == "1\n"
+
+
+def assert_unit_runs_it(head, name):
+    head.wait_for(f"systemctl is-active {name}")
+    assert head.sh(f"systemctl show -P MainPID {name}") == head.sh("pgrep -x app")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_unit_is_blocked_and_comes_back(site, head, package, kind):
+    name = set_up(head, package, kind)
+    before = head.sh(LISTING)
+    head.write("/etc/hadelect/config.d/veto.conf", "HAD_PRE_START = /bin/false\n")
+    printed = head.sh(f"hadelect activate --unit {name} --wait 5", code=1)
+    assert "the old scheduler runs again" in printed
+    assert_unit_runs_it(head, name)
+    assert head.sh(LISTING) == before
+
+    print(head.sh(f"rm /etc/hadelect/config.d/veto.conf; hadelect activate --unit {name}"))
+    assert_is_blocked(head, name)
+    head.reboot()
+    manual.wait_for_status_ok(head)
+    assert_is_blocked(head, name)
+
+    print(head.sh(f"hadelect deactivate --unit {name}"))
+    assert_unit_runs_it(head, name)
+    assert {*before.splitlines()} <= {*head.sh(LISTING).splitlines()}
+    head.reboot()
+    assert_unit_runs_it(head, name)
+
+
+@pytest.mark.parametrize("kind", ["in a package", "in etc", "enabled by its path"])
+def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, package, kind):
+    name = set_up(head, packages.released(stable_root, LAST_RELEASE_WITH_MASKS), kind)
+    head.sh("hadelect activate --unit app")
+    manual.install([head], package)
+    head.sh(manual.restart())
+    manual.wait_for_status_ok(head)
+    pid = head.sh("pgrep -x app")
+    if kind == "in etc":
+        manual.type_advice(head, "own_unit_can_start")
+        assert_is_blocked(head, name)
+        head.wait_for("! hadelect status | grep own_unit_can_start")
+    if kind == "enabled by its path":  # That release has deleted the link.
+        refusal = head.sh("hadelect deactivate --unit app", code=1)
+        print(refusal)
+        head.sh(re.findall("`(.*?)`", refusal)[0])
+    assert head.sh("pgrep -x app") == pid
+    head.sh("hadelect deactivate --unit app")
+    head.reboot()
+    assert_unit_runs_it(head, name)
