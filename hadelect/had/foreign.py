@@ -21,7 +21,7 @@ import functools
 import os
 import re
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Config, ControlleeSpec
@@ -45,16 +45,19 @@ GENERAL = re.compile(
 )
 
 
-def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -> tuple[int, int]:
+def find_foreign(
+    spec: ControlleeSpec, state: Sequence[Path], supervisor: int, replaced: Collection[str] = ()
+) -> tuple[int, int]:
     """Find the oldest foreign scheduler on this machine.
 
     Return its start time, in ticks since the boot, and its pid. Return (0, 0) if there is none.
     `state` holds the paths in STATE_FILE, and `supervisor` is the pid of this member's supervisor.
+    `replaced` has the files to which the program's path led before a link was switched.
     """
     # A witness's configuration may have any text as the scheduler's command.
     if not spec.argv or not spec.argv[0].startswith("/"):
         return 0, 0
-    program = ProcessMatcher(PoolScheduler(spec, state))
+    program = ProcessMatcher(PoolScheduler(spec, state), replaced)
     found = [
         (start_time(int(name)), int(name))
         for name in os.listdir("/proc")
@@ -69,8 +72,8 @@ class ProcessMatcher:
     It caches paths and users, so create a new one for each search of /proc.
     """
 
-    def __init__(self, scheduler: PoolScheduler) -> None:
-        self._scheduler = scheduler
+    def __init__(self, scheduler: PoolScheduler, replaced: Collection[str] = ()) -> None:
+        self._scheduler, self._replaced = scheduler, replaced
         self._path = os.path.realpath(shutil.which(scheduler.argv[0]) or scheduler.argv[0])
         self._names = {scheduler.name, os.path.basename(self._path)}
         self._interpreter = interpreter_of(self._path)
@@ -110,7 +113,7 @@ class ProcessMatcher:
 
     def _has_executable(self, pid: str) -> bool:
         running = os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)")
-        return running == (self._interpreter or self._path)
+        return running == (self._interpreter or self._path) or running in self._replaced
 
     def _has_arguments(self, pid: str) -> bool:
         """Return whether the arguments of the process `pid` fit the scheduler. Raises OSError.
@@ -218,6 +221,9 @@ class ForeignWatch:
         self._seen = self._told = (0, 0)
         self._due = 0
         self._looks = False
+        self._program = ("", "")  # The program's configured path, and the file behind it.
+        # The files that were behind that path earlier, as before an upgrade by a link.
+        self.replaced = frozenset[str]()
 
     def look(self) -> None:
         """Begin a search in the background, if one is due. Call this about once a second."""
@@ -227,8 +233,15 @@ class ForeignWatch:
         config, supervisor = self._config(), os.getppid()
         spec = scheduler_of(config)
         state = config.state_paths
-        look = in_a_daemon_thread("foreign", lambda: find_foreign(spec, state, supervisor))
+        look = in_a_daemon_thread("foreign", lambda: self._search(spec, state, supervisor))
         look.add_done_callback(self._on_looked)
+
+    def _search(self, spec: ControlleeSpec, state: Sequence[Path], pid: int) -> tuple[int, int]:
+        path = "".join(spec.argv[:1])
+        file, (old_path, old_file) = os.path.realpath(path), self._program
+        self.replaced = (self.replaced | {old_file}) - {file} if path == old_path else frozenset()
+        self._program = (path, file)
+        return find_foreign(spec, state, pid, self.replaced)
 
     def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
         self._looks = False

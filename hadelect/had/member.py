@@ -159,6 +159,7 @@ class Member:
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
         self._splits = SplitWatch(self.driver)
+        self._foreign = ForeignWatch(lambda: self.config, self.hear)
         self._boot_check = BootCheck(self._on_boot_warning)
         self._own_unit_check = OwnUnitCheck(lambda: self.config, self._on_own_unit_warning)
         self._reporter = self._new_status_reporter()
@@ -182,7 +183,6 @@ class Member:
             lambda: self.config, self.driver, self.metrics, self._stand_in
         )
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._foreign = ForeignWatch(lambda: self.config, self.hear)
         interval = min(driver.SECONDS, around.systemd.watchdog_seconds or driver.SECONDS)
         self._pulse = Pulse(self._on_pulse, interval, self.log.warning)
 
@@ -271,6 +271,7 @@ class Member:
             address=self._address,
             service=self._service,
             splits=self._splits,
+            foreign=self._foreign,
             boot_check=self._boot_check,
             own_unit_check=self._own_unit_check,
             replication=self._hello.replication,

@@ -26,7 +26,7 @@ from hadelect.config.load import controllee_of
 from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
-from hadelect.system.paths import exists, real_path
+from hadelect.system.paths import exists
 
 SYSTEM_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 PACKAGED = Path("/usr/share/hadelect")
@@ -99,6 +99,7 @@ class Recipe:
     # The variables and environment files of the scheduler's unit that the module reads itself. The
     # set-up does not report them as settings that the scheduler would lose.
     read_by_init: tuple[str, ...] = ()
+    unit_options: tuple[str, ...] = ()  # The scheduler needs these options only under its own unit.
     # If True, the scheduler's own failover daemons may still listen at hadelect's ports for a
     # while. `activate` then waits up to 180 s for these ports.
     may_have_our_ports = False
@@ -289,11 +290,14 @@ def quoted_list(words: Iterable[str], separator: str) -> str:
 
 
 def installed(name: str, spec: ControlleeSpec | None = None) -> str:
-    """Return the full path of the program `name`. Raises SetupError if it is not installed."""
+    """Return the full path of the program `name`. Raises SetupError if it is not installed.
+
+    Links stay in the path, because a site may upgrade by switching one, such as /opt/slurm/current.
+    """
     found = shutil.which(name, path=f"{environ_of(spec).get('PATH', '')}:{SYSTEM_PATH}")
     if found is None:
         raise SetupError(f"{name} is not installed here; install it, or add its directory to PATH")
-    return str(real_path(Path(found).parent) / name)
+    return str(Path(found).absolute())
 
 
 def host_in(entry: str) -> str:

@@ -168,7 +168,7 @@ class SiteSettings:
         return is_left_out_blindly and bool(CHOOSING_FILES.fullmatch(lack.name))
 
     def _arguments(self, words: Sequence[str]) -> Iterator[Lack]:
-        if not {*words} <= {*self._spec.argv}:
+        if not {*words} <= {*self._spec.argv, *self._recipe.unit_options}:
             yield Lack("ExecStart")
 
     def _links(self) -> list[Path]:

@@ -305,6 +305,26 @@ async def test_a_witness_also_reports_a_foreign_scheduler(
     assert f"slurmctld runs on 127.0.0.1:51453 with pid {pid}" in str(heard[0])
 
 
+async def test_a_scheduler_is_still_found_after_its_link_was_switched(
+    start: Start, slurmctld: Path, tmp_path: Path, monkeypatch
+):
+    monkeypatch.setattr(foreign, "CONFIRM_MS", 0)
+    monkeypatch.setattr(foreign, "LOOK_MS", 0)
+    monkeypatch.setattr(os, "getppid", lambda: 0)
+    current, heard = tmp_path / "current", []
+    current.symlink_to(slurmctld.parent)
+    config = witness(tmp_path, current / "slurmctld")
+    start(current / "slurmctld", "600")
+    watch = ForeignWatch(lambda: config, heard.append)
+    await async_wait_until(lambda: watch.look() or heard)
+    (tmp_path / "next").symlink_to(program(tmp_path / "newer", "slurmctld").parent)
+    (tmp_path / "next").replace(current)
+    await async_wait_until(lambda: watch.look() or watch.replaced)
+    assert watch.replaced == {str(slurmctld)}
+    assert find_foreign(foreign.scheduler_of(config), (), 0, watch.replaced)[1]
+    assert not foreign_pid(current / "slurmctld")
+
+
 @pytest.mark.parametrize("scheduler", ["/not/installed", "slurmctld", "", "/"])
 def test_a_witness_needs_no_scheduler(tmp_path: Path, scheduler: str) -> None:
     config = witness(tmp_path, scheduler)

@@ -31,7 +31,6 @@ ENVIRONMENT = (
     "USER=root",
     "LANG=C.UTF-8",
     "COLUMNS=200",
-    "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
 )
 ACCOUNT = "import ctypes, sys; sys.exit(ctypes.CDLL(None).acct(sys.argv[1].encode()))"
 
@@ -62,6 +61,7 @@ class Machine:
         self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
         self.home, self.cgroup = site.home / name, site.cgroup / name
         self.exits = site.shared / f".exits-{name}"  # The kernel's process accounting: acct(5).
+        self.search_path = "/usr/local/bin:/usr/sbin:/usr/bin"  # The PATH of root's shell.
         self.init = 0  # The pid of its systemd; 0 while it is off.
         self._namespace = f"{site.prefix}-{name}"
         self._nspawn: subprocess.Popen[bytes] | None = None
@@ -193,7 +193,16 @@ class Machine:
     def command(self, script: str) -> list[str]:
         assert self.init, f"{self} is off"
         enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w")
-        return [*enter, "env", "-i", *ENVIRONMENT, "bash", "-ec", script]
+        return [
+            *enter,
+            "env",
+            "-i",
+            *ENVIRONMENT,
+            f"PATH={self.search_path}",
+            "bash",
+            "-ec",
+            script,
+        ]
 
     def try_sh(self, script: str, given: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(

@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests.real import firewall, manual, packages
+from tests.real import firewall, manual, packages, slurm_prefix
 from tests.real.batch import BatchWithOrders, Queued
 from tests.real.machines import Site, journals_shown, on_all
 from tests.real.slurm import INIT, ONE_CONTROLLER, STATE, SlurmCluster
@@ -198,14 +198,22 @@ def as_user(user: str, script: str) -> str:
 
 
 @contextlib.contextmanager
-def running(
-    home: Path, root: Path, package: Path | None, settings: str = "", more: Sequence[str] = ()
+def running(  # noqa: PLR0913 - Each one varies the site.
+    home: Path,
+    root: Path,
+    package: Path | None,
+    settings: str = "",
+    more: Sequence[str] = (),
+    *,
+    under_prefix: bool = False,
 ) -> Iterator[AccountedCluster]:
     """Without a package, the site keeps its one controller. `more` names further machines."""
     site = Site(home, root, (*NAMES, *more))
     cluster = AccountedCluster(site)
     with site.running():
         with journals_shown(site.machines):
+            if under_prefix:
+                slurm_prefix.install(cluster.heads)
             cluster.start_accounted(settings)
             if package:
                 cluster.move_to_hadelect(package)

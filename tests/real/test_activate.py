@@ -1,6 +1,7 @@
 """A Slurm cluster with one controller goes to hadelect and back, with the commands in any order.
 
-One job runs through all of it, and others wait. Two slurmctld never run at once.
+Slurm is under a prefix, with hand-written units. One job runs through all of it, and others wait.
+Two slurmctld never run at once.
 """
 
 import json
@@ -8,7 +9,7 @@ import re
 
 import pytest
 
-from tests.real import manual
+from tests.real import manual, slurm_prefix
 from tests.real.machines import Site, on_all
 from tests.real.manual import wait_for_status_ok
 from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SlurmCluster
@@ -45,6 +46,7 @@ def cluster(root, package, tmp_path_factory):
     site = Site(tmp_path_factory.mktemp("activate"), root, NAMES)
     cluster = SlurmCluster(site)
     with site.running():
+        slurm_prefix.install(cluster.heads)
         cluster.start(ONE_CONTROLLER, controllers=1)
         manual.install(site.machines, package)
         for path, text in AROUND.items():
@@ -136,17 +138,16 @@ def test_the_units_around_the_scheduler_are_named_before_anything_stops(cluster)
     assert "munge.service" in first.sh("systemctl show -P Requires portal")
 
 
-def test_nothing_may_want_a_unit_that_cannot_be_masked(cluster):
-    """Otherwise, the reboot of this machine in a later story would start a second slurmctld."""
+def test_a_unit_may_want_the_schedulers_unit(cluster):
+    """The reboot of this machine in a later story must not start a second slurmctld."""
     second = cluster.heads[1]
     second.write(f"{LOCAL}/portal.service", f"[Unit]\nWants=slurmctld.service\n{SLEEPS}")
-    second.sh(
-        f"sed '/^ExecStart=/i ExecStartPre=/bin/true' {PACKAGED}/slurmctld.service"
-        f" > {LOCAL}/slurmctld.service; systemctl enable portal"
-    )
-    printed = type_steps(second, "hadelect activate")
-    assert re.search("second scheduler.*portal.service", printed)
-    assert "ExecStartPre (use HAD_PRE_START for it)." in printed
+    second.sh("systemctl enable portal")
+    printed = second.sh("hadelect activate", code=1)
+    assert "portal" not in printed
+    assert "ExecStartPre (use HAD_PRE_START for it)" in printed
+    assert "SLURMCTLD_ARGS" not in printed
+    assert "/opt/slurm/2" not in second.sh("cat /etc/hadelect/hadelect.conf")
 
 
 def test_the_cut_over_is_refused_while_the_other_members_do_not_answer(cluster):
@@ -214,6 +215,15 @@ def test_the_cut_over_warns_of_sessions_and_keeps_the_old_units_settings(cluster
     end_sessions(cluster)
     login.sh("hadelect drill --yes; hadelect handover")
     assert cluster.controllers.leader() is second
+
+
+def test_a_restart_from_habit_is_refused_on_every_head_node(cluster):
+    leader = cluster.controllers.leader()
+    pids = leader.pids_of("slurmctld")
+    for head in cluster.heads:
+        assert "Assertion failed" in head.sh("systemctl restart slurmctld", code=1)
+        assert "hadelect restart" in head.sh("journalctl -u slurmctld -n 3")
+    assert (cluster.controllers.running(), leader.pids_of("slurmctld")) == ([leader], pids)
 
 
 def test_the_units_around_the_scheduler_start_after_a_reboot(cluster):

@@ -9,6 +9,13 @@ from tests.real.machines import Site
 
 LOCAL, PACKAGED, OPT = "/etc/systemd/system", "/usr/lib/systemd/system", "/opt/app/current/lib"
 PROGRAM = "/opt/app/current/bin/app 9999"
+CONF = """
+HAD_LIST = cm1:51450
+HAD_ALLOW_INSECURE = true
+HAD_CONTROLLEE = APP
+APP = /opt/app/current/bin/app
+APP_ARGS = 9999
+"""
 SERVICE = f"[Service]\nExecStart={PROGRAM}\n"
 UNIT = f"{SERVICE}[Install]\nWantedBy=multi-user.target\n"
 AT_BOOT = f"{LOCAL}/multi-user.target.wants"
@@ -55,12 +62,13 @@ LAST_RELEASE_WITH_MASKS = "0683ce9a"
 
 
 @pytest.fixture(scope="module")
-def site(root, tmp_path_factory):
+def site(root, package, tmp_path_factory):
     site = Site(tmp_path_factory.mktemp("units"), root, ["cm1"])
     with site.running():
         site.machines[0].sh("""
             mkdir -p /opt/app/1/{bin,lib}; ln -s 1 /opt/app/current
             cp /bin/sleep /opt/app/1/bin/app""")
+        manual.install(site.machines, package)
         yield site
 
 
@@ -69,17 +77,16 @@ def head(site):
     (head,) = site.machines
     yield head
     head.sh(f"""
-        systemctl stop 'app*' hadelect-had; apt-get purge -qq hadelect
-        rm -rf /etc/hadelect /var/lib/hadelect $({UNIT_FILES}); systemctl daemon-reload""")
+        systemctl stop 'app*'; systemctl disable --now hadelect-had
+        rm -rf /etc/hadelect/* /var/lib/hadelect/* $({UNIT_FILES}); systemctl daemon-reload""")
 
 
-def set_up(head, package, kind):
-    """Start the program by its unit, and run `init`. Return the unit's name."""
+def set_up(head, kind):
+    """Start the program by its unit, and configure hadelect. Return the unit's name."""
     name, file, text, command = KINDS[kind]
     head.write(file, text)
     head.sh(f"{command}; systemctl daemon-reload; systemctl start {name}")
-    manual.install([head], package)
-    head.sh(f"hadelect init --scheduler '{PROGRAM}' --members cm1")
+    head.write("/etc/hadelect/hadelect.conf", CONF)
     return name
 
 
@@ -87,7 +94,7 @@ def assert_is_blocked(head, name):
     for verb in ("start", "restart"):
         assert "Assertion failed" in head.sh(f"systemctl {verb} {name}", code=1)
     assert "hadelect restart" in head.sh(f"systemctl status {name}", code=3)
-    head.sh(f"systemd-run --wait --property=Wants={name}.service --property=After={name}.service :")
+    head.sh(f"systemd-run --wait -p Wants={name}.service -p After={name}.service true")
     assert head.sh(RUNS) == "1\n"
 
 
@@ -97,12 +104,12 @@ def assert_unit_runs_it(head, name):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_unit_is_blocked_and_comes_back(site, head, package, kind):
-    name = set_up(head, package, kind)
+def test_the_unit_is_blocked_and_comes_back(site, head, kind):
+    name = set_up(head, kind)
     before = head.sh(LISTING)
     head.write("/etc/hadelect/config.d/veto.conf", "HAD_PRE_START = /bin/false\n")
     printed = head.sh(f"hadelect activate --unit {name} --wait 5", code=1)
-    assert "the old scheduler runs again" in printed
+    assert re.search("wait until the scheduler serves.*old scheduler runs again", printed, re.DOTALL)
     assert_unit_runs_it(head, name)
     assert head.sh(LISTING) == before
 
@@ -121,7 +128,9 @@ def test_the_unit_is_blocked_and_comes_back(site, head, package, kind):
 
 @pytest.mark.parametrize("kind", ["in a package", "in etc", "enabled by its path"])
 def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, package, kind):
-    name = set_up(head, packages.released(stable_root, LAST_RELEASE_WITH_MASKS), kind)
+    head.sh("apt-get remove -qq hadelect")
+    manual.install([head], packages.released(stable_root, LAST_RELEASE_WITH_MASKS))
+    name = set_up(head, kind)
     head.sh("hadelect activate --unit app")
     manual.install([head], package)
     head.sh(manual.restart())

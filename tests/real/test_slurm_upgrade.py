@@ -1,4 +1,7 @@
-"""Slurm is upgraded by three releases under a stream of jobs, by the manual and carelessly."""
+"""Slurm is upgraded by three releases under a stream of jobs, by the manual and carelessly.
+
+The head nodes have Slurm under a prefix, and upgrade it by a link. The others have packages.
+"""
 
 import os
 import shutil
@@ -6,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real import manual, packages, slurm_site
+from tests.real import manual, packages, slurm_prefix, slurm_site
 from tests.real.faults import wait_for_degraded
 from tests.real.judge import Judge
 from tests.real.machines import on_all
@@ -14,18 +17,21 @@ from tests.real.slurm import STATE
 
 pytestmark = pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
 NAMES = ("slurmctld", "slurmd", "slurm-client")
-# The upgrade also replaces or removes these packages, so a downgrade must download them, too.
-REPLACED = ("slurm-wlm-basic-plugins", "libpmix2t64", "libhwloc15", "libhwloc-plugins")
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io"
 UPGRADE = f"cd /shared/newer; {INSTALL} $(ls ./*.deb | grep -v -e slurmdbd -e mysql-plugin); sync"
+LIBRARIES = f"cd /shared/newer; {INSTALL} $(ls ./*.deb | grep -v slurm)"
+SWITCH = slurm_prefix.switch_to("$(ls -d /opt/slurm/[0-9]* | tail -n 1)")
+SWITCH_BACK = slurm_prefix.switch_to("$(ls -d /opt/slurm/[0-9]* | head -n 1)")
 
 
 @pytest.fixture
 def cluster(stable_root, package, tmp_path):
-    with slurm_site.running(tmp_path, stable_root, package) as cluster:
+    with slurm_site.running(tmp_path, stable_root, package, under_prefix=True) as cluster:
         newest = Path(f"{stable_root}-newest")
         debs = packages.downloaded(stable_root, *NAMES, "slurmdbd", sources_of=newest)
         shutil.copytree(debs, cluster.db.site.shared / "newer")
+        on_all(cluster.heads, LIBRARIES)
+        slurm_prefix.add_release(cluster.heads, newest)
         # Newer commands cannot talk to an older slurmctld, so users avoid the witness.
         cluster.login = cluster.node
         yield cluster
@@ -42,8 +48,10 @@ def judge(cluster):
             yield judge
     print(f"{outages[0]}, of {len(judge.jobs)} jobs")
     assert "no loss" in cluster.desk.sh("hadelect lost")
-    old, new = (one.sh("squeue --version") for one in (cluster.node, cluster.controllers.leader()))
+    leader = cluster.controllers.leader()
+    old, new = (one.sh("squeue --version").split()[-1] for one in (cluster.node, leader))
     assert old != new
+    assert new in leader.sh("readlink /proc/$(pgrep -ox slurmctld)/exe")
     cluster.wait_for_working_node()
     ids = ",".join(str(job.id) for job in judge.jobs)
     known = f"sacct -a -X -nP -o JobID -j {ids} | cut -d_ -f1 | sort -u | wc -l"
@@ -72,7 +80,7 @@ def assert_cannot_move_back(judge, old, new):
 
 def upgrade_by_the_manual(standby):
     standby.sh(f"{manual.documented('slurm.md', 'hadelect drain cm2')[:-3]}{standby}")
-    standby.sh(UPGRADE)
+    standby.sh(SWITCH)
     standby.sh(f"{manual.documented('slurm.md', 'hadelect undrain cm2')[:-3]}{standby}")
 
 
@@ -88,27 +96,27 @@ def test_an_upgrade_by_the_manual_loses_no_job(judge, cluster):
 
 def test_an_upgrade_of_standby_and_witness_moves_nothing_until_a_handover(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    on_all([standby, cluster.desk], UPGRADE)
+    standby.sh(SWITCH)
+    cluster.desk.sh(UPGRADE)
     judge.wait_for_jobs(200)  # These jobs take longer than hadelect would wait before a move.
     assert_moves_forward_only(judge, leader, standby)
-    leader.sh(UPGRADE)
+    leader.sh(SWITCH)
 
 
 def test_an_upgraded_leader_refuses_a_handover_to_the_older_slurm(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    leader.sh(UPGRADE)
+    leader.sh(SWITCH)
+    leader.wait_for("hadelect status | grep 'was replaced.*restart_pending'")
     judge.wait_for_jobs(20)
     cluster.node.sh("scontrol reconfigure")
     judge.wait_until_served()
     assert_cannot_move_back(judge, standby, leader)
-    standby.sh(UPGRADE)
+    standby.sh(SWITCH)
 
 
-def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster, stable_root):
+def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster):
     """Only the head nodes go back; slurmdbd keeps its new release."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    older = packages.downloaded(stable_root, "--reinstall", *NAMES, *REPLACED)
-    shutil.copytree(older, leader.site.shared / "older")
     cluster.submit(3)
     before = cluster.queue()
     leader.wait_for(f"grep job2 {STATE}/job_state")
@@ -120,7 +128,7 @@ def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster
     cluster.submit(1)
     last_id = cluster.queue()["job3"]
 
-    on_all(cluster.heads, f"cd /shared/older; {INSTALL} --allow-downgrades ./*.deb")
+    on_all(cluster.heads, SWITCH_BACK)
     print(leader.sh("hadelect state restore /root/state.tar --reason 'going back' --yes"))
     cluster.wait_for_answer()
     assert cluster.queue() == before

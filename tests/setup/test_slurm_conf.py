@@ -91,6 +91,7 @@ def slurm(
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1"}))
     monkeypatch.setattr(slurm_conf, "PACKAGED_CONFS", (tmp_path / "stale.conf",))
     monkeypatch.setattr(installation, "UNIT_FILES", (tmp_path / "default",))
+    monkeypatch.setattr(installation, "ROOT", tmp_path)
     monkeypatch.setattr(conflicts, "SACKD_SOCKET", str(tmp_path / "sack.socket"))
     monkeypatch.setattr(conflicts, "CLEANED", ())
     monkeypatch.delenv("SLURM_CONF", raising=False)
@@ -196,6 +197,45 @@ def test_the_slurm_conf_of_the_installations_prefix_wins_over_a_stale_file(
     given = dict(load(slurm.machine.conf).controllee.environment)
     assert given["SLURM_CONF"] == str(slurm.conf)
     assert given["PATH"].startswith(f"{slurm.prefix}/bin:")
+
+
+def write_unit(root: Path, command: str) -> None:
+    (root / "etc/systemd/system").mkdir(parents=True)
+    (root / "etc/systemd/system/slurmctld.service").write_text(f"[Service]\nExecStart={command}\n")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("named_by", ["PATH", "the unit", "a link to the program"])
+@pytest.mark.parametrize("is_built_in", [False, True])
+def test_no_path_is_pinned_to_the_release_behind_a_link(
+    slurm: SlurmInstallation, tmp_path: Path, monkeypatch, named_by, is_built_in
+):
+    current = tmp_path / "current"
+    current.symlink_to(slurm.prefix)
+    if is_built_in:
+        (slurm.prefix / "lib/slurm").mkdir(parents=True)
+        (slurm.prefix / "lib/slurm/libslurmfull.so").write_text(f"\0{slurm.conf}\0")
+    if named_by == "the unit":
+        write_unit(tmp_path, f"{current}/sbin/slurmctld -D -s")
+    elif named_by == "PATH":
+        monkeypatch.setenv("PATH", f"{current}/sbin", prepend=":")
+    else:
+        (tmp_path / "local/bin").mkdir(parents=True)
+        for name in ("sbin/slurmctld", "bin/squeue"):
+            (tmp_path / "local/bin" / Path(name).name).symlink_to(current / name)
+        monkeypatch.setenv("PATH", f"{tmp_path}/local/bin", prepend=":")
+    slurm.init()
+    spec = load(slurm.machine.conf).controllee
+    assert dict(spec.environment)["SLURM_CONF"] == f"{current}/etc/slurm.conf"
+    assert f"{slurm.prefix}/" not in str((spec.argv, spec.environment))
+
+
+@pytest.mark.ci
+def test_init_finds_the_slurm_conf_that_a_hand_written_unit_names(slurm, tmp_path: Path):
+    other = slurm.conf.rename(tmp_path / "other.conf")
+    write_unit(tmp_path, f"{slurm.prefix}/sbin/slurmctld -D -s -f {other}")
+    slurm.init()
+    assert load(slurm.machine.conf).controllee.argv[1:] == ("-f", str(other))
 
 
 @pytest.mark.ci

@@ -28,6 +28,7 @@ from hadelect.had.admin.split_watch import SplitWatch
 from hadelect.had.boot_check import BootCheck
 from hadelect.had.config_in_force import ConfigInForce
 from hadelect.had.driver import Driver, Pulse
+from hadelect.had.foreign import ForeignWatch
 from hadelect.had.network.peers import Peers
 from hadelect.had.own_unit_check import OwnUnitCheck
 from hadelect.had.service.watch import ServiceWatch
@@ -63,6 +64,7 @@ class StatusReporter:
     address: AddressKeeper | None
     service: ServiceWatch | None
     splits: SplitWatch
+    foreign: ForeignWatch
     boot_check: BootCheck
     own_unit_check: OwnUnitCheck
     # The address of this member's replication daemon, or "" if it has none.
@@ -90,7 +92,7 @@ class StatusReporter:
     def _warnings(self) -> Iterator[Notice]:
         in_force, rules = self.in_force, self.in_force.rules
         about_list = FaultName.MEMBER_LIST_DIFFERS if rules.is_voter else FaultName.NOT_A_MEMBER
-        replaced = outdated_program(rules, self.driver.state.controllee)
+        replaced = outdated_program(rules, self.driver.state.controllee, self.foreign.replaced)
         own: dict[FaultName, Iterable[str]] = {
             FaultName.CONFIG_WARNING: in_force.still_true(in_force.file_warnings),
             about_list: [in_force.warning_about_list()],
@@ -210,12 +212,15 @@ class HttpAnswers:
         return self.metrics.text(self.in_force.rules, driver.state, driver.now, readings)
 
 
-def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
-    """Yield a warning if the running scheduler's program file was deleted, as by an upgrade."""
+def outdated_program(
+    rules: Rules, controllee: Controllee, replaced: frozenset[str]
+) -> Iterator[str]:
+    """Yield a warning if an upgrade has deleted the running program, or switched its link."""
     if controllee.state is not ControlleeState.RUNNING:
         return
     with contextlib.suppress(OSError):
-        if Path(f"/proc/{controllee.pid}/exe").readlink().name.endswith(" (deleted)"):
+        running = str(Path(f"/proc/{controllee.pid}/exe").readlink())
+        if running.endswith(" (deleted)") or running in replaced:
             yield (
                 f"the program of {rules.identity.controllee} on {rules.me} was replaced:"
                 f" `{HADELECT} restart` starts the new one"

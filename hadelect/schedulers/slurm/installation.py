@@ -10,7 +10,10 @@ from pathlib import Path
 from hadelect.schedulers import unit_files
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.slurm import conf
+from hadelect.system.paths import is_symlink, real_path
 
+UNIT = "slurmctld.service"
+ROOT = Path("/")  # Of the unit files.
 # slurmctld.service reads these files, in this order.
 UNIT_FILES = (Path("/etc/sysconfig/slurmctld"), Path("/etc/default/slurmctld"))
 OPTIONS = "SLURMCTLD_OPTIONS"
@@ -38,9 +41,26 @@ def default_conf(program: str) -> Path:
     """
     real = os.path.realpath(program)
     if not is_packaged(program) and (built_in := _built_in_conf(real)):
-        return built_in[0]
+        return _through_links(built_in[0], program)
     beside = [] if is_packaged(program) else [Path(real).parent.parent / "etc/slurm.conf"]
-    return next(filter(os.path.exists, [*beside, *conf.PACKAGED_CONFS]), conf.PACKAGED_CONFS[0])
+    found = next(filter(os.path.exists, [*beside, *conf.PACKAGED_CONFS]), conf.PACKAGED_CONFS[0])
+    return _through_links(found, program)
+
+
+def _through_links(file: Path, program: str) -> Path:
+    """Return a path of `file` that follows the program to its next release, if there is one.
+
+    For /opt/slurm/current/sbin/slurmctld, the file /opt/slurm/25.05/etc/slurm.conf becomes
+    /opt/slurm/current/etc/slurm.conf.
+    """
+    path, release = Path(program), real_path(Path(program)).parent.parent
+    if not file.is_relative_to(release):
+        return file
+    # The program itself may be a link into its prefix, as from /usr/local/sbin.
+    while real_path(path.parent.parent) != release and is_symlink(path):
+        path = path.parent / path.readlink()
+    prefix = path.parent.parent
+    return prefix / file.relative_to(release) if real_path(prefix) == release else file
 
 
 @functools.cache
@@ -62,8 +82,8 @@ def _built_in_conf(program: str) -> tuple[Path, ...]:
 class UnitSettings:
     """The options and variables that slurmctld.service gives to slurmctld.
 
-    The unit takes them from UNIT_FILES. Of the variables that the unit sets in other ways, only
-    those of FOR_INIT are here.
+    The packaged unit takes them from UNIT_FILES. Of the variables that the unit sets in other ways,
+    only those of FOR_INIT are here.
     """
 
     source: str = ""  # The files that set anything, for messages.
@@ -76,12 +96,19 @@ class UnitSettings:
         return dict(self.options).get("f") or dict(self.variables).get("SLURM_CONF", "")
 
 
+def program_of_unit() -> str:
+    """Return the slurmctld that its unit starts, or "" if the unit starts none directly."""
+    program = "".join(unit_files.UnitFiles(ROOT).command_of(UNIT)[:1])
+    is_slurmctld = program.startswith("/") and program.endswith("/slurmctld")
+    return program if is_slurmctld and os.access(program, os.X_OK) else ""
+
+
 def unit_settings() -> UnitSettings:
     """Read the settings of slurmctld.service. Raises SetupError."""
-    settings = unit_files.UnitFiles().settings_of("slurmctld.service")
+    settings = unit_files.UnitFiles(ROOT).settings_of(UNIT)
     named = [Path(one.lstrip("-")) for one in unit_files.values_of(settings, "EnvironmentFile")]
     # As in systemd, a file overrides the unit's own lines.
-    found = {Path("slurmctld.service"): _for_init(unit_files.environment_of(settings))}
+    found = {Path(UNIT): _for_init(unit_files.environment_of(settings))}
     found |= {file: unit_files.variables_in(file) for file in UNIT_FILES}
     for file in (one for one in named if one not in UNIT_FILES and os.access(one, os.R_OK)):
         found[file] = _for_init(unit_files.variables_in(file))
@@ -91,7 +118,10 @@ def unit_settings() -> UnitSettings:
         words = shlex.split(variables.pop(OPTIONS, ""))
     except ValueError as error:
         raise SetupError(f"{source}: {OPTIONS} cannot be read ({error}); correct it") from None
-    options = conf.slurmctld_options(["slurmctld", *words])
+    options = list(conf.slurmctld_options(["slurmctld", *words]))
+    # A hand-written unit may name its slurm.conf or its log directly in ExecStart=.
+    in_command = conf.slurmctld_options(unit_files.UnitFiles(ROOT).command_of(UNIT))
+    options[:0] = [one for one in in_command if one[1] and one[0] not in dict(options)]
     return UnitSettings(source, tuple(options), tuple(variables.items()))
 
 

@@ -39,6 +39,7 @@ class SlurmRecipe(Recipe):
     needs_address = True
     unit = "slurmctld"
     changes_user = True
+    unit_options = ("-D", "-s", "--systemd")
     read_by_init = (*installation.FOR_INIT, *map(str, installation.UNIT_FILES))
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
@@ -96,8 +97,9 @@ class SlurmRecipe(Recipe):
         is_usual = conf == self._default and installation.is_packaged(self.program)
         variables = {} if is_usual else {"SLURM_CONF": str(conf)}
         tools = filter(None, (find_tool(name, self.program) for name in ("squeue", "scontrol")))
-        homes = (str(real_path(Path(tool).parent)) for tool in tools)
-        if home := next((one for one in homes if one not in SYSTEM_PATH.split(":")), ""):
+        homes = (Path(tool).absolute().parent for tool in tools)
+        usual = SYSTEM_PATH.split(":")
+        if home := next((one for one in homes if str(real_path(one)) not in usual), None):
             variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
         return options, variables
 
@@ -346,10 +348,26 @@ def _program_of(spec: ControlleeSpec | None) -> str:
     slurmctld of this machine.
     """
     if spec is None:
-        return installed("slurmctld")
+        return _installed_slurmctld()
     if not os.access(spec.argv[0], os.X_OK):
         raise SetupError(f"{spec.argv[0]} is not installed here; install Slurm in that place")
     return spec.argv[0]
+
+
+def _installed_slurmctld() -> str:
+    """Return the slurmctld of the administrator's PATH, or else that of the unit.
+
+    If both are the same file, the unit's path is preferred. A shell's PATH often names one release,
+    as after `module load`, where the unit names the link that an upgrade switches.
+    """
+    of_unit = installation.program_of_unit()
+    try:
+        found = installed("slurmctld")
+    except SetupError:
+        if not of_unit:
+            raise
+        return of_unit
+    return of_unit if of_unit and _is_same(Path(of_unit), Path(found)) else found
 
 
 def _read(path: Path) -> SlurmConf:
