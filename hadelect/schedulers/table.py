@@ -153,7 +153,7 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
 
 def usual_unit(spec: ControlleeSpec) -> str:
     """Return the name of the unit that runs this scheduler without hadelect, or "" if unknown."""
-    module = _module_that_starts(spec.argv)
+    module = module_of(spec.argv[0]) if spec.argv else None
     return full_name(module.unit) if module and module.unit else ""
 
 

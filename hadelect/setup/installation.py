@@ -17,7 +17,7 @@ from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.net.knock import PortAnswer
 from hadelect.schedulers.recipe import Instruction, Pool, Recipe, SetupError
 from hadelect.schedulers.state_faults import files_of_others
-from hadelect.schedulers.table import recipe_for
+from hadelect.schedulers.table import recipe_for, usual_unit
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import dependents, steps
 from hadelect.setup.carried_file import CarriedFile, Purpose
@@ -202,8 +202,9 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
         installed = _recipe_if_installed(pool)
         next_steps = steps.of_witness(me, carried.purpose, pool, installed)
         # `activate` blocks the scheduler's unit on a witness, too.
-        unit = installed.unit if installed else ""
-        advice = list(dependents.of_scheduler(unit, UnitFiles())) if unit else []
+        unit = usual_unit(pool.controllee)
+        has_unit = unit and UnitFiles().files_of(unit)
+        advice = list(dependents.of_scheduler(unit, UnitFiles())) if has_unit else []
     else:
         _require_own_disk(pool)
         scheduler = recipe_for(pool.controllee)

@@ -19,7 +19,7 @@ from hadelect.had.own_unit_check import startable_units
 from hadelect.schedulers.machine import listening_ports, run_tool
 from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
-from hadelect.schedulers.table import recipe_for
+from hadelect.schedulers.table import recipe_for, usual_unit
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system.paths import is_dir, real_path
 
@@ -55,6 +55,7 @@ class OwnScheduler:
             self._spec,
         )
         self.recipe = self._recipe()
+        self.is_unit_named = bool(unit)
         if unit:
             named = OwnUnit(unit)
             if not (named.exists or named.is_masked):
@@ -81,10 +82,11 @@ class OwnScheduler:
         if not self._config.witness:
             return recipe_for(self._spec)
         recipe = Recipe("", replace(self._spec, argv=()))
-        with contextlib.suppress(SetupError):
-            unit = recipe_for(self._spec).unit
-            is_other = unit and not self.pid() and _systemctl("is-active", unit)
-            recipe.unit = unit if unit and _systemctl("cat", unit) and not is_other else ""
+        if name := usual_unit(self._spec):
+            unit, startable = OwnUnit(name), startable_units(self._config, UnitFiles())
+            is_ours = not unit.can_start or name in (one.name for one in startable)
+            if unit.exists and is_ours and (self.pid() or not _systemctl("is-active", name)):
+                recipe.unit = unit.short_name
         return recipe
 
     # --- What runs on this machine ---

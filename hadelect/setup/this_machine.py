@@ -163,7 +163,7 @@ class ThisMachine:
             self._mind_the_primary(sessions)
         if survey.me.runs_own_scheduler:
             self._own.require_means_to_stop()
-        elif survey.me.stage is not Stage.ACTIVE:
+        elif survey.me.stage is not Stage.ACTIVE or self._own.is_unit_named:
             self._own.require_idle_unit()
         if plan.doubt and not here and (self.report.dry_run or not consents(plan.doubt)):
             how = f"{plan.doubt}. To begin on this machine, run `{HADELECT} activate --here`"

@@ -148,6 +148,7 @@ def test_a_unit_may_want_the_schedulers_unit(cluster):
     assert "ExecStartPre (use HAD_PRE_START for it)" in printed
     assert "SLURMCTLD_ARGS" not in printed
     assert "/opt/slurm/2" not in second.sh("cat /etc/hadelect/hadelect.conf")
+    second.sh("\n".join(re.findall("^ {4}(.*)", printed, re.MULTILINE)))
 
 
 def test_the_cut_over_is_refused_while_the_other_members_do_not_answer(cluster):
@@ -217,12 +218,12 @@ def test_the_cut_over_warns_of_sessions_and_keeps_the_old_units_settings(cluster
     assert cluster.controllers.leader() is second
 
 
-def test_a_restart_from_habit_is_refused_on_every_head_node(cluster):
+def test_a_restart_from_habit_is_refused_on_every_member(cluster):
     leader = cluster.controllers.leader()
     pids = leader.pids_of("slurmctld")
-    for head in cluster.heads:
-        assert "Assertion failed" in head.sh("systemctl restart slurmctld", code=1)
-        assert "hadelect restart" in head.sh("journalctl -u slurmctld -n 3")
+    for machine in cluster.machines:
+        assert "Assertion failed" in machine.sh("systemctl restart slurmctld", code=1)
+        assert "hadelect restart" in machine.sh("journalctl -u slurmctld -n 3")
     assert (cluster.controllers.running(), leader.pids_of("slurmctld")) == ([leader], pids)
 
 

@@ -109,7 +109,9 @@ def test_the_unit_is_blocked_and_comes_back(site, head, kind):
     before = head.sh(LISTING)
     head.write("/etc/hadelect/config.d/veto.conf", "HAD_PRE_START = /bin/false\n")
     printed = head.sh(f"hadelect activate --unit {name} --wait 5", code=1)
-    assert re.search("wait until the scheduler serves.*old scheduler runs again", printed, re.DOTALL)
+    assert re.search(
+        "wait until the scheduler serves.*old scheduler runs again", printed, re.DOTALL
+    )
     assert_unit_runs_it(head, name)
     assert head.sh(LISTING) == before
 
