@@ -22,11 +22,13 @@ from hadelect.config.model import (
     LogSpec,
     MonitorSpec,
     PoolView,
+    ServiceAddress,
     TlsSpec,
     bound_of_lease,
 )
 from hadelect.config.parser import Macros
 from hadelect.config.schema import builtins
+from hadelect.config.service_address import parse as parse_address
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings, is_lease_chosen, timing_in_force
 from hadelect.core.frozen import replace
@@ -186,6 +188,14 @@ def load_in_spite_of_errors(path: Path | None, sets: Sequence[str]) -> PoolView:
     return _view(_settings(Path(os.devnull), sets, None, host))
 
 
+def _address_if_valid(settings: Settings) -> ServiceAddress | None:
+    """A client can do without the service address, so a mistake in it is no error here."""
+    try:
+        return parse_address(settings.text("HAD_SERVICE_ADDRESS"))
+    except InvalidValue:
+        return None
+
+
 def _view(settings: Settings) -> PoolView:
     settings.is_client = True
     return PoolView(
@@ -202,6 +212,7 @@ def _view(settings: Settings) -> PoolView:
         http_address=settings.http("HAD_HTTP_ADDRESS"),
         lock_file=settings.path("HAD_LOCK_FILE") if _uses_lock(settings) else None,
         is_named=settings.is_set("HAD_POOL"),
+        service_address=_address_if_valid(settings),
     )
 
 

@@ -254,6 +254,7 @@ class PoolView:
     http_address: tuple[str, int] | None = None  # None if HTTP is off.
     lock_file: Path | None = None  # None except in mode lock.
     is_named: bool = False  # True if HAD_POOL is set. A client's file may leave that variable out.
+    service_address: ServiceAddress | None = None
 
     @property
     def voters(self) -> tuple[Address, ...]:

@@ -53,11 +53,7 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
         names = {entry.host.lower() for entry in asked if not is_literal(entry.host)}
         found = host.resolve(names) if names else {}
         silent = names - found.keys()
-        ours = [
-            entry
-            for entry in asked
-            if any(_is_own(address, host) for address in found.get(entry.host.lower(), ()))
-        ]
+        ours = _resolving_to(host, asked, found)
     # While the host boots, the resolver may be down. A name that gets no answer is therefore
     # accepted if its first part equals that of this host's name. A name that resolves to another
     # address is never accepted.
@@ -72,6 +68,22 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
         f"{' and '.join(entry.name for entry in ours)} could both be this member",
         "say which: HAD_ARGS = -p PORT, --member ENTRY or HAD_MEMBER = ENTRY",
     )
+
+
+def _resolving_to(
+    host: Host, entries: list[Address], found: Mapping[str, frozenset[str]]
+) -> list[Address]:
+    """Return the entries that have only addresses of this host, or else those that have any.
+
+    Dynamic DNS may have registered a service address under the name of an earlier leader. That name
+    then has one address of the present leader, too.
+    """
+    are_own = {
+        entry: [_is_own(address, host) for address in found.get(entry.host.lower(), ())]
+        for entry in entries
+    }
+    partly = [entry for entry in entries if any(are_own[entry])]
+    return [entry for entry in partly if all(are_own[entry])] or partly
 
 
 def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Address] | None:

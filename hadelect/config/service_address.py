@@ -4,6 +4,7 @@ import ipaddress
 import re
 from collections.abc import Iterable, Mapping
 
+from hadelect.config import own_entry
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.values import Settings, is_literal, usual_remedy
@@ -44,7 +45,34 @@ def service_address_of(settings: Settings) -> ServiceAddress | None:
 
 def ips_of(texts: Iterable[str]) -> frozenset[Ip]:
     """Parse IP addresses from the resolver, and drop an IPv6 zone such as %eth0."""
-    return frozenset(ipaddress.ip_address(text.partition("%")[0]) for text in texts)
+    return frozenset(map(_ip_of, texts))
+
+
+def _ip_of(text: str) -> Ip:
+    return ipaddress.ip_address(text.partition("%")[0])
+
+
+def machines_own(found: Iterable[str], service_ip: Ip | None) -> tuple[str, ...]:
+    """Return those addresses of a host name that belong to the machine itself, in the same order.
+
+    Dynamic DNS may register the service address under the leader's name, and a dead leader cannot
+    correct its record. So the service address counts as a machine's own only if the name has no
+    other address of that IP version at which the machine could be reached.
+    """
+    parsed = {text: _ip_of(text) for text in found}
+    usable = [ip for ip in parsed.values() if not (ip.is_loopback or ip.is_link_local)]
+    has_other = service_ip is not None and any(
+        ip.version == service_ip.version and ip != service_ip for ip in usable
+    )
+    return tuple(text for text, ip in parsed.items() if not (has_other and ip == service_ip))
+
+
+def resolve_members(
+    hosts: Iterable[str], address: ServiceAddress | None
+) -> dict[str, frozenset[str]]:
+    """Like `resolve_within_limit`, but return only each machine's own addresses."""
+    ip, found = address.interface.ip if address else None, own_entry.resolve_within_limit(hosts)
+    return {host: frozenset(machines_own(ips, ip)) for host, ips in found.items()}
 
 
 def owned_by(address: ServiceAddress, machines: Mapping[str, frozenset[Ip]]) -> str:

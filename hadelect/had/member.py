@@ -58,7 +58,7 @@ from hadelect.history import history_file
 from hadelect.history.history_file import HistoryReader
 from hadelect.net import ports, tls
 from hadelect.net.ports import PortError
-from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup
+from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup, member_lookup
 from hadelect.net.wire import Wire
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
 from hadelect.reload import Reloader
@@ -146,7 +146,8 @@ class Member:
         life, at = secrets.token_hex(8), config.replication.me.name if config.replication else ""
         self._hello = Hello(rules.identity, __version__, life, replication=at, machine=own.machine)
         addresses = prepared.membership.addresses
-        self.book = AddressBook(addresses, Resolver(around.look), self._addresses_changed)
+        resolver = Resolver(member_lookup(config.service_address, around.look))
+        self.book = AddressBook(addresses, resolver, self._addresses_changed)
         self.peers = self._new_peers()
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)

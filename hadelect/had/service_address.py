@@ -40,6 +40,7 @@ from hadelect.net.address_place import (
     place_of,
     protect_later_addresses,
 )
+from hadelect.net.transport import member_lookup
 from hadelect.supervisor import netlink
 from hadelect.system.clock import boottime_ms
 from hadelect.system.threads import in_a_daemon_thread
@@ -53,6 +54,9 @@ READ_PLACE_MS = 1000
 ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)
 # The pause between two checks of the network device, and of which machines have the address.
 LOOK_SECONDS = 5.0
+# A leader hands over only if it has lacked the address without a break for this long, and for a
+# whole lease. By then, a standby that has the same trouble has checked its device and said so.
+PATIENCE_MS = 2 * int(1000 * LOOK_SECONDS)
 # How many heartbeat intervals the event loop waits at most for the address to be added or removed.
 WAIT_HEARTBEATS = 0.5
 STUCK_MS = 2000  # If the kernel keeps the thread waiting for longer, the status says so.
@@ -83,6 +87,8 @@ class KernelAddress:
         self._announce_at: list[int] = []
         self.place: AddressPlace | None = None
         self.trouble = ""  # Why the last renewal or announcement failed, or "".
+        # When a renewal and its announcement last succeeded, or else when this leadership began.
+        self.worked_at = boottime_ms()
 
     def renew(self, authority: tuple[int, int], owner: str) -> None:
         """Add the service address, or postpone the time at which the kernel removes it.
@@ -228,6 +234,12 @@ class AddressHolder:
             return in_words(self._address, OSError("the kernel does not answer: see `dmesg`"))
         return (self._no_thread or self._wanted.trouble) if self._wanted else ""
 
+    @property
+    def trouble_ms(self) -> int:
+        """Return for how long `trouble` has lasted without a break, or 0 if there is none."""
+        wanted = self._wanted
+        return boottime_ms() - wanted.worked_at if wanted and self.trouble else 0
+
     def take(self, wait_seconds: float) -> None:
         """Have the thread add the service address, and wait at most `wait_seconds` for that."""
         self._order(KernelAddress(self._address), wait_seconds)
@@ -276,6 +288,8 @@ class AddressHolder:
                     return
             if wanted is not None and wanted is self._wanted:
                 wanted.announce_if_due()
+                if not wanted.trouble:
+                    wanted.worked_at = boottime_ms()
             with self._changed:
                 self._changed.wait_for(lambda: self._done != self._ordered, RENEW_SECONDS)
 
@@ -323,7 +337,9 @@ class AddressKeeper(Observer):
         assert config.service_address is not None
         self._address = address = config.service_address
         self._deps = deps
-        self._voters = VoterAddresses(lambda: deps.driver.rules.voters, replication_hosts(config))
+        self._voters = VoterAddresses(
+            lambda: deps.driver.rules.voters, replication_hosts(config), member_lookup(address)
+        )
         self._holder = AddressHolder(address, self._other_owner)
         # The term and the reachable members while this member leads. The address is announced again
         # when they change.
@@ -368,10 +384,12 @@ class AddressKeeper(Observer):
     async def keep(self) -> None:
         """Check the service address every LOOK_SECONDS, until the task is cancelled.
 
-        A leader that has a problem with the address in two checks in a row tries to hand over.
+        A leader whose trouble with the address lasts hands over to a head node that was ready at
+        two checks in a row. A head node that has only just become ready is no better: when a switch
+        returns, the leader's own link may follow a moment later.
         """
         self._holder.wake()  # A standby removes the address that an earlier run may have left.
-        had_trouble = False
+        were_ready: list[str] = []
         while True:
             await self._voters.refresh()
             if self._holder.is_taken:
@@ -380,9 +398,9 @@ class AddressKeeper(Observer):
             if was_taken != self._holder.is_taken:
                 continue
             self._on_checked(check)
-            if had_trouble and self.trouble:
-                await self._make_way(self.trouble)
-            had_trouble = bool(check.trouble or self.trouble)
+            ready = _ready_head_nodes(self._deps.driver.rules, self._deps.driver.state)
+            await self._make_way([name for name in ready if name in were_ready])
+            were_ready = ready
             await asyncio.sleep(LOOK_SECONDS)
 
     def _other_owner(self) -> str | NoOwner:
@@ -449,10 +467,15 @@ class AddressKeeper(Observer):
                 self._deps.warn(warning)
         self._tell_readiness()
 
-    async def _make_way(self, trouble: str) -> None:
-        """Hand over to a ready head node, because this leader cannot have the service address."""
-        driver = self._deps.driver
-        for name in _ready_head_nodes(driver.rules, driver.state) if driver.state.leading else ():
+    async def _make_way(self, successors: list[str]) -> None:
+        """Hand over to one of `successors`, if this leader has long lacked the service address.
+
+        The lease is the length of an outage that the administrator wants to sit out. That holds
+        also if the address is on another device than the one that carries the heartbeats.
+        """
+        driver, trouble = self._deps.driver, self.trouble
+        has_lasted = self._holder.trouble_ms > max(PATIENCE_MS, driver.rules.lease_ms)
+        for name in successors if trouble and has_lasted and driver.state.leading else ():
             if await self._deps.hand_over(name, trouble):
                 return
 

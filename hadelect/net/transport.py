@@ -18,7 +18,8 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from hadelect.config import values
-from hadelect.config.model import Address
+from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.service_address import machines_own
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Name
@@ -64,6 +65,14 @@ def lookup(host: str) -> tuple[str, ...]:
     except UnicodeError as error:  # A part of the name is too long.
         raise OSError(str(error)) from None
     return tuple(dict.fromkeys(str(item[4][0]) for item in found))
+
+
+def member_lookup(address: ServiceAddress | None, look: Lookup = lookup) -> Lookup:
+    """Return a Lookup for members, which leaves out a service address that dynamic DNS has added.
+
+    That address leads to whichever member is the leader, and a connection to it breaks at a move.
+    """
+    return lambda host: machines_own(look(host), address.interface.ip if address else None)
 
 
 class Resolver:

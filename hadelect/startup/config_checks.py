@@ -24,7 +24,7 @@ from hadelect.config import checks, service_address, state_faults
 from hadelect.config.bind_mounts import bind_mounts
 from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
-from hadelect.config.own_entry import resolve_within_limit, same_member
+from hadelect.config.own_entry import same_member
 from hadelect.config.schema import MOVING_THE_LOCK
 from hadelect.config.shared_place import place_warnings
 from hadelect.config.state_links import link_warning
@@ -91,7 +91,8 @@ class Subject:
         """Return the IP addresses of each configured host name that resolves in time."""
         daemons = self.config.replication.daemons if self.config.replication else ()
         hosts = {entry.host for entry in (*self.config.voters, *daemons)}
-        return resolve_within_limit(host for host in hosts if not is_literal(host))
+        names = (host for host in hosts if not is_literal(host))
+        return service_address.resolve_members(names, self.config.service_address)
 
     def read_membership(self) -> None:
         """Read the pool's head nodes and witnesses from this member's disk into `self.membership`.

@@ -16,6 +16,8 @@ DNS = {
     "cm1.wisc.edu": frozenset({"10.0.0.1"}),
     "cm2.wisc.edu": frozenset({"10.0.0.2", "fd00::2"}),
     "alias": frozenset({"10.0.0.2"}),
+    # Dynamic DNS has added a service address, which this host has now.
+    "old-leader": frozenset({"10.0.0.1", "192.168.0.2"}),
     "odd": frozenset({"127.0.1.1"}),
     "cm2.elsewhere.org": frozenset({"10.9.0.2"}),
 }
@@ -40,6 +42,7 @@ HOST = Host("cm2", frozenset({"127.0.0.1", "10.0.0.2", "192.168.0.2", "fd00::2"}
         ("cm1.wisc.edu:1 cm2.wisc.edu:1 unknown:1", 1, "cm2.wisc.edu:1"),
         ("CM1.wisc.edu:1 CM2.wisc.edu:1", 1, "CM2.wisc.edu:1"),
         ("cm1:1 cm2:1", 1, "cm2:1"),
+        ("old-leader:1 cm2.wisc.edu:1", 1, "cm2.wisc.edu:1"),
         ("cm1.wisc.edu:1 odd:1", 1, "odd:1"),
         ("cm1.unknown.org:1 cm2.unknown.org:1", 1, "cm2.unknown.org:1"),
         ("localhost:1 localhost:2", 2, "localhost:2"),

@@ -4,13 +4,21 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 
 from hadelect.config.service_address import parse
-from hadelect.had.service_address import ANNOUNCE_AFTER_MS, AddressHolder, NoOwner, rivals_for
+from hadelect.demo.journal import Run
+from hadelect.had.service_address import (
+    ANNOUNCE_AFTER_MS,
+    LOOK_SECONDS,
+    AddressHolder,
+    NoOwner,
+    rivals_for,
+)
 from hadelect.net.address_place import place_of, protect_later_addresses
 from hadelect.net.neighbours import ETH_P_ARP, REPLY
 from hadelect.supervisor import netlink
@@ -18,7 +26,7 @@ from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
 from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.host import ROOT, Host, Part, environment
-from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
+from tests.e2e.lab import LEASE_REMAINING, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.share import Share
 from tests.waiting import wait_until
 
@@ -210,13 +218,67 @@ def test_a_fixed_address_is_never_removed(build: Build, lifetime: str) -> None:
     assert has_address(first)
 
 
-def test_a_leader_that_loses_the_device_makes_way(build: Build) -> None:
-    lab = build(PoolSpec("majority", preset="", more=(("HAD_SERVICE_ADDRESS", "10.78.0.100/24"),)))
+def start_pool_with_a_network_for_users(build: Build, mode: str = "majority") -> Lab:
+    """The service address is on the device `users`, whose carrier follows the device `switch`."""
+    lab = build(PoolSpec(mode, preset="", more=(("HAD_SERVICE_ADDRESS", "10.78.0.100/24"),)))
     for host in lab.hosts:
         ip(host, "link", "add", "users", "up", "type", "veth", "peer", "name", "switch")
         ip(host, "link", "set", "switch", "up")
         ip(host, "address", "add", f"10.78.0.{host.number}/24", "dev", "users")
     lab.start()
+    return lab
+
+
+def assert_scheduler_stays(lab: Lab, leader: Host, before: Run) -> None:
+    assert lab.wait_for_one_scheduler(still=LOOK_SECONDS + 1) is leader
+    assert lab.newest_run().pid == before.pid
+
+
+@pytest.mark.all_variants
+@pytest.mark.parametrize(("device", "seconds"), [("eth0", 8), ("users", 12)])
+def test_a_link_that_flaps_within_the_lease_stops_no_scheduler(
+    build: Build, device: str, seconds: int
+) -> None:
+    """The leader's link is mostly down, so that two of its checks in a row find it down."""
+    lab = start_pool(build) if device == "eth0" else start_pool_with_a_network_for_users(build)
+    leader, before = lab.switch_to_long_lease(lease=15), lab.newest_run()
+    port = (lab.net.bridge, f"v{leader.number}")
+    switch, port = port if device == "eth0" else (leader.namespace, "switch")
+    for _ in range(4):
+        lan.ip(switch, f"link set {port} down")
+        time.sleep(seconds)
+        lan.ip(switch, f"link set {port} up")
+        wait_until(lambda: leader.metric(LEASE_REMAINING) > 14, START_TIMEOUT, leader.tail)
+        time.sleep(1)
+    assert_scheduler_stays(lab, leader, before)
+
+
+def test_a_long_outage_of_the_users_switch_stops_no_scheduler(build: Build) -> None:
+    """The leader's link is the first to go, and the last to return."""
+    lab = start_pool_with_a_network_for_users(build)
+    leader, before = lab.switch_to_long_lease(), lab.newest_run()
+    ip(leader, "link", "set", "switch", "down")
+    time.sleep(1)
+    for peer in lab.peers(leader):
+        ip(peer, "link", "set", "switch", "down")
+    time.sleep(lab.lease + LOOK_SECONDS)
+    for peer in lab.peers(leader):
+        ip(peer, "link", "set", "switch", "up")
+    # The standbys are ready now, but have not been so for long.
+    wait_until(lambda: not all(map(is_unready, lab.peers(leader))), START_TIMEOUT, leader.tail)
+    time.sleep(LOOK_SECONDS / 3)
+    ip(leader, "link", "set", "switch", "up")
+    assert_scheduler_stays(lab, leader, before)
+
+
+def is_unready(host: Host) -> bool:
+    rows = (host.status() or {})["members"]
+    return next(bool(row["unready_because"]) for row in rows if row["member"] == host.name)
+
+
+@pytest.mark.both_modes
+def test_a_leader_that_loses_the_device_makes_way(build: Build, mode: str) -> None:
+    lab = start_pool_with_a_network_for_users(build, mode)
     leader, before = lab.switch_to_long_lease(), lab.newest_run()
     ip(leader, "link", "set", "switch", "down")
     successor = lab.host(lab.wait_for_run_after(before, START_TIMEOUT).member)
@@ -417,6 +479,26 @@ def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
     wait_until(first.controllees, START_TIMEOUT, first.tail)
     wait_for_status_text(first, "it is the address of cm2:51450")
     assert not has_address(first, "10.77.0.2/24")
+
+
+def test_the_next_leader_takes_an_address_that_dynamic_dns_has_registered(build: Build) -> None:
+    """Both head nodes have led, and their names have the service address as their first one."""
+    more = (("HAD_LIST", "cm1:51450, cm2:51450"), ("HAD_SERVICE_ADDRESS", V4))
+    lab = build(PoolSpec("none", hosts=2, preset="", more=more))
+    first, second = lab.hosts
+    names = "10.77.0.100 cm1 cm2\n10.77.0.1 cm1\n10.77.0.2 cm2"
+    for host in lab.hosts:
+        host.had = host.service(*with_names(host, names, "had"))
+        wait_until(lambda: has_address(first), START_TIMEOUT, first.tail)
+    wait_until(
+        lambda: "cm1:51450 is connected" in second.log.read_text(), START_TIMEOUT, second.tail
+    )
+    assert "10.77.0.100:" not in lan.run(*first.inside(), "ss", "-Htn")
+    first.power_off()
+    wait_until(lambda: has_address(second), START_TIMEOUT, second.tail)
+    # Both names now have an address of this machine.
+    done = check_config(second, names)
+    assert (done.returncode, "several addresses" in done.stdout) == (0, False), done.stdout
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,7 @@ from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 from tests.waiting import wait_until
 
 TRIALS = range(5)
+FLAPS, FLAP_SECONDS = 15, 2  # The links are down for this time, and then up for as long.
 RECOVERY_SECONDS = 120
 MOST_COMMANDS = 60  # At most this many of the user's commands may wait at once.
 # With more held jobs than this, the user cancels the oldest one. The scheduler has usually saved
@@ -309,6 +310,14 @@ class OutageStories:
     def test_a_short_outage_of_the_leaders_link_changes_nothing(self, queue, stream, trial):
         with assert_nothing_changes(stream, f"the leader's link {SHORT_OUTAGE} s"):
             outage([queue.schedulers.leader()], SHORT_OUTAGE, trial)
+        wait_for_ok(queue)
+
+    def test_links_that_flap_within_the_lease_change_nothing(self, queue, stream):
+        with assert_nothing_changes(stream, "all links flap"):
+            for _ in range(FLAPS):
+                outage(queue.machines, FLAP_SECONDS, 0)
+                time.sleep(FLAP_SECONDS)
+            time.sleep(LONG_LEASE)
         wait_for_ok(queue)
 
     def test_a_stall_of_the_witness_changes_nothing_while_the_standby_is_off(self, queue, stream):

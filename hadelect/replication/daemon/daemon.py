@@ -41,7 +41,7 @@ from hadelect.net import ports, tls, transport
 from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.reflection import add_reflection
 from hadelect.net.tls import NEVER, Credentials, TlsError, credentials
-from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
+from hadelect.net.transport import AddressBook, Resolver, member_lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
 from hadelect.reload import NewConfig, Reloader, ReloadResult
@@ -308,7 +308,8 @@ class Daemon:
         self.driver = Driver(rules, process.core, process.crashed)
         self._reloads = Reloader(self, process.read, UsedBy.REPLICATION)
         self._ours = ours = local_member_of(prepared)
-        self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
+        resolver = Resolver(member_lookup(self.config.service_address))
+        self.book = AddressBook(addresses_of(self.config), resolver, lambda: None)
         self.setup = SetupWatch(self._setup_deps(process))
         self.store.why_unsafe = self._why_unsafe
         self.peers = Peers(ours, self.book, self, self.setup)

@@ -15,6 +15,7 @@ from hadelect.config import own_entry
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.config.own_entry import short_name
+from hadelect.config.service_address import machines_own
 from hadelect.config.values import is_literal
 from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
@@ -79,6 +80,11 @@ def ips_of(host: str) -> set[Ip]:
     """Return the IP addresses of a host, or an empty set if its name does not resolve in time."""
     found = [host] if is_literal(host) else own_entry.resolve_within_limit([host]).get(host, ())
     return {ip_address(one) for one in found}
+
+
+def _own_ips_of(host: str, ip: Ip | None) -> set[Ip]:
+    """Like `ips_of`, but without the service address `ip` if dynamic DNS has added it."""
+    return set(map(ip_address, machines_own(map(str, ips_of(host)), ip)))
 
 
 def own_member(members: Sequence[Address]) -> Address | None:
@@ -193,8 +199,9 @@ def is_reached_here(address: str, members: Sequence[Address], ip: Ip | None) -> 
     Any address that resolves is presumed to lead here, as the public address of a cloud machine
     does. The exceptions are the service address `ip` and the addresses of other head nodes.
     """
-    me, found = own_member(members), ips_of(address)
-    others = (one.host for one in members if me is not None and one != me)
-    if ip in found or any(_is_same_host(address, other) for other in others):
+    me, found = own_member(members), _own_ips_of(address, ip)
+    others = [one.host for one in members if me is not None and one != me]
+    is_other = any(address.lower() == one.lower() or found & ips_of(one) for one in others)
+    if ip in found or is_other:
         return False
     return bool(found) or address in {own_name(), socket.gethostname(), me and me.host}
