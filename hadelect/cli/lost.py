@@ -106,6 +106,7 @@ def commands_of(losses: Sequence[Loss]) -> Iterator[str]:
     if commands := dict.fromkeys(line for loss in losses for line in loss["commands"]):
         yield "Type these lines in this order, as root on the leader. Then run this command again."
         yield from (f"    {command}" for command in commands)
+        yield "A line that you have typed may still be printed for about two minutes."
 
 
 def _heading(key: str, job: Job) -> str:

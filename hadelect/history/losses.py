@@ -51,7 +51,7 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
         elif kind is Kind.LOSS_SURVEYED:
             # The loss itself may be recorded only on a member whose history was not read.
             if not _ending_with(losses, fields):
-                losses.append(_new_loss(entry, fields))
+                losses.append(_new_loss(entry, fields) | {"is_from_survey": True})
             _add_summary(_ending_with(losses, fields)[0], fields)
         elif kind is Kind.JOB_HARMED and (key := LISTS.get(str(fields.get("fate")))):
             for loss in _ending_with(losses, fields):
@@ -86,10 +86,13 @@ def _job(entry: Entry, fields: Fields) -> Job:
 def _ending_with(losses: list[Loss], fields: Fields) -> list[Loss]:
     """Return a list with the loss that the survey in `fields` is about, or an empty list.
 
-    The loss is found by its last void id, because a restore may change its first void id.
+    The loss is found by its last void id, because a restore may change its first void id. A loss's
+    own line is written a little after `began`. A loss that is known only from a survey has exactly
+    that time.
     """
     last, began = fields.get("last") or None, str(fields.get("began"))
-    return [one for one in losses if one["last_void_id"] == last and one["time"] >= began][:1]
+    later = (one for one in losses if one["last_void_id"] == last and one["time"] >= began)
+    return [one for one in later if one["time"] == began or "is_from_survey" not in one][:1]
 
 
 def _add_summary(loss: Loss, fields: Fields) -> None:
@@ -147,6 +150,7 @@ def _as_of_now(loss: Loss) -> Loss:
     loss["may_run_twice"] = [job for job in loss["may_run_twice"] if job["name"] not in certain]
     still_stuck = loss.pop("still_stuck", ())
     loss.pop("was_complete", None)
+    loss.pop("is_from_survey", None)
     if not all(job["state"] for job in loss["jobs"]):
         loss["incomplete"] = loss["incomplete"] or NOT_ACCOUNTED
     return {**loss, "stuck": [job for job in loss["stuck"] if job["name"] in still_stuck]}

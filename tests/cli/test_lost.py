@@ -103,6 +103,7 @@ def test_each_user_gets_the_fate_of_each_job_and_a_finished_job_is_not_lost():
         "    job 7  state RUNNING  script /s on cm1",
         "Type these lines in this order, as root on the leader. Then run this command again.",
         "    scancel 3",
+        "A line that you have typed may still be printed for about two minutes.",
     ]
 
 
@@ -133,6 +134,14 @@ def test_two_losses_without_void_ids_stay_apart():
     began = [{**entry("cm1", Kind.LOSS_UNKNOWN), "time": stamp_at(NOW + at)} for at in (-9, 1)]
     older = surveyed("cm1", commands=("scancel 3",), loss=Loss(NOW - 10, 0, 0))
     assert [loss["commands"] for loss in losses_in([*began, *older])] == [["scancel 3"], []]
+
+
+def test_two_losses_that_are_known_only_from_their_surveys_stay_apart():
+    newer = surveyed("cm1", commands=("scancel 4",), loss=Loss(NOW, 0, 0))
+    older = surveyed("cm1", commands=("scancel 3",), loss=Loss(NOW - 10, 0, 0))
+    losses = losses_in([*newer, *older, *newer])
+    assert [loss["commands"] for loss in losses] == [["scancel 3"], ["scancel 4"]]
+    assert losses[0].keys() == losses_in([VOID])[0].keys()
 
 
 def test_a_job_that_the_accounting_lacks_shows_that_the_list_is_incomplete():

@@ -73,14 +73,17 @@ class AfterLoss:
             loss: lines for loss, lines in self._logged.items() if now - loss.at < MENTIONED_SECONDS
         }
         self._needing_commands &= self._logged.keys()
-        losses, not_cleaned = list(self._logged), ""
+        # The newest loss comes first, because its cancelled jobs may start while we look at others.
+        losses = list(reversed(self._logged))
+        if not losses or losses[0] in self._done:
+            self._not_cleaned = ""
         for loss in [one for one in losses if one not in self._done]:
             is_clear = await self._survey(loss)
-            if loss == losses[-1]:
-                not_cleaned = str(await call(partial(self._service.clean_up, loss.at), None))
-            if is_clear and not not_cleaned and now - loss.at > RECENT_SECONDS:
+            if loss == losses[0]:
+                self._not_cleaned = str(await call(partial(self._service.clean_up, loss.at), None))
+                is_clear = is_clear and not self._not_cleaned
+            if is_clear and now - loss.at > RECENT_SECONDS:
                 self._done.add(loss)
-        self._not_cleaned = not_cleaned
 
     async def _survey(self, loss: Loss) -> bool:
         """Log new facts about the jobs of `loss`. Return whether nothing is left to do or learn."""

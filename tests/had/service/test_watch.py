@@ -70,7 +70,7 @@ async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, l
     first = record_loss(leader, 3600)
     await async_wait_until(lambda: "lost` has the steps" in str(service_report(leader).warnings))
     second = record_loss(leader, 1800)
-    await async_wait_until(lambda: module.surveys[-4:] == [first, second] * 2)
+    await async_wait_until(lambda: module.surveys[-4:] == [second, first] * 2)
     module.commands = ()
     await async_wait_until(lambda: not service_report(leader).warnings)
     (history,) = tmp_path.rglob("history")
