@@ -53,5 +53,7 @@ def _links_below(root: Path) -> Iterator[Path]:
             for entry in entries:
                 if entry.is_dir(follow_symlinks=False) and entry.path not in mounted:
                     waiting.append(entry.path)
-                elif entry.is_symlink() and entry.stat(follow_symlinks=False).st_uid in owners:
-                    yield Path(entry.path)
+                elif entry.is_symlink():
+                    with contextlib.suppress(FileNotFoundError):  # The scheduler may be running.
+                        if entry.stat(follow_symlinks=False).st_uid in owners:
+                            yield Path(entry.path)

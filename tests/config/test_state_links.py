@@ -1,5 +1,6 @@
 """Which symbolic links in the state get a warning."""
 
+import contextlib
 import os
 
 import pytest
@@ -28,6 +29,17 @@ def test_only_the_first_links_are_named(roots, tmp_path):
     warning = link_warning(roots)
     assert warning.count(f" -> {tmp_path}/big") == 3
     assert warning.isprintable()
+
+
+def test_a_link_that_vanishes_hides_no_other_link(roots, monkeypatch):
+    for name in ("gone", "link"):
+        (roots[1] / "c" / name).symlink_to("../../big")
+    with os.scandir(roots[1] / "c") as entries:
+        listed = sorted(entries, key=lambda entry: entry.name)
+    (roots[1] / "c/gone").unlink()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", lambda _: contextlib.nullcontext(listed))
+        assert "c/link" in link_warning(roots[1:2])
 
 
 @needs.OTHER_USERS.mark

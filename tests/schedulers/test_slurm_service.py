@@ -215,6 +215,18 @@ def test_a_full_disk_moves_no_slurmctld_that_would_lose_more_than_in_a_crash(
     assert ("the jobs from 1 on" in head.service.harm_of_move()) is stays
 
 
+def test_the_disk_is_judged_alike_in_the_middle_of_a_save(head, monkeypatch):
+    """A broken link stands for a file that vanishes after the directory was listed."""
+    (state := head.home / "state").mkdir(exist_ok=True)
+    head.write("slurm.conf", CONF.replace("Location=/", f"Location={state}"))
+    with (state / "job_state.old").open("w") as saved:
+        saved.truncate(100 * machine.MB)
+    (state / "node_state").symlink_to("vanished")
+    leave_free(monkeypatch, 120 * machine.MB)
+    found = head.service.obstacles(leads=True, in_doubt=False)
+    assert FaultName.DISK_FULL in [one.name for one in found]
+
+
 def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
     monkeypatch.setattr(machine, "UNITS", tmp_path)
     assert not list(machine.enabled_unit_obstacles("slurmctld"))

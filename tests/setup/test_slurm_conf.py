@@ -84,7 +84,8 @@ def slurm(
     def resolve(host: str, port: object, *_: object, **__: object) -> list[tuple]:
         if host.lower() not in NAMES and not host[0].isdigit():
             raise socket.gaierror
-        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (NAMES.get(host.lower(), host), port))]
+        found = NAMES.get(host.lower(), host).split()
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, port)) for ip in found]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     monkeypatch.setattr(socket, "gethostname", lambda: "cm1")
@@ -478,6 +479,26 @@ def test_deactivate_requires_a_slurm_conf_that_works_without_the_pool(
     assert not slurm.ask("required_changes_without_pool")
     lines = pasted(slurm.ask("clients_without_pool"))
     assert re.fullmatch(r"SlurmctldHost=cm1(\(cm1-ib\))?", lines[0])
+
+
+@pytest.mark.ci
+def test_deactivate_accepts_a_name_to_which_dynamic_dns_has_added_the_service_address(
+    slurm: SlurmInstallation, monkeypatch: pytest.MonkeyPatch
+):
+    slurm.init()
+    monkeypatch.setitem(NAMES, "cm1", "10.77.0.1 10.0.0.100")
+    monkeypatch.setitem(NAMES, "cm2", "10.77.0.2 10.0.0.100")
+    slurm.write("SlurmctldHost=cm1")
+    assert not slurm.ask("required_changes_without_pool")
+
+
+def test_a_file_that_vanishes_from_the_state_hides_no_foreign_file(
+    slurm: SlurmInstallation, monkeypatch: pytest.MonkeyPatch
+):
+    (slurm.state / "mail").mkdir()
+    conf, listed = SlurmConf(slurm.conf), [slurm.state / "job_state.new", slurm.state / "mail"]
+    monkeypatch.setattr(Path, "iterdir", lambda _: listed)
+    assert listed[1] in state_directory.files_of_others(conf)
 
 
 @pytest.mark.ci

@@ -281,7 +281,9 @@ class SlurmService(Service):
 
     def _disk_obstacles(self, conf: SlurmConf) -> list[Obstacle]:
         state = self._state(conf)
-        return list(disk_obstacles(state, sum(one.stat().st_size for one in state.glob("*_state"))))
+        names = {one.stem for one in (*state.glob("*_state"), *state.glob("*_state.old"))}
+        saves = filter(None, (_last_save(state / name) for name in names))
+        return list(disk_obstacles(state, sum(one.st_size for one in saves)))
 
     def _unsaved_jobs(self, conf: SlurmConf, disk: list[Obstacle]) -> str:
         """Return a warning if saves fail, and a stop would lose more jobs than a crash, or ""."""
@@ -405,6 +407,7 @@ class SlurmService(Service):
         return self._unsaved_jobs(conf, self._disk_obstacles(conf)) if conf else ""
 
     def last_saved(self) -> float:
+        """Raises OSError during a save. Without the file that is missing, the time would be old."""
         state = self._state(self._read_conf())
         return max(one.stat().st_mtime for one in (state / JOB_STATE, *state.glob("*_state")))
 
@@ -516,11 +519,16 @@ class SlurmService(Service):
 
 
 def _saved_at(state: Path) -> float:
-    """Return when the queue was saved, or 0. A save that was cut short leaves the previous file."""
-    for name in (JOB_STATE, f"{JOB_STATE}.old"):
+    """Return when the queue was saved, or 0."""
+    return saved.st_mtime if (saved := _last_save(state / JOB_STATE)) else 0.0
+
+
+def _last_save(file: Path) -> os.stat_result | None:
+    """Look at a file of the state, or at FILE.old while a save is under way or was cut short."""
+    for path in (file, file.with_suffix(".old")):
         with contextlib.suppress(OSError):
-            return (state / name).stat().st_mtime
-    return 0.0
+            return path.stat()
+    return None
 
 
 def _munge_socket(conf: SlurmConf | None) -> str:

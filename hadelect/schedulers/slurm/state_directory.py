@@ -55,10 +55,17 @@ def _foreign_entries(conf: SlurmConf) -> Iterator[Path]:
             is_named = any(
                 Path(one).is_relative_to(path) or str(path).startswith(one) for one in own
             )
-            may_be_new = account and not is_dir(path) and path.lstat().st_uid == account.pw_uid
+            may_be_new = account and _is_file_of(account.pw_uid, path)
             is_ours = (is_known or is_named or may_be_new) and path != conf.path
             if not is_ours or fnmatch.fnmatchcase(path.name, OF_SLURMD):
                 yield path
+
+
+def _is_file_of(uid: int, path: Path) -> bool:
+    try:
+        return not is_dir(path) and path.lstat().st_uid == uid
+    except FileNotFoundError:  # A running slurmctld has just replaced or removed the file.
+        return True
 
 
 def how_to_move(conf: SlurmConf) -> list[str]:
