@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from hadelect.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
+from hadelect.state_dir import activation
+from hadelect.state_dir.activation import Activation, Stage
 from hadelect.system.manual import PACKAGED
 from tests.processes import ROOT, run_captured
 
@@ -108,6 +110,50 @@ def test_purging_prints_the_commands_that_remove_the_rest(tmp_path: Path) -> Non
     subprocess.run(["sh", "-ec", "\n".join(commands)], check=True)
     left = (path for path in tmp_path.rglob("*") if path.is_file())
     assert {str(path.relative_to(tmp_path)) for path in left} == stay
+
+
+@pytest.mark.parametrize(
+    ("action", "stage", "is_warned"),
+    [
+        ("remove", Stage.ACTIVE, True),
+        ("remove", Stage.DEACTIVATED, False),
+        ("remove", None, False),
+        ("upgrade", Stage.ACTIVE, False),
+    ],
+)
+def test_only_the_removal_from_an_active_member_warns(
+    tmp_path: Path, action: str, stage: Stage | None, is_warned: bool
+) -> None:
+    write(tmp_path, "etc/hadelect/hadelect.conf")
+    if stage is not None:
+        write(tmp_path, "var/lib/hadelect/election.record")
+        activation.write(tmp_path / "var/lib/hadelect", Activation(stage))
+    printed = run_script(tmp_path, "prerm", action)
+    assert "own service stays off" in printed if is_warned else not printed
+
+
+def test_the_removal_prints_the_way_back_for_each_pool_and_scheduler(tmp_path: Path) -> None:
+    """The drop-in of a scheduler under another manager has the same name, and must stay."""
+    units, condor = tmp_path / "etc/systemd/system", "etc/condor/config.d/99-hadelect.config"
+    for name in ("hadelect/election.record", "hadelect-pools/q/election.record"):
+        write(tmp_path / "var/lib", name)
+    for name in ("var/lib/hadelect-pools/q/replication/lock", "etc/hadelect/pools/q/a", condor):
+        write(tmp_path, name)
+    write(units, "queue.service.d/hadelect.conf", "[Unit]\nAssertPathExists=/nowhere\n")
+    write(units, "managed.service.d/hadelect.conf", "[Service]\nRestart=no\n")
+    (units / "slurmctld.service").symlink_to("/dev/null")
+    printed = run_script(tmp_path, "prerm", "remove").replace(str(tmp_path), "")
+    assert re.findall("^    ([^#\n]*[^#\n ])", printed, re.MULTILINE) == [
+        "systemctl enable --now hadelect-had hadelect-had@q hadelect-replication@q",
+        "hadelect deactivate",
+        "hadelect --pool-name q deactivate",
+        (
+            "rm '/etc/systemd/system/queue.service.d/hadelect.conf'; systemctl daemon-reload;"
+            " systemctl enable --now 'queue.service'"
+        ),
+        "systemctl unmask slurmctld; systemctl enable --now slurmctld",
+        f"rm /{condor}; condor_reconfig",
+    ]
 
 
 def check_release(

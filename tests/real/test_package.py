@@ -17,6 +17,7 @@ UNITS = "hadelect-had hadelect-replication"
 DAEMONS = "pgrep -f 'hadelect[.](supervisor|replication)'"
 SCHEDULER = "pgrep -fx '/bin/sleep 9876'"
 STATE_DIR = "/var/lib/hadelect"
+STAYS_OFF = "The scheduler's own service stays off."
 CONF = """
 HAD_LIST = cm1:51450
 REPLICATION_LIST = cm1:41450
@@ -103,6 +104,7 @@ def test_installing_again_repairs_and_restarts_nothing(site: Site, damage: str) 
     machine.sh("hadelect --version", code=70)
     again = manual.documented("upgrade.md", "apt-get install --reinstall ./hadelect_*.deb")
     printed = machine.sh(f"cd /shared; {again}")
+    assert STAYS_OFF not in printed
     assert not machine.sh("hadelect --version > /dev/null; dpkg --verify hadelect")
     assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before
     steps = re.findall("^    (systemctl .*)", printed, re.MULTILINE)
@@ -160,6 +162,29 @@ def test_a_had_under_another_name_keeps_the_package_and_its_replication_daemon(s
     assert "the package stays" in machine.sh("apt-get remove -y hadelect", code=100)
     assert machine.sh(DAEMONS) == before
     machine.sh("systemctl stop site")
+    start(machine)
+
+
+def test_removing_an_active_member_prints_both_ways_back(site: Site, package: Path) -> None:
+    (machine,) = site.machines
+    unit = "/etc/systemd/system/queue.service"
+    service = "[Service]\nExecStart=/bin/sleep 9876\n[Install]\nWantedBy=multi-user.target\n"
+    machine.write(unit, service)
+    machine.write(f"{unit}.d/hadelect.conf", "[Unit]\nAssertPathExists=/nowhere\n")
+    printed = machine.sh("apt-get remove -y hadelect")
+    assert STAYS_OFF in printed
+    start_again, deactivate, by_hand = re.findall("^    (\\w.*?)\r?$", printed, re.MULTILINE)
+    machine.sh(f"systemctl start queue || {SCHEDULER}", code=1)
+    machine.sh(by_hand)
+    machine.wait_for(SCHEDULER)
+    machine.sh(f"systemctl disable --now queue; rm -r {unit} {unit}.d")
+    manual.install([machine], package)
+    machine.sh(start_again)
+    machine.wait_for(SCHEDULER)
+    machine.sh(deactivate)
+    assert STAYS_OFF not in machine.sh("apt-get remove -y hadelect")
+    manual.install([machine], package)
+    machine.sh(f"rm {STATE_DIR}/activation.json")
     start(machine)
 
 

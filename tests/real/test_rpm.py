@@ -20,6 +20,7 @@ rpm --install --nodeps /run/hadelect-*.rpm
 rpm --verify --nodeps hadelect
 hadelect init --scheduler '/bin/sleep 9876' --members 127.0.0.1,10.77.0.2 --witness 10.77.0.3
 hadelect demo --for 5
+mkdir -p /var/lib/hadelect; touch /var/lib/hadelect/election.record  # As on an active member.
 rm -r /usr/lib/hadelect/current/lib/python*/site-packages/click
 rpm --upgrade --nodeps --force /run/hadelect-*.rpm
 hadelect certs
@@ -30,6 +31,7 @@ test -e /usr/share/man/man1/hadelect.1.gz -a -e /usr/lib/systemd/system/hadelect
 test -e /usr/lib/firewalld/services/hadelect.xml -a -e /usr/share/zsh/site-functions/_hadelect
 (cd /usr/share/hadelect/proto/hadelect/v1 && ls control.proto election.proto replication.proto)
 rpm --query --configfiles hadelect | grep needrestart
+echo THE REMOVAL
 rpm --erase hadelect
 test ! -e /usr/lib/hadelect -a ! -e /usr/bin/hadelect -a -e /etc/hadelect/hadelect.conf
 """
@@ -42,3 +44,5 @@ def test_the_rpm_can_be_installed_used_and_removed(tmp_path: Path) -> None:
     printed = run(*apart, "sh", "-ec", IN_A_COPY, "-", tmp_path, LIFE)
     assert "check config: OK" in printed
     assert "two never ran at once" in printed
+    parts = printed.split("THE REMOVAL\n")
+    assert ["own service stays off" in part for part in (parts[0], parts[-1])] == [False, True]
