@@ -1,4 +1,4 @@
-"""What happens to a running hook or probe when the supervisor is lost."""
+"""What HAD makes of the end of a hook or probe."""
 
 import asyncio
 from pathlib import Path
@@ -34,3 +34,21 @@ async def test_an_action_ends_once_as_unknown_when_the_supervisor_is_lost(
         await asyncio.sleep(0)
     assert heard == [ActionFinished(1, Outcome.UNKNOWN, "the supervisor is gone")]
     assert not wrong
+
+
+@pytest.mark.parametrize(
+    ("kind", "logged"), [(ActionKind.CHECK, "0 2 3 4 6"), (ActionKind.PRE_START, "0 1 2 3 4 5 6")]
+)
+async def test_the_output_of_a_probe_that_passes_again_is_not_logged(
+    tmp_path: Path, kind: ActionKind, logged: str
+) -> None:
+    members, lines = free_addresses(1), []
+    command = (kind.value, ActionSpec("COMMAND", ("/bin/true",), 5.0))
+    mine = supervisor_actions.Actions(print, print, lambda _, line: lines.append(line))
+    mine.configure(replace(config_of(members[0], members, tmp_path), actions=(command,)))
+    pids_and_codes = ((7, 0), (7, 0), (7, 1), (7, 1), (7, 0), (7, 0), (8, 0))
+    for number, (mine.probed_pid, code) in enumerate(pids_and_codes):
+        mine.run(Run(number, kind, Term(64), Cause.BOOT, None, None))
+        end = {"end": "exit", "number": code, "because": ""}
+        mine.hear({"id": number, "output": str(number), **end})
+    assert lines == logged.split()

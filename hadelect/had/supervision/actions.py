@@ -49,6 +49,7 @@ class Actions:
         self.probed_pid = 0  # The scheduler's pid, which the probe gets.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
         self._is_lost = False
+        self._passed_for: int | None = None  # The scheduler's pid, if the last probe has passed.
 
     def configure(self, config: Config) -> None:
         self.adjust(config)
@@ -105,11 +106,18 @@ class Actions:
         run, timer = self._running.pop(action)
         timer.cancel()
         name = self._specs[run.action].name if run.action in self._specs else run.action.value
-        for line in prose(body, "output").splitlines():
-            self._on_output(name, line)
-        self._on_event(
-            ActionFinished(action, outcome_of(text(body, "end"), number(body, "number")), because)
-        )
+        outcome = outcome_of(text(body, "end"), number(body, "number"))
+        lines = prose(body, "output").splitlines()
+        if run.action is not ActionKind.CHECK or self._is_news(outcome):
+            for line in lines:
+                self._on_output(name, line)
+        self._on_event(ActionFinished(action, outcome, because))
+
+    def _is_news(self, outcome: Outcome) -> bool:
+        """Note a probe's outcome, and return False if the same scheduler has only passed again."""
+        before = self._passed_for
+        self._passed_for = self.probed_pid if outcome is Outcome.DONE else None
+        return before is None or before != self._passed_for
 
     def lose(self) -> None:
         """Report all running commands with an unknown outcome, because the supervisor is gone."""
