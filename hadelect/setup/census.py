@@ -70,7 +70,7 @@ class Census:
         self._read_records(layout)
         self._read_reply(asyncio.run(ask_here(pool, StatusRequest(), SECONDS)))
         while new := [one for one in self._daemons() if one not in self._shown]:
-            self._shown |= certificates_in_use(new)
+            self._shown |= certificates_in_use(new, pool.service_address)
             with contextlib.suppress(Failure):  # This user may not be allowed to read the key.
                 for reply in asyncio.run(self._statuses(new)):
                     self._read_reply(reply)

@@ -13,18 +13,20 @@ import ssl
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
-from hadelect.config import own_entry
-from hadelect.config.model import Address
+from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.service_address import resolve_members
 from hadelect.net.knock import HTTP2
 from hadelect.setup.certificates import Certificate, certificate_of
 
 SECONDS = 3.0  # A machine that is off delays the command by this time.
 
 
-def certificates_in_use(daemons: Iterable[Address]) -> dict[Address, Certificate | None]:
+def certificates_in_use(
+    daemons: Iterable[Address], service_address: ServiceAddress | None
+) -> dict[Address, Certificate | None]:
     """Ask all daemons at the same time. None stands for a daemon that shows no certificate."""
     asked = list(dict.fromkeys(daemons))
-    addresses = own_entry.resolve_within_limit({daemon.host for daemon in asked})
+    addresses = resolve_members({daemon.host for daemon in asked}, service_address)
 
     def ask(daemon: Address) -> Certificate | None:
         shown = (_shown_at(ip, daemon.port) for ip in sorted(addresses.get(daemon.host, ())))

@@ -11,7 +11,7 @@ from pathlib import Path
 from hadelect.config import own_entry
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress, TlsSpec
-from hadelect.config.service_address import ips_of, owned_by
+from hadelect.config.service_address import ips_of, machines_own, owned_by
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.net.knock import PortAnswer
@@ -251,10 +251,14 @@ def _require_free_address(settings: Settings, me: Address) -> None:
         return
     daemons = settings.members("REPLICATION_LIST") if pool.replicates else ()
     found = own_entry.resolve_within_limit({entry.host for entry in pool.voters + daemons})
-    machines = {host: ips_of(found[host]) for host in sorted(found)}
+    ip = pool.address.interface.ip
+    machines = {host: ips_of(machines_own(found[host], ip)) for host in sorted(found)}
     owner = owned_by(pool.address, machines)
+    # If a name has several addresses, only that machine can tell its own from a registered one.
+    if not owner and ip in ips_of(found.get(me.host, ())):
+        owner = me.host if ip.packed in _fixed_addresses_in_subnet(pool.address) else ""
     # Debian resolves a machine's own name to 127.0.1.1, so the interfaces must be checked, too.
-    if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
+    if not owner and all(one.is_loopback for one in machines.get(me.host, ())):
         # If the subnet has several fixed addresses here, one of them may be a service address that
         # the site's own script has added. So the service address counts as this machine's own only
         # if it is the only fixed address in the subnet.

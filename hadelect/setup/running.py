@@ -16,6 +16,7 @@ from hadelect.config.checks import LONGEST_SOCKET_PATH
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.config.parser import decoded
+from hadelect.config.service_address import resolve_members
 from hadelect.config.shared_place import unmounted
 from hadelect.config.values import Settings
 from hadelect.net.knock import InForce, PortAnswer, ask_at, ask_with_tls, knock
@@ -69,7 +70,7 @@ def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity)
     pool = Pool.of(new)
     lock = _new_lock(old, new) if control and me in pool.members else None
     voters, finder = pool.voters, DaemonFinder(new, identity, lock)
-    addresses = own_entry.resolve_within_limit({entry.host for entry in voters})
+    addresses = resolve_members({entry.host for entry in voters}, pool.address)
     places = [(entry, sorted(addresses.get(entry.host, ()))) for entry in voters]
     with ThreadPoolExecutor(len(places)) as threads:
         visited = threads.map(lambda place: finder.at_port(*place), places)

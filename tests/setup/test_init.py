@@ -241,7 +241,8 @@ def names(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     table = {"cm2": "10.77.0.2", "login": "10.77.0.3"}
 
     def look_up(name: str, *_: object, **__: object) -> list:
-        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (table.get(name, name), 0))]
+        found = table.get(name, name).split()
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, 0)) for ip in found]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     return table
@@ -253,6 +254,19 @@ def test_the_address_behind_a_members_name_is_refused(machine: SetupMachine, nam
     refusal = machine.init(*PROGRAM, *options, "--address", f"{names[owner]}/24", code=1).stderr
     assert f"is the address of {owner}" in refusal
     assert not machine.root.exists()
+
+
+@pytest.mark.parametrize("is_fixed", [False, True])
+def test_one_of_several_addresses_of_a_name_is_refused_only_where_it_is_fixed(
+    machine: SetupMachine, names, monkeypatch: pytest.MonkeyPatch, is_fixed: bool
+):
+    """Dynamic DNS has added the service address to the name cm2."""
+    names |= {"localhost": "10.77.0.1 10.77.0.100", "cm2": "10.77.0.2 10.77.0.100"}
+    here = SimpleNamespace(ip=socket.inet_aton("10.77.0.100"), is_fixed=is_fixed)
+    monkeypatch.setattr(installation, "netlink", SimpleNamespace(addresses=lambda: [here]))
+    options = ("--members", "localhost,cm2", "--address", "10.77.0.100/24")
+    printed = machine.init(*PROGRAM, *options, code=int(is_fixed)).output
+    assert ("is the address of localhost" in printed) is is_fixed
 
 
 def test_a_later_machine_looks_the_names_up_itself(machine: SetupMachine, names, tmp_path: Path):

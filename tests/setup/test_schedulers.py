@@ -151,6 +151,17 @@ def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: SetupM
     )
 
 
+def test_torque_goes_back_under_a_name_to_which_dynamic_dns_has_added_the_service_address(
+    machine: SetupMachine, home: Path, monkeypatch: pytest.MonkeyPatch
+):
+    machine.init("--scheduler", "torque", *ADDRESS)
+    (home / "server_name").write_text("head1\n")
+    recipe, pool = recipe_of(machine)
+    found = [(0, 0, 0, "", (ip, 0)) for ip in ("10.0.0.1", "10.0.0.100")]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+    assert not recipe.required_changes_without_pool(pool)
+
+
 @pytest.mark.parametrize("name", ["pbs.example.org", ""])
 def test_torque_knows_a_service_address_by_its_name(machine: SetupMachine, home, monkeypatch, name):
     monkeypatch.setattr(torque.recipe, "name_of", lambda _: name)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.own_entry import resolve_within_limit
+from hadelect.config.service_address import resolve_members
 from hadelect.schedulers.machine import run_tool
 from hadelect.schedulers.recipe import Instruction, Pool, Recipe, SetupError, host_in, installed
 from hadelect.schedulers.torque.fitness import (
@@ -117,7 +118,7 @@ PBS_SERVER_START_GRACE  = 120
 
     def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         first = host_in(self._servers[0]) if self._servers else ""
-        addresses = resolve_within_limit([first]).get(first, frozenset())
+        addresses = resolve_members([first], pool.address).get(first, frozenset())
         moving = {str(pool.address.interface.ip)} if pool.address else set()
         if addresses.isdisjoint(moving):
             return []
