@@ -13,7 +13,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.unit_files import RELOAD, UnitFiles, full_name, values_of
 from hadelect.system.paths import is_file, is_symlink
 
-DROP_IN = "hadelect.conf"
+DROP_IN = "hadelect-block.conf"  # scripts/package/prerm knows this name, too.
 ASSERTION = "AssertPathExists"
 
 

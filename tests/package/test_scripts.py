@@ -133,13 +133,13 @@ def test_only_the_removal_from_an_active_member_warns(
 
 
 def test_the_removal_prints_the_way_back_for_each_pool_and_scheduler(tmp_path: Path) -> None:
-    """The drop-in of a scheduler under another manager has the same name, and must stay."""
+    """The drop-in of a scheduler under another manager must stay."""
     units, condor = tmp_path / "etc/systemd/system", "etc/condor/config.d/99-hadelect.config"
     for name in ("hadelect/election.record", "hadelect-pools/q/election.record"):
         write(tmp_path / "var/lib", name)
     for name in ("var/lib/hadelect-pools/q/replication/lock", "etc/hadelect/pools/q/a", condor):
         write(tmp_path, name)
-    write(units, "queue.service.d/hadelect.conf", "[Unit]\nAssertPathExists=/nowhere\n")
+    write(units, "queue.service.d/hadelect-block.conf", "[Unit]\nAssertPathExists=/nowhere\n")
     write(units, "managed.service.d/hadelect.conf", "[Service]\nRestart=no\n")
     (units / "slurmctld.service").symlink_to("/dev/null")
     printed = run_script(tmp_path, "prerm", "remove").replace(str(tmp_path), "")
@@ -148,7 +148,7 @@ def test_the_removal_prints_the_way_back_for_each_pool_and_scheduler(tmp_path: P
         "hadelect deactivate",
         "hadelect --pool-name q deactivate",
         (
-            "rm '/etc/systemd/system/queue.service.d/hadelect.conf'; systemctl daemon-reload;"
+            "rm '/etc/systemd/system/queue.service.d/hadelect-block.conf'; systemctl daemon-reload;"
             " systemctl enable --now 'queue.service'"
         ),
         "systemctl unmask slurmctld; systemctl enable --now slurmctld",

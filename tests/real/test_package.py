@@ -170,7 +170,7 @@ def test_removing_an_active_member_prints_both_ways_back(site: Site, package: Pa
     unit = "/etc/systemd/system/queue.service"
     service = "[Service]\nExecStart=/bin/sleep 9876\n[Install]\nWantedBy=multi-user.target\n"
     machine.write(unit, service)
-    machine.write(f"{unit}.d/hadelect.conf", "[Unit]\nAssertPathExists=/nowhere\n")
+    machine.sh("hadelect activate --unit queue")
     printed = machine.sh("apt-get remove -y hadelect")
     assert STAYS_OFF in printed
     start_again, deactivate, by_hand = re.findall("^    (\\w.*?)\r?$", printed, re.MULTILINE)
