@@ -28,6 +28,7 @@ import time
 from hadelect.supervisor import child_process, packets, state_lock
 from hadelect.supervisor.fence import CgroupFence, enter_cgroup, kill_below, retry_gap_ms
 from hadelect.supervisor.linux import (
+    CHANGED,
     GONE,
     EventLoop,
     adopt_orphans,
@@ -36,15 +37,17 @@ from hadelect.supervisor.linux import (
     descendants,
     describe_exit,
     die_with_parent,
-    isolate_mounts,
     name_process,
     raise_priority,
 )
 from hadelect.supervisor.memory import lock_memory
+from hadelect.supervisor.mounts import Mounts
+from hadelect.supervisor.pids import Pids
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Callable
     from typing import NoReturn
 
     from hadelect.supervisor.linux import Timer
@@ -54,6 +57,10 @@ _WAIT_FOR_KILL_S = 1.0  # The supervisor normally kills the init much sooner tha
 _PRELUDE_LIMIT_MS = 10_000
 # An exec that takes longer than this is assumed to hang, for example on a dead file server.
 _EXEC_LIMIT_MS = 10_000
+_OUTDATED_MOUNTS = (
+    "the scheduler does not see the latest mounts of this machine; run hadelect as root with"
+    " CAP_SYS_CHROOT, or run `mount --make-rshared /` before HAD starts"
+)
 
 
 class Init:
@@ -70,7 +77,9 @@ class Init:
         self._channel = channel  # The socket to the supervisor.
         self._pipes = pipes
         self._lock = lock  # The init has state.lock open until it exits (see state_lock.py).
-        self._program = PreforkedProgram(spec, *pipes)
+        self._pids = Pids() if kind == "namespace" else None
+        self._program = PreforkedProgram(spec, *pipes, self._pids.fork if self._pids else os.fork)
+        self._mounts: Mounts | None = None  # Set while the init waits in a mount namespace.
         self._cgroup = ""
         self._term = 0
         # The scheduler's first process, or the daemonised process that it left. 0 before the start.
@@ -142,9 +151,11 @@ class Init:
         """
         self._cgroup = cgroup
         try:
-            if self._kind == "namespace":
+            if self._pids:
                 die_with_parent()
-                isolate_mounts()
+                self._mounts = Mounts()
+                self._loop.watch(self._mounts.table, self._on_mounts, CHANGED)
+                self._pids.move_counter()
             else:
                 adopt_orphans()
             self._program.prepare()
@@ -153,6 +164,26 @@ class Init:
             packets.send(self._channel, body)
             os._exit(1)
         packets.send(self._channel, {"do": "prepared"})
+
+    def _on_mounts(self, _: int) -> None:
+        assert self._mounts
+        self._follow_mounts(self._mounts)
+
+    def _follow_mounts(self, mounts: Mounts) -> bool:
+        """Give the waiting process the host's present mounts. Return whether it has them."""
+        if mounts.is_outdated():
+            if not mounts.copy_again():
+                return False
+            self._program.renew()
+            packets.send(self._channel, {"do": "remounted"})
+        return True
+
+    def _settle_mounts(self, mounts: Mounts) -> None:
+        """Follow the host's mounts a last time, because the start may overtake their event."""
+        if not self._follow_mounts(mounts):
+            packets.send(self._channel, {"do": "warned", "because": _OUTDATED_MOUNTS})
+        self._loop.unwatch(mounts.table)
+        mounts.close()
 
     def _adjust(self, body: packets.Body) -> None:
         """Apply reloaded settings. A new command line or environment is ignored after the start."""
@@ -171,6 +202,8 @@ class Init:
         # The deadline is set before anything starts, so that every process is killed in time.
         self._set_deadline(deadline)
         packets.send(self._channel, {**body, "do": "extended"})
+        if self._mounts:
+            self._settle_mounts(self._mounts)
         self._wait_for_state()
 
     def _wait_for_state(self) -> None:
@@ -432,6 +465,7 @@ def _signal(pid: int, number: int) -> None:
 #    pipe, and the exec. Until then, the process runs as root, ignores signals, and dies with the
 #    init. If somebody kills the waiting process, the start forks another one.
 # 3. The process does not exec if the deadline in the message has passed.
+# 4. The process may come from `fork_with_pid`, and must obey the rules of that function.
 
 REMEDIES = {
     errno.ENOENT: "set {name} to the full path of an existing program",
@@ -447,10 +481,14 @@ class PreforkedProgram:
     Call `prepare` to fork the process, and `start` once to let it exec.
     """
 
-    __slots__ = ("_err", "_error_pipe", "_ignored_signals", "_out", "_pid", "_spec", "_start_pipe")
+    __slots__ = (
+        *("_err", "_error_pipe", "_fork_process", "_ignored_signals"),
+        *("_out", "_pid", "_spec", "_start_pipe"),
+    )
 
-    def __init__(self, spec: Spec, out: int, err: int) -> None:
+    def __init__(self, spec: Spec, out: int, err: int, fork: Callable[[], int] = os.fork) -> None:
         self._spec = spec
+        self._fork_process = fork
         # The write ends of the output pipes. `start` closes them.
         self._out = out
         self._err = err
@@ -463,7 +501,7 @@ class PreforkedProgram:
         self._fork()
 
     def renew(self) -> None:
-        """Replace the waiting process, after a reload changed the program, environment or user."""
+        """Replace the waiting process, after a change of its program, user or mounts."""
         self._discard_process()
         if self._spec.user and os.geteuid() == 0:
             for fd in (self._out, self._err):  # The user must own the pipes to open /dev/stdout.
@@ -494,7 +532,7 @@ class PreforkedProgram:
     def _fork(self) -> None:
         self._error_pipe, error_end = os.pipe2(os.O_CLOEXEC)
         start_end, self._start_pipe = os.pipe2(os.O_CLOEXEC)
-        self._pid = os.fork()
+        self._pid = self._fork_process()
         if self._pid == 0:
             self._run_child(start_end, error_end)
         os.close(start_end)

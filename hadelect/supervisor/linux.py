@@ -44,7 +44,7 @@ _F_ADD_SEALS, _F_GET_SEALS = 1033, 1034
 _SEAL_SHRINK, _SEAL_GROW = 2, 4
 # These numbers are the same on all architectures except Alpha and MIPS. glibc has wrappers for
 # these calls only from version 2.36 on.
-_SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434, "close_range": 436}
+_SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434, "clone3": 435, "close_range": 436}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -57,6 +57,18 @@ class _TimerSpec(ctypes.Structure):
         ("interval_ns", ctypes.c_long),
         ("value_s", ctypes.c_long),
         ("value_ns", ctypes.c_long),
+    )
+
+
+class _CloneArguments(ctypes.Structure):
+    """The C `struct clone_args` of Linux 5.5."""
+
+    _fields_ = tuple(
+        (name, ctypes.c_uint64)
+        for name in (
+            *("flags", "pidfd", "child_tid", "parent_tid", "exit_signal"),
+            *("stack", "stack_size", "tls", "set_tid", "set_tid_size"),
+        )
     )
 
 
@@ -156,12 +168,17 @@ def unshare(flags: int) -> None:
 def isolate_mounts() -> None:
     """Enter a new mount namespace with a /proc of its own.
 
-    File systems that the host mounts later still appear in this namespace.
+    File systems that the host mounts later below a shared mount still appear in this namespace.
     """
     unshare(CLONE_NEWNS)
     _call("mount", b"none", b"/", None, ctypes.c_ulong(_MS_REC_SLAVE), None)
     flags = ctypes.c_ulong(_MS_NOSUID_NODEV_NOEXEC)
     _call("mount", b"proc", b"/proc", b"proc", flags, None)
+
+
+def enter_mount_namespace(fd: int) -> None:
+    """Enter a mount namespace. This also resets the root directory and the working directory."""
+    _call("setns", fd, CLONE_NEWNS)
 
 
 def enter_user_namespace() -> None:
@@ -234,6 +251,23 @@ def write(path: str, text: str) -> None:
 
 
 # --- Other processes ---
+
+
+def fork_with_pid(pid: int) -> int:
+    """Fork a child that has this pid both in our PID namespace and in the namespace above it.
+
+    This needs Linux 5.5, and CAP_SYS_ADMIN over both namespaces. Raises FileExistsError if the pid
+    is in use.
+
+    Unlike os.fork, this runs no fork handlers of Python or of the C library, so no lock is reset,
+    and the library remembers the parent's thread id. The caller must have only one thread. The
+    child must start no thread, and must end in an exec or in os._exit.
+    """
+    pids = (ctypes.c_int * 2)(pid, pid)
+    arguments = _CloneArguments(
+        exit_signal=signal.SIGCHLD, set_tid=ctypes.addressof(pids), set_tid_size=len(pids)
+    )
+    return _system_call("clone3", ctypes.addressof(arguments), ctypes.sizeof(arguments))
 
 
 def boot_id() -> str:
@@ -372,6 +406,7 @@ def describe_exit(status: int) -> str:
 # 2. After `unwatch`, the handler of a descriptor is never called, even if an event was waiting.
 
 READABLE = select.EPOLLIN
+CHANGED = select.EPOLLPRI  # For a mount table, which is always readable.
 GONE = select.EPOLLHUP | select.EPOLLRDHUP | select.EPOLLERR
 
 
@@ -405,10 +440,10 @@ class EventLoop:
         self.watch(self._alarm, self._on_alarm)
         self.watch(self._signal_pipe, self._on_signals)
 
-    def watch(self, fd: int, act: Callable[[int], None]) -> None:
-        """Call `act` with the event mask whenever `fd` is readable or its other end is closed."""
+    def watch(self, fd: int, act: Callable[[int], None], events: int = READABLE) -> None:
+        """Call `act` with the event mask whenever `fd` has `events` or its other end is closed."""
         self._handlers[fd] = act
-        self._epoll.register(fd, READABLE | select.EPOLLRDHUP)
+        self._epoll.register(fd, events | select.EPOLLRDHUP)
 
     def unwatch(self, fd: int) -> None:
         """Stop watching the descriptor. Call this before the descriptor is closed."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import select
 import socket
+from contextlib import suppress
 
 from hadelect.supervisor import fence, packets, previous_run, state_lock
 from hadelect.supervisor.external import ExternalFence, ExternalInit
@@ -143,7 +144,17 @@ class Tree:
                 return heard, False
             if packet.do == "started" and isinstance(self.fence, fence.NamespaceFence):
                 self.fence.first = self._pidfd_inside(packet.pid)
+            elif packet.do == "remounted":
+                with suppress(OSError):  # The init has ended, or we have no free descriptor.
+                    self.hold_mounts()
             heard.append(packet)
+
+    def hold_mounts(self) -> None:
+        """Open the init's present mount namespace, and release its earlier one."""
+        if self.mounts >= 0:
+            os.close(self.mounts)
+            self.mounts = -1
+        self.mounts = os.open(f"/proc/{self.pid}/ns/mnt", os.O_RDONLY)
 
     def _pidfd_inside(self, pid: int) -> int:
         """Return a pidfd of `pid`, or -1 if no such process is in the init's PID namespace.
@@ -303,7 +314,7 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
         tree.send(do="prepare", cgroup=tree.cgroup)
         _await_prepared(tree)
         if kind == "namespace":
-            tree.mounts = os.open(f"/proc/{tree.pid}/ns/mnt", os.O_RDONLY)
+            tree.hold_mounts()
     except (OSError, NoFenceError) as error:
         kill(tree.pidfd)
         os.waitpid(tree.pid, 0)

@@ -396,4 +396,38 @@ MEMORY = (
     ),
 )
 
-SUPERVISOR = (*CONTROLLEE_MANAGER, *SUPERVISOR_ITSELF, *INIT, *DAEMON, *FENCE, *CHILDREN, *MEMORY)
+PIDS_AND_MOUNTS = (
+    Mutant(
+        "the scheduler has another pid on the host",
+        "supervisor/pids.py",
+        "return fork_with_pid(pid)",
+        "return os.fork()",
+        "a reload through the pid file reaches nobody",
+        test(
+            "supervisor/test_pid_file.py::test_a_signal_to_the_written_pid_reaches_the_scheduler[exec]"
+        ),
+    ),
+    Mutant(
+        "the inner pids begin at 2",
+        "supervisor/init.py",
+        "                self._pids.move_counter()\n",
+        "",
+        "a program below a script finds its own pid in the old pid file, and never starts again",
+        test("supervisor/test_pid_file.py::test_an_old_pid_file_blocks_no_restart[child]"),
+    ),
+    Mutant(
+        "the start does not look for new mounts",
+        "supervisor/init.py",
+        "        if not self._follow_mounts(mounts):\n",
+        "        if mounts.is_outdated():\n",
+        "the scheduler starts on the empty mount point",
+        test(
+            "supervisor/test_mounts.py::test_a_private_mount_is_seen_even_if_the_start_overtakes_its_event"
+        ),
+    ),
+)
+
+SUPERVISOR = (
+    *(*CONTROLLEE_MANAGER, *SUPERVISOR_ITSELF, *INIT, *DAEMON),
+    *(*FENCE, *CHILDREN, *MEMORY, *PIDS_AND_MOUNTS),
+)
