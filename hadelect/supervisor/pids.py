@@ -31,7 +31,7 @@ _LAST_PID = "/proc/sys/kernel/ns_last_pid"
 _PID_LIMIT = "/proc/sys/kernel/pid_max"
 _DEFAULT_LIMIT = 32_768
 _LOWEST = 300  # At the limit, the kernel's counter goes back to this pid.
-ROOM = 1000  # This many pids in a row should be unused on the host.
+ROOM = 100  # This many unused pids in a row are enough for a start script. Each delays a restart.
 _TRIES = 20
 
 
