@@ -148,7 +148,7 @@ def test_a_unit_may_want_the_schedulers_unit(cluster):
     assert "ExecStartPre (use HAD_PRE_START for it)" in printed
     assert "SLURMCTLD_ARGS" not in printed
     assert "/opt/slurm/2" not in second.sh("cat /etc/hadelect/hadelect.conf")
-    second.sh("\n".join(re.findall("^ {4}(.*)", printed, re.MULTILINE)))
+    second.sh("\n".join(re.findall("^ {4}([a-z].*)", printed, re.MULTILINE)))
 
 
 def test_the_cut_over_is_refused_while_the_other_members_do_not_answer(cluster):

@@ -50,6 +50,7 @@ class Program:
     ways: tuple[Way, ...]
     log: str = ""  # A file that the package's rule of logrotate replaces, with a signal.
     state: str = ""
+    unit: str = ""  # The packaged unit, if its name is not the program's.
 
     @property
     def hadelect(self) -> str:
@@ -93,6 +94,7 @@ PROGRAMS = (
             Way(script=f"exec runuser -u postgres -- {POSTGRES}", is_forked=True),
         ),
         state=DATA,
+        unit="postgresql@17-main",
     ),
 )
 
@@ -129,6 +131,7 @@ class Pool:
         )
         manual.init(self.heads[0], {"cm2": self.heads[1], "login": self.login}, init)
         manual.activate(self.site.machines, "" if program.state else "--here", program.hadelect)
+        on_all(self.heads, f"{program.hadelect} activate --unit {program.unit or program.name}")
 
     def start_next_time(self, way: Way) -> None:
         self.way = way
