@@ -17,7 +17,7 @@ from tests.had.members import pool_of, wait_for_stable_leader
 from tests.waiting import async_wait_until
 
 ROOT = Path(__file__).parent.parent
-RELEASE = "0.6.0"
+RELEASE = "0.7.0"
 FIRST, SECOND = "2026-12-20T12:53:00Z", "2026-12-21T07:05:00Z"
 
 
