@@ -11,10 +11,11 @@ RELEASED = "438c4c2"  # The oldest release whose files and streams must stay rea
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last release that did not record who wrote the live files.
 WITHOUT_STAND_IN = "cf9464f"  # The last release whose leader needs HAD to be stopped first.
 WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0, which cannot read format 2 of job-ids.json.
-WITH_TWO_RELOADS = "4b4e9207"  # The last release whose HAD does not reload the replication daemon.
-LAST_RELEASE = "4b4e9207"  # Release 0.5.0.
-RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, WITHOUT_BACKUPS, LAST_RELEASE)
-ON_REAL_MACHINES = (WITHOUT_BACKUPS, LAST_RELEASE)  # tests/real upgrades from these, and goes back.
+WITH_TWO_RELOADS = "4b4e9207"  # Release 0.5.0, whose HAD does not reload the replication daemon.
+LAST_RELEASE = "0683ce9a"  # Release 0.6.0.
+# tests/real upgrades from these, and goes back.
+ON_REAL_MACHINES = (WITHOUT_BACKUPS, WITH_TWO_RELOADS, LAST_RELEASE)
+RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, *ON_REAL_MACHINES)
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:

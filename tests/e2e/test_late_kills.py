@@ -16,7 +16,7 @@ from tests import needs
 from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
-from tests.e2e.releases import LAST_RELEASE, unpacked
+from tests.e2e.releases import WITH_TWO_RELOADS, unpacked
 from tests.e2e.split_reports import moves, split_brain_note
 from tests.e2e.wall_clock import set_clock, with_clock
 from tests.processes import frozen, signal_each
@@ -220,10 +220,10 @@ def test_a_paused_machine_stays_reported_when_its_clock_is_corrected(build: Buil
     assert "two schedulers may have run" in new.cli("monitor", "--since", "1h").stdout
 
 
-def test_the_last_release_reads_a_history_with_late_kills(build: Build, tmp_path: Path) -> None:
+def test_release_0_5_0_reads_a_history_with_late_kills(build: Build, tmp_path: Path) -> None:
     lab = build(PoolSpec("none", hosts=2, preset=""))
     ours, theirs = lab.hosts
-    theirs.environment = {"PYTHONPATH": str(unpacked(LAST_RELEASE, tmp_path / "release"))}
+    theirs.environment = {"PYTHONPATH": str(unpacked(WITH_TWO_RELOADS, tmp_path / "release"))}
     lab.start()
     lab.make_leader(ours)
     lab.net.cut(ours.number)
