@@ -10,6 +10,7 @@ test helpers; where these have changed, this file changes with them.
 import asyncio
 import gzip
 import json
+import os
 import shutil
 import sys
 import tarfile
@@ -48,7 +49,7 @@ from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.setup import carried_file, certificates
-from hadelect.state_dir import activation, ledger, record_file, unfinished_restore
+from hadelect.state_dir import activation, ledger, lock_place, record_file, unfinished_restore
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
 from tests.e2e.growing_log import Log
@@ -72,6 +73,7 @@ SERVICE = say.ServiceReport(
     warnings=(ReportedFault("disk_filling", "a hint"),),
     is_served=True,
     remedies=2,
+    final_state="0123456789abcdef",
 )
 REPLICA = replace(
     Replica(
@@ -141,6 +143,7 @@ def election() -> dict[str, str]:
         say.ProbeReply(now, Term(64)),
     ]
     wire = Wire(A, IDENTITY, "c0ffee")
+    wire.tell_of_boot("hadelect-had is not enabled")
     return {public_name(type(message)): wire.encode(message).hex() for message in said}
 
 
@@ -284,6 +287,7 @@ def small_files(into: Path) -> None:
     activation.write(into, activation.Activation(activation.Stage.WAITING, B, 1_798_503_611))
     restore = unfinished_restore.UnfinishedRestore("7.42-files", B, has_paused=True)
     unfinished_restore.write(into, restore)
+    lock_place.write(into, Path(os.fsdecode(b"/shared/caf\xe9 100%/pool.lock")))
     origins = {("fd/7", (65024, 12)): FormerPath(0, "journal", 1_798_376_400.0)}
     OriginsFile(into, SchedulerRun(4711, 12345), [Path("/var/spool/state")]).keep(origins)
 

@@ -1,0 +1,59 @@
+"""Today's code reads all values in the files of release 0.6.0 (see make_samples.py)."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import msgspec
+import pytest
+from google.protobuf.json_format import MessageToDict
+
+from hadelect.history import history_file
+from hadelect.history.milestones import event_of
+from hadelect.monitor import memory as monitor_memory
+from hadelect.net.wire import Wire
+from hadelect.pb.election_pb2 import Envelope
+from hadelect.state_dir import lock_place
+from tests.formats.samples import IDENTITY, A, B, contains, run_replay
+
+SAMPLES = Path(__file__).with_name("0.6.0")
+
+
+def stored(name: str) -> dict:
+    return json.loads((SAMPLES / name).read_text())
+
+
+def test_the_place_of_the_lock_is_read() -> None:
+    assert os.fsencode(lock_place.read(SAMPLES)) == b"/shared/caf\xe9 100%/pool.lock"
+
+
+def test_every_line_of_the_history_is_understood() -> None:
+    lines = history_file.excerpt(SAMPLES / "history").lines
+    assert list(lines) == (SAMPLES / "history").read_text().splitlines()
+    assert all(event_of(json.loads(line))[0] for line in lines)
+
+
+def test_the_flight_record_can_be_replayed() -> None:
+    code, out, err = run_replay(str(SAMPLES / "flight.jsonl.gz"))
+    assert code == 0, err
+    assert "a sample is made" in out
+
+
+def test_the_memory_of_monitor_opens_whole(tmp_path: Path) -> None:
+    path = Path(shutil.copy(SAMPLES / "monitor.json", tmp_path))
+    again = json.loads(msgspec.json.encode(monitor_memory.load(path)))
+    written = stored("monitor.json")
+    for key in ("events", "known"):
+        assert written[key]
+        assert all(contains(*pair) for pair in zip(again[key], written[key], strict=True))
+    assert contains(again["members"], written["members"])
+
+
+@pytest.mark.parametrize("kind", stored("election-stream.json"))
+def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
+    heard = bytes.fromhex(stored("election-stream.json")[kind])
+    opened, sender = Wire(B, IDENTITY, "c0ffee").decode(heard), Wire(A, IDENTITY, "c0ffee")
+    sender.tell_of_boot(opened.boot_warning)
+    said = sender.encode(opened.message)
+    assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))
