@@ -41,7 +41,7 @@ CONTAINERS := debootstrap git podman runc
 COMPETITORS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
-.PHONY: prepare-machines prepare-guest soak soak-real sim sim-compiled explore bench performance clean
+.PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench performance clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
@@ -149,6 +149,9 @@ soak: dev  ## Run members on a bad network and busy cores, for SOAK=3600 seconds
 # SEED repeats a run. WITH names the scheduler; the default is slurm.
 soak-real: dev prepare-machines  ## Cause random faults around a real scheduler, for SOAK=3600 seconds. Needs root.
 	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) HADELECT_SOAK_WITH=$(WITH) $(BIN)/python -m pytest tests/real/soak.py -s $(PYTEST)
+
+database-trial: dev prepare-machines  ## Cut the power of a head node that runs Slurm's database. Needs root.
+	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/database.py -s $(PYTEST)
 
 sim: install  ## Simulate SEEDS=1000 pools with random faults.
 	$(BIN)/python -m tests.simulator --seeds $(SEEDS)
