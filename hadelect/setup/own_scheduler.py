@@ -57,10 +57,7 @@ class OwnScheduler:
         self.recipe = self._recipe()
         self.is_unit_named = bool(unit)
         if unit:
-            named = OwnUnit(unit)
-            if not (named.exists or named.is_masked):
-                raise SetupError(f"--unit: this machine has no {named.name}; correct the name")
-            self.recipe.unit = named.short_name
+            self.recipe.unit = OwnUnit(unit).short_name
 
     @property
     def unit(self) -> OwnUnit | None:
@@ -98,6 +95,11 @@ class OwnScheduler:
     def state_changed(self) -> int:
         """Return when the state last changed, in seconds since 1970, or 0 if there is no state."""
         return state_changed(self.pool)
+
+    def require_named_unit(self) -> None:
+        """Raise SetupError if --unit names a unit that this machine does not have."""
+        if self.is_unit_named and (unit := self.unit) and not (unit.exists or unit.is_masked):
+            raise SetupError(f"--unit: this machine has no {unit.name}; correct the name")
 
     def require_means_to_stop(self) -> None:
         """Raise SetupError if no stop command is known, or if the scheduler's unit is inactive."""

@@ -148,6 +148,7 @@ class ThisMachine:
         self, consents: Callable[[str], bool], *, here: bool, standby: bool, wait: float
     ) -> None:
         """`consents` shows a doubt to the user, and asks whether to begin on this machine."""
+        self._own.require_named_unit()
         survey = self._survey()
         # On an active member the scheduler's own unit is off already, so a refusal would
         # prevent no harm.

@@ -133,7 +133,8 @@ def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, p
     head.sh("apt-get remove -qq hadelect")
     manual.install([head], packages.released(stable_root, LAST_RELEASE_WITH_MASKS))
     name = set_up(head, kind)
-    head.sh("hadelect activate --unit app")
+    # With a linked unit, that release's cut-over fails, and advises the second command.
+    head.sh("hadelect activate --unit app || hadelect activate --here")
     manual.install([head], package)
     head.sh(manual.restart())
     manual.wait_for_status_ok(head)
