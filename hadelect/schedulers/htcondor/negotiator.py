@@ -17,6 +17,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
+from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
 from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
@@ -30,7 +31,7 @@ from hadelect.system import proc
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
 MASTERS_LISTS = ("DAEMON_LIST", "MASTER_HA_LIST")  # condor_master starts the daemons of both.
 SETTINGS = (
-    *(*MASTERS_LISTS, "ACCOUNTANT_DATABASE_FILE"),
+    *(*MASTERS_LISTS, "ACCOUNTANT_DATABASE_FILE", ADDRESS_FILE),
     *("COLLECTOR_HOST", "COLLECTOR_PORT", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
 COLLECTOR, COLLECTOR_PORT = "condor_collector", 9618
@@ -148,6 +149,7 @@ class NegotiatorService(CondorService):
                     FaultName.SCHEDULER_MISCONFIGURED,
                 )
             ]
+        self._follow_master(settings, leads=leads)
         host = config.me.host
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
         found = list(_daemons_of_the_master(tools, settings))

@@ -30,6 +30,7 @@ from hadelect.schedulers.htcondor import job_log, undone
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
+from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
@@ -136,9 +137,9 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Read the settings that a start needs, and cache them. Raises OSError."""
+        """Read the settings that a start and the checks need, and cache them. Raises OSError."""
         names = ("JOB_QUEUE_LOG", "CONDOR_FSYNC", "COLLECTOR_HOST", "TRUST_DOMAIN", *NUMBERS)
-        self._settings = self._tools.settings(*names)
+        self._settings = self._tools.settings(*names, ADDRESS_FILE)
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
@@ -214,9 +215,11 @@ class ScheddService(CondorService):
             return []
         grave = Severity.NOT_READY if leads else Severity.UNABLE
         try:
-            log = Path(self._read_settings()["JOB_QUEUE_LOG"])
+            settings = self._read_settings()
         except OSError as error:
             return [Obstacle(grave, str(error), FaultName.SCHEDULER_MISCONFIGURED)]
+        self._follow_master(settings, leads=leads)
+        log = Path(settings["JOB_QUEUE_LOG"])
         if not is_dir(log.parent):
             spool = shlex.quote(str(log.parent))
             remedy = f"run `install -d -o condor -g condor {spool}`, or mount it"

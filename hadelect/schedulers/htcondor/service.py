@@ -6,13 +6,16 @@ import os
 import re
 import shlex
 from collections import defaultdict
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import ClassVar
 
+from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
 from hadelect.core.replication.room import AMPLE_SAVES
 from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
+from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE, Reconfig
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
@@ -25,6 +28,10 @@ class CondorService(Service):
     # The settings that must be equal on all head nodes. Each key is a name for messages, and stands
     # for all settings that match its pattern.
     compared: ClassVar[dict[str, str]]
+
+    def __init__(self, config: Callable[[], Config]) -> None:
+        super().__init__(config)
+        self._reconfig = Reconfig()
 
     @property
     def _subsystem(self) -> str:
@@ -39,6 +46,15 @@ class CondorService(Service):
     def _tools(self) -> Tools:
         spec = self._config().controllee
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
+
+    def _follow_master(self, settings: Mapping[str, str], *, leads: bool) -> None:
+        """Pass a `condor_reconfig` on to the scheduler. `settings` must have just been read.
+
+        `obstacles` calls this, because `tend` rests while users are not served, and the new
+        configuration may be the repair. The leader's check before a restart has no `leads`.
+        """
+        if self.is_in_daemon and (leads or not self.pid):
+            self._reconfig.follow(settings[ADDRESS_FILE], self.pid, self._argv[0])
 
     def patience(self) -> float:
         """Return how long condor_master would wait for a silent daemon.
