@@ -244,6 +244,8 @@ class MakeWay:
     # The leader's disk is full, so the leader hands over even if its last changes cannot be copied.
     cannot_save: bool = False
     unsaved_ms: Millis = Millis(0)  # For how long the full disk has prevented saving the state.
+    # The member will report this trouble as a standby, too, so it needs no cooldown.
+    shows_on_standby: bool = False
 
 
 @frozen_struct

@@ -304,6 +304,7 @@ class ResignState:
     is_drain: bool = False
     # Why the move was called off, or "". If set, the leader tries to take the leadership again.
     called_off: str = ""
+    makes_way: bool = False  # The leader has begun the move by itself, because of its own trouble.
 
 
 @frozen_struct

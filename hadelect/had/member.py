@@ -7,6 +7,7 @@ process, as they do in tests.
 import asyncio
 import secrets
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -379,7 +380,7 @@ class Member:
                     config,
                     state,
                     self._readiness.add_source(FaultName.READY_CHECK_FAILS),
-                    self._make_way,
+                    partial(self._make_way, shows_on_standby=True),
                 )
             )
             cannot_start = self._readiness.add_source(FaultName.CANNOT_START, unable=True)
@@ -512,13 +513,14 @@ class Member:
         if warning:
             self.note(f"on {self.rules.me}: {warning}", warning=True)
 
-    async def _make_way(self, to: str, because: str) -> bool:
+    async def _make_way(self, to: str, because: str, *, shows_on_standby: bool = False) -> bool:
         """Ask the core for a planned move, because this leader cannot serve users.
 
         Return whether the core has agreed.
         """
         answer = await self.driver.ask(
-            lambda number: MakeWay(number, Name(to), because), "hadelect"
+            lambda number: MakeWay(number, Name(to), because, shows_on_standby=shows_on_standby),
+            "hadelect",
         )
         return answer.ok
 

@@ -149,7 +149,10 @@ async def _keep_checking(
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
-    """Hand over if this leader's scheduler lacks data that it would have on another head node."""
+    """Hand over if this leader's scheduler lacks data that it would have on another head node.
+
+    No cooldown follows. The member stays not ready until its check as a standby succeeds.
+    """
     better, because = await _warmer_members(config)
     if better:  # Check again: a user's first jobs reach one collector a moment before the other.
         await asyncio.sleep(LEADER_SECONDS)

@@ -75,6 +75,8 @@ class Obstacle:
     severity: Severity
     text: str  # The message for the administrator. It must include the remedy.
     name: FaultName
+    # A standby's checks find this fault, too. So a leader that hands over needs no cooldown.
+    shows_on_standby: bool = False
 
     @property
     def fault(self) -> ReportedFault:

@@ -144,7 +144,7 @@ EVENTS: st.SearchStrategy[Event] = st.one_of(
     st.builds(PeerRefused, NAMES, st.just("a twin"), HELLOS, is_twin=st.just(True)),
     st.builds(HandshakeFailed, NAMES, WORDS),
     st.builds(ReadinessChanged, WORDS, st.booleans()),
-    st.builds(MakeWay, st.just(1), NAMES, WORDS),
+    st.builds(MakeWay, st.just(1), NAMES, WORDS, shows_on_standby=st.booleans()),
     st.builds(DeathNotice, PROOFS),
     st.builds(SupervisorReady, HASHES),
     st.builds(OrphanStillRunning, WORDS),

@@ -92,12 +92,13 @@ def test_hadelect_moves_by_itself_only_to_a_copy_as_recent_as_after_a_crash(
     assert (leader.state.leaving is not None, not refusals) == (moves, moves)
 
 
+@pytest.mark.parametrize("shows_on_standby", [False, True])
 @pytest.mark.parametrize(("lag_ms", "successor"), [(100, C), (41_000, None)])
 def test_an_automatic_move_does_not_turn_to_an_old_copy_if_the_successor_drops_out(
-    lag_ms, successor
+    lag_ms, successor, shows_on_standby
 ):
     leader = running_leader(copy_of(5), said=copy_of(5))
-    leader.feed(MakeWay(1, B, "munge fails"))
+    leader.feed(MakeWay(1, B, "munge fails", shows_on_standby=shows_on_standby))
     leader.hear(C, Report(peer_state(replica=copy_of(4, lag_ms=lag_ms))))
     leader.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     assert leader.state.leaving.successor == successor

@@ -1047,6 +1047,14 @@ NAMES_AND_MOVES = (
         trace("move_no_circles"),
     ),
     Mutant(
+        "an empty collector costs a cooldown",
+        "core/election/resign.py",
+        "if not asked.shows_on_standby:",
+        "if True:",
+        "the primary stays not ready after its collector is full again",
+        trace("move_empty_collector"),
+    ),
+    Mutant(
         "only the holder writes a hold into the lock",
         "core/election/lock.py",
         " or (config.now.hold and self._denial(None) is None)",

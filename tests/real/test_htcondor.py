@@ -69,14 +69,6 @@ def assert_matches_go_on(
     pool.negotiators.assert_no_overlap()
 
 
-def end_cooldown(pool: CondorHadPool, old_leader: Machine) -> None:
-    """Fill the collector that made the old leader hand over, and type the advised retry."""
-    pool.fill_collectors()
-    advice = "hadelect status | grep -o 'hadelect retry [^`]*'"
-    old_leader.wait_for(advice)
-    old_leader.sh(old_leader.sh(advice))
-
-
 def heal(pool: CondorHadPool) -> None:
     for machine in pool.managers:
         machine.mend() if machine.init else machine.boot()
@@ -208,7 +200,6 @@ def test_the_negotiator_moves_when_the_leaders_collector_hangs(pool: CondorHadPo
         leader.sh("pkill -STOP condor_collect")
         pool.wait_for_match(besides=leader, seconds=150)
         leader.sh("pkill -CONT condor_collect")
-    end_cooldown(pool, leader)
     heal(pool)
 
 
@@ -252,7 +243,6 @@ def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHa
     with assert_matches_go_on(pool, "restart of the leader's HTCondor") as leader:
         leader.sh("systemctl restart condor")
         pool.wait_for_match(besides=leader)
-    end_cooldown(pool, leader)
     heal(pool)
 
 

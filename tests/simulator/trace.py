@@ -375,9 +375,11 @@ class Script:
         daemon.feed(ReadinessChanged(why.get(words[1], ""), is_unable=words[1] == "unable"))
 
     def make_way(self, words: list[str]) -> None:
-        """`make-way LEADER MEMBER`: the leader finds that it cannot hold the service address."""
+        """`make-way LEADER MEMBER [empty]`: the leader lacks its address, or a full collector."""
         self._commands += 1
         order = MakeWay(self._commands, Name(words[1]), "it cannot hold the service address")
+        if "empty" in words:
+            order = MakeWay(order.id, order.to, "its collector is empty", shows_on_standby=True)
         self.machine(words[0]).command(order)
 
     def handover(self, words: list[str]) -> None:

@@ -150,7 +150,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
 
 
 def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
-    """Hand over to `asked.to` and begin a cooldown, because our scheduler cannot serve users."""
+    """Hand over to `asked.to`, because our scheduler cannot serve users."""
     if state.leading is None or state.leaving:
         refusal = f"{rules.me} does not lead any more"
     else:
@@ -160,13 +160,15 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
     if refusal := refusal or start_gate.unasked_refusal(state, asked.to, asked.unsaved_ms):
         state.answer(asked.id, refusal, ok=False)
         return
-    trouble = (
-        f"it had trouble as leader: {asked.because}; once that is repaired: `{HADELECT} retry"
-        f" {rules.me}`"
-    )
-    state.fitness = replace(state.fitness, trouble=trouble, has_made_way=True)
-    cooldown.begin(rules, state)
-    begin_resign(rules, state, ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id))
+    if not asked.shows_on_standby:
+        trouble = (
+            f"it had trouble as leader: {asked.because}; once that is repaired: `{HADELECT} retry"
+            f" {rules.me}`"
+        )
+        state.fitness = replace(state.fitness, trouble=trouble, has_made_way=True)
+        cooldown.begin(rules, state)
+    leaving = ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id, makes_way=True)
+    begin_resign(rules, state, leaving)
 
 
 # --- A successor that cannot take over any more ---
@@ -183,11 +185,10 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     if not because:
         return
     other, stays = start_gate.successor(rules, state), may_stay(rules, state, leaving)
-    makes_way = bool(state.fitness.trouble)
     is_harmful = stays and (
         leaving.cause is Cause.PRIMARY
         or move_refusal(rules, state, other)
-        or (makes_way and start_gate.unasked_refusal(state, other))
+        or (leaving.makes_way and start_gate.unasked_refusal(state, other))
     )
     if other is not None and not is_harmful and not why_declined(rules, state, other):
         state.leaving = replace(leaving, successor=other)

@@ -9,6 +9,8 @@ move back to a primary that fails whenever it leads is delayed, too.
 #
 # 1. After a leader has handed over because of its own trouble, other head nodes are preferred for a
 #    cooldown. If the trouble returns soon after it leads again (a relapse), the cooldown doubles.
+#    Trouble that a standby finds as well, such as an empty collector, needs no cooldown: the member
+#    is not ready for exactly as long as that trouble lasts.
 # 2. A member in its cooldown still leads if no other member can (queries/blockers.py).
 # 3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
 #    have made way before, the trouble is probably the same on both, and the scheduler stays where
