@@ -12,6 +12,7 @@ import pytest
 from hadelect.config.model import CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.htcondor import negotiator as negotiator_module
 from hadelect.schedulers.htcondor import startds
 from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
@@ -59,6 +60,33 @@ def test_a_standby_asks_every_collector_at_its_port(head, script, because):
     answer = head.service.ask(leads=False)
     assert answer.outcome is (Outcome.UNKNOWN if because else Outcome.DONE)
     assert because in answer.because
+
+
+@pytest.mark.parametrize(
+    ("own", "age", "outcome"),
+    [
+        ("echo CM1.example.org", 700, Outcome.DONE),
+        ("echo cm2.example.org", 700, Outcome.UNKNOWN),
+        ("true", 700, Outcome.UNKNOWN),
+        ("true", 5, Outcome.DONE),
+        ("exit 1", 700, Outcome.DONE),
+    ],
+    ids=["listed", "only the dead negotiator", "not listed", "restarted", "switched off"],
+)
+def test_the_leader_believes_another_collector_only_if_its_own_is_new_or_silent(
+    head, monkeypatch, own, age, outcome
+):
+    monkeypatch.setattr(negotiator_module, "REPORT_SECONDS", -1)
+    started = head.home / ".collector_address"
+    started.touch()
+    os.utime(started, (time.time() - age,) * 2)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}", "COLLECTOR_HOST = cm1:0")
+    install_tool(head.home, "condor_status", f'if [ "$2" = cm1:0 ]; then {own}; else echo cm1; fi')
+    head.service.pid = os.getpid()
+    assert head.service.ask(leads=True).outcome is outcome
+    found = head.service.obstacles(leads=True, in_doubt=False)
+    silent = [("collector_silent", True)] * (own == "exit 1")
+    assert [(one.name, one.shows_on_standby) for one in found] == silent
 
 
 @pytest.mark.parametrize("name", ["DAEMON_LIST", "MASTER_HA_LIST"])

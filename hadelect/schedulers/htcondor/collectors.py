@@ -73,7 +73,7 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     own = collectors.pop(me.host)
     ours = _ask(tools, own, "-limit", "1")
-    if ours is None or _can_match(ours) or (ours["slots"] and not _is_filling(tools, own)):
+    if ours is None or _can_match(ours) or (ours["slots"] and not is_filling(tools, own)):
         return []
     others = [member for member in members if member.host != me.host]
     counts = _ask_all(tools, collectors, "-limit", "1")
@@ -95,7 +95,8 @@ def _lacks_user(tools: Tools, own: str, other: str) -> bool:
     return waiting.code == known.code == 0 and bool(lacking)
 
 
-def _is_filling(tools: Tools, collector: str) -> bool:
+def is_filling(tools: Tools, collector: str) -> bool:
+    """Return whether this machine's collector is so new that it may still lack ads."""
     with contextlib.suppress(OSError):
         if file := tools.settings("COLLECTOR_ADDRESS_FILE")["COLLECTOR_ADDRESS_FILE"]:
             return time.time() - start_of(tools, collector, Path(file)) < FILLING_SECONDS

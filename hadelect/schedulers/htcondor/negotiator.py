@@ -13,9 +13,11 @@ from typing import ClassVar
 
 from hadelect.config import parser, values
 from hadelect.config.model import Config
+from hadelect.config.own_entry import short_name
 from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
+from hadelect.schedulers.htcondor.collectors import is_filling
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
 from hadelect.schedulers.htcondor.refusals import Refusals
@@ -58,9 +60,9 @@ class NegotiatorService(CondorService):
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
         self._usage = ""  # The result of `_usage_of` when the negotiator was last seen active.
-        # The host whose collector last knew the negotiator. It is asked first.
+        # The host whose collector last knew the negotiator. A standby asks it first.
         self._answering = ""
-        self._reported_pid = 0  # The pid of the last negotiator that our own collector has listed.
+        self._reported_pid = 0  # The pid of the last negotiator that a collector has listed.
         self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
@@ -80,7 +82,7 @@ class NegotiatorService(CondorService):
         """
         config = self._config()
         if not leads:
-            return self._ask_collectors([member.host for member in config.members])
+            return self._ask_collectors(leads=False)
         if not self._wait_for_activity(config.check.timeout):
             return QueryResult(
                 Outcome.FAILED,
@@ -89,25 +91,35 @@ class NegotiatorService(CondorService):
         # The first probe comes before the negotiator's first ad, and the next probe comes only much
         # later. So the first probe waits for that ad.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
-        while (answer := self._ask_collectors([config.me.host])).outcome is not Outcome.DONE:
+        while (answer := self._ask_collectors(leads=True)).outcome is not Outcome.DONE:
             if pid == self._reported_pid or pid != self.pid or time.monotonic() > deadline:
                 return answer
             time.sleep(4 * POLL_SECONDS)
         self._reported_pid = pid
         return answer
 
-    def _ask_collectors(self, hosts: list[str]) -> QueryResult:
+    def _ask_collectors(self, *, leads: bool) -> QueryResult:
+        """Ask one collector after the other, until one of them lists the negotiator.
+
+        The leader ignores the ad of another head node's negotiator, which outlives a power cut. It
+        asks further collectors only if its own is silent or new, as after `condor_restart`.
+        """
         config, tools = self._config(), self._tools
-        collectors, because = tools.collectors_of(hosts), ""
-        for host in sorted(hosts, key=lambda one: (one != self._answering, one != config.me.host)):
+        me, hosts = config.me.host, [member.host for member in config.members]
+        first = me if leads else self._answering
+        dead = set(map(short_name, hosts)) - {short_name(me)} if leads else set()
+        collectors, because = tools.collectors_of([me, *hosts]), ""
+        for host in sorted(collectors, key=lambda one: one != first):
             ran = _negotiators(tools, collectors[host])
-            if ran.code == 0 and ran.output.strip():
+            if ran.code == 0 and set(map(short_name, ran.output.split())) - dead:
                 self._answering = host
                 return QueryResult(Outcome.DONE)
             unknown = (
                 f"the collector on {host} knows no negotiator; see NegotiatorLog on the leader"
             )
             because = because or (unknown if ran.code == 0 else _silent(host, ran))
+            if leads and host == me and ran.code == 0 and not is_filling(tools, collectors[me]):
+                break
         return QueryResult(Outcome.UNKNOWN, because)
 
     def _wait_for_activity(self, seconds: float) -> bool:
@@ -155,14 +167,16 @@ class NegotiatorService(CondorService):
         found = list(_daemons_of_the_master(tools, settings))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
             found += journal_obstacles(log, leads=leads)
-        if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
+        has_answered = leads and not in_doubt and self._answering in {"", host}
+        if not has_answered and (ran := _negotiators(tools, own)).code != 0:
             # Users' queries can keep a collector busy, and the negotiator then asks another one. So
             # a leader hands over only if nothing listens at the collector's port, or if a signal
             # has stopped the collector.
             is_on = _port_of(own, settings["COLLECTOR_PORT"]) in listening_ports()
             stays = leads and is_on and not _is_stopped(COLLECTOR)
             severity = Severity.NOT_READY if stays else Severity.UNABLE
-            return [*found, Obstacle(severity, _silent(host, ran), FaultName.COLLECTOR_SILENT)]
+            name = FaultName.COLLECTOR_SILENT
+            return [*found, Obstacle(severity, _silent(host, ran), name, shows_on_standby=True)]
         found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
         if self.is_in_daemon and (address_file := settings["COLLECTOR_ADDRESS_FILE"]):
             found += self._startds.obstacles(tools, own, Path(address_file), config.state_dir)
@@ -170,7 +184,7 @@ class NegotiatorService(CondorService):
 
 
 def _negotiators(tools: Tools, collector: str) -> ToolResult:
-    return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Name")
+    return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Machine")
 
 
 def _port_of(collector: str, default: str) -> int:
