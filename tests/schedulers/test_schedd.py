@@ -107,6 +107,43 @@ def test_the_collectors_stay_as_they_are_if_no_order_is_better(head, collectors)
     assert not start(head, 3, is_unplanned=True).environment
 
 
+# HTCondor 25 applies a template to the schedd's settings, unless its switch is false.
+WITH_TEMPLATE = r"""
+names='^JOB_TRANSFORM_NAMES ='
+if [ "$_CONDOR_AUTO_USE_FEATURE_RETRY" ]; then
+    cat "$CONDOR_CONFIG"
+else
+    grep -v "$names" "$CONDOR_CONFIG"
+    printf '# from AUTO_USE_FEATURE_Retry\nJOB_TRANSFORM_Retry = SET A 1\n'
+    echo "JOB_TRANSFORM_NAMES = $(sed -n "s/$names//p" "$CONDOR_CONFIG") Retry"
+fi
+"""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "differs"),
+    [
+        ("", "", False),
+        ("JOB_TRANSFORM_NAMES = Site", "JOB_TRANSFORM_NAMES = Site", False),
+        ("", "JOB_TRANSFORM_NAMES = Site", True),
+        ("", "AUTO_USE_FEATURE_Retry = true", True),
+    ],
+)
+def test_only_the_sites_own_transforms_must_be_equal_during_an_upgrade(head, old, new, differs):
+    head.configure(old)
+    leaders = head.service.facts(leads=True)
+    head.configure(new)
+    install_tool(head.home, "condor_config_val", WITH_TEMPLATE)
+    difference = head.service.difference(head.service.facts(leads=False), leaders, "cm2")
+    assert bool(difference) == differs
+    assert ("`condor_config_val -subsystem SCHEDD -summary`" in difference) == differs
+
+
+def test_a_leader_of_release_0_6_0_that_counts_htcondors_transform_is_no_difference(head):
+    leaders = (("JOB_TRANSFORM_*", "0123abcd"),)
+    assert not head.service.difference(head.service.facts(leads=False), leaders, "cm2")
+
+
 def warnings_of(head, *, leads):
     found = head.service.obstacles(leads=leads, in_doubt=False)
     return [one.text for one in found if one.severity is Severity.WARNING and "format" in one.text]
@@ -224,6 +261,36 @@ def test_a_saved_copy_names_the_lost_removals_holds_and_ends(head, earlier):
     ]
     head.queue.write_text(common + submitted(200))
     assert saved.new_in(JobIds(first_void=101, last_void=199)) == []
+
+
+def started(proc, at, status=2):
+    return f"103 2.{proc} JobStatus {status}\n103 2.{proc} JobCurrentStartDate {at}\n"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_named"),
+    [
+        (statuses(1), "", True),
+        (statuses(1), f"{started(0, 200)}{statuses(4)}102 2.0\n", True),
+        ("", started(0, 200), True),
+        (started(0, 50), "", True),
+        (started(0, 100), statuses(1), False),
+        (started(0, 100, status=6), "", False),
+        ("", "", False),
+        ("103 02.-1 JobUniverse 7\n", started(0, 200), False),
+    ],
+    ids=[
+        *("idle again", "has run again", "compacted during its second run", "an earlier run"),
+        *("evicted later", "the same run", "gone", "DAGMan"),
+    ],
+)
+def test_a_saved_copy_names_a_lost_start(head, before, after, is_named):
+    copy = head.config.saved_copies / "7.42-files"
+    (copy / "0.spool").mkdir(parents=True)
+    (copy / "0.spool/job_queue.log").write_text(START + submitted(2) + started(0, 100))
+    head.queue.write_text(START + submitted(2) + before + submitted(100) + after)
+    named = LostJob(2, "alice", "/home/a b", "", "2.0", Fate.MAY_RUN_TWICE, "Running")
+    assert head.service.lost_in(copy, (3, 99)) == [named] * is_named
 
 
 def test_users_must_repeat_what_they_did_after_the_last_write_to_this_copy(head):

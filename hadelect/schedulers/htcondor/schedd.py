@@ -81,8 +81,9 @@ class ScheddService(CondorService):
 
     program = SCHEDD
     advice_after_loss = (
-        "A job or a DAG that was removed, held or finished in that time may be running again. Its"
-        " owner must check it with `condor_q`, and stop it with `condor_rm` or `condor_hold`."
+        "A job or a DAG that was started, removed, held or finished in that time may be running"
+        " again. Its owner must check it with `condor_q`, and can stop it with `condor_rm` or"
+        " `condor_hold`."
     )
     harm_of_restore = (
         "jobs that are newer than that copy are lost, even if they are running; jobs and DAGs that"
@@ -96,7 +97,7 @@ class ScheddService(CondorService):
         "SCHEDD_NAME": "SCHEDD_NAME",
         "SCHEDD_CLUSTER_*": "SCHEDD_CLUSTER_.*",
         "SYSTEM_PERIODIC_*": "SYSTEM_PERIODIC_.*",
-        "JOB_TRANSFORM_*": "JOB_TRANSFORM_.*",
+        "JOB_TRANSFORM*": "JOB_TRANSFORM_.*",  # Release 0.6.0 has another checksum.
         "SUBMIT_REQUIREMENT_*": "SUBMIT_REQUIREMENT_.*",
     }
 
@@ -383,11 +384,11 @@ class ScheddService(CondorService):
 
     def _revived(self, saved: str, void: tuple[int, int]) -> list[LostJob] | None:
         """Return the jobs that the loss has brought back, or None if that cannot be told now."""
-        if not (stopped := undone.stopped_in(saved)):
+        if not (jobs := undone.progress_in(saved)):
             return []
         try:
             log = Path(self._last_settings()["JOB_QUEUE_LOG"])
-            return undone.revived(stopped, log, lambda one: self.later_id(one, void[1]) != void[1])
+            return undone.revived(jobs, log, lambda one: self.later_id(one, void[1]) != void[1])
         except OSError:
             return None
 

@@ -26,7 +26,8 @@ from hadelect.system.paths import exists
 class CondorService(Service):
     program: ClassVar[str]
     # The settings that must be equal on all head nodes. Each key is a name for messages, and stands
-    # for all settings that match its pattern.
+    # for all settings that match its pattern. A member ignores a key that it does not know. So if
+    # a checksum is computed in a new way, its key must change, or an upgrade would be refused.
     compared: ClassVar[dict[str, str]]
 
     def __init__(self, config: Callable[[], Config]) -> None:
@@ -89,9 +90,10 @@ class CondorService(Service):
             return "condor_config_val cannot read HTCondor's configuration; run it to see why"
         ours = dict(own)
         differing = ", ".join(name for name, digest in leaders if ours.get(name, digest) != digest)
+        command = shlex.join(self._tools.summary_command)
         return differing and (
-            f"its {differing} differs from that of {leader}; compare `condor_config_val -summary`"
-            " on both, and give all head nodes the same values"
+            f"its {differing} differs from that of {leader}; compare `{command}` on both, and give"
+            " all head nodes the same values"
         )
 
 

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -108,14 +108,30 @@ class Tools:
         )
         return found[1] if found else ""
 
+    @property
+    def summary_command(self) -> tuple[str, ...]:
+        """The command that prints the daemon's settings that differ from HTCondor's defaults."""
+        return ("condor_config_val", *self._reader, "-summary")
+
     def changed_settings(self) -> list[tuple[str, str]]:
-        """Return the settings that differ from HTCondor's defaults, unexpanded. Raises OSError."""
-        ran = self.run("condor_config_val", *self._reader, "-summary")
+        """Return the settings that the site has changed, unexpanded. Raises OSError.
+
+        A release may apply templates by itself, as HTCondor 25 does for a job transform. They are
+        switched off for a second reading. Skipping their sections would not do, because such a
+        section also has the site's entries of each list that the template extends.
+        """
+        summary = self._summary()
+        changed = _settings_in(summary)
+        switches = re.findall(r"^# from (AUTO_USE_\w+)$", summary, re.MULTILINE)
+        built_in = set(map(str.upper, switches)).difference(name for name, _ in changed)
+        return _settings_in(self._summary(built_in)) if built_in else changed
+
+    def _summary(self, switched_off: Iterable[str] = ()) -> str:
+        settings = dict.fromkeys(switched_off, "false")
+        ran = self.run(*self.summary_command, seconds=TOOL_SECONDS, given="", **settings)
         if ran.code != 0:
             raise OSError(f"condor_config_val: {ran.complaint}")
-        pattern = r"^([\w.]+) (?:= ?(.*)$|@=(\w+)\n((?s:.*?))^@\3$)"
-        found = re.findall(pattern, ran.output, re.MULTILINE)
-        return [(name.upper(), line or lines) for name, line, _, lines in found]
+        return ran.output
 
     def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
         """Return, for each host, its collector's address for the option `-pool`."""
@@ -124,6 +140,12 @@ class Tools:
         except OSError:
             entries = []
         return {host: collector_entry(host, entries) for host in hosts}
+
+
+def _settings_in(summary: str) -> list[tuple[str, str]]:
+    pattern = r"^([\w.]+) (?:= ?(.*)$|@=(\w+)\n((?s:.*?))^@\3$)"
+    found = re.findall(pattern, summary, re.MULTILINE)
+    return [(name.upper(), line or lines) for name, line, _, lines in found]
 
 
 def collector_entry(host: str, entries: Sequence[str]) -> str:
