@@ -158,6 +158,29 @@ def signal_and_wait_for_exit(machine: Machine, program: str, signal: str) -> Non
     wait_until(lambda: not pids & set(machine.pids_of(program)), 75, lambda: "it is not restarted")
 
 
+def advised_difference(refusal: str, one: Machine, other: Machine) -> set[str]:
+    """Return the lines in which the output of the advised command differs on these machines."""
+    (command,) = re.findall("compare `([^`]*)`", " ".join(refusal.split()))
+    return set(one.sh(command).splitlines()) ^ set(other.sh(command).splitlines())
+
+
+def is_negotiator_ok(judge: CondorJudge) -> bool:
+    """Return whether `status` is OK. It must not blame a collector's fault on the negotiator."""
+    status = judge.matches.cluster.desk.try_sh("sleep 1; hadelect status")
+    assert not re.search(r"\[(cooldown|users_not_served)\]", status.stdout), status.stdout
+    return status.returncode == 0
+
+
+def refill_without_cooldown(judge: CondorJudge, head: Machine) -> None:
+    refill = "hadelect status | grep -oP '`\\K(condor_status|xargs) [^`]*' | sh"
+
+    def is_full() -> bool:
+        head.try_sh(refill)
+        return is_negotiator_ok(judge)
+
+    wait_until(is_full, 120, lambda: head.try_sh("hadelect status").stdout)
+
+
 # --- Machines ---
 
 
@@ -265,7 +288,9 @@ def wrong_owner_of_the_journals(judge, leader, standby):
 @fault()
 def standby_would_remove_jobs(judge, leader, standby):
     standby.write(f"{CONFIG}/70-old.config", "SYSTEM_PERIODIC_REMOVE = JobStatus == 5\n")
-    assert "SYSTEM_PERIODIC_* differs" in leader.sh(f"{SCHEDD} handover", code=1)
+    refusal = leader.sh(f"{SCHEDD} handover", code=1)
+    assert "SYSTEM_PERIODIC_* differs" in refusal
+    assert "SYSTEM_PERIODIC_REMOVE = JobStatus == 5" in advised_difference(refusal, leader, standby)
     standby.sh(f"rm {CONFIG}/70-old.config; sync")
 
 
@@ -302,6 +327,42 @@ def htcondor_stops_on_the_leader(judge, leader, standby):
     wait_for_takeover(judge.matches, standby)
     wait_for_degraded(judge.matches, f"collector on {leader}.* does not answer")
     leader.sh("systemctl start condor")
+    refill_without_cooldown(judge, leader)
+
+
+@fault()
+def condor_restart_on_the_leader(judge, leader, standby):
+    leader, standby = judge.negotiators()
+    leader.sh("condor_restart")
+    wait_until(lambda: not is_negotiator_ok(judge), 75, lambda: "the new collector is not noticed")
+    wait_for_takeover(judge.matches, standby)
+    refill_without_cooldown(judge, leader)
+
+
+@fault(within=60)
+def collector_is_off_and_the_negotiator_must_stay(judge, leader, standby):
+    leader, standby = judge.negotiators()
+    leader.sh(f"hadelect drain {standby}; condor_off -collector")
+    wait_for_degraded(judge.matches, f"collector on {leader}.* does not answer")
+    end = time.time() + 30  # After 25 s without an answer, `status` would report an outage.
+    while time.time() < end:
+        assert not is_negotiator_ok(judge)
+    judge.matches.wait_for_jobs(2)
+    leader.sh(f"condor_on -collector; hadelect undrain {standby}")
+
+
+@fault()
+def plain_condor_reconfig(judge, leader, standby):
+    heads, file = [leader, standby], f"{CONFIG}/70-limit.config"
+    daemons = {"-negotiator": judge.negotiators()[0], "-schedd -name ha-schedd@": leader}
+    pids = "pgrep -ox condor_negotiat; pgrep -ox condor_schedd"
+    before = [head.try_sh(f"set +e; {pids}").stdout for head in heads]
+    for limit in (7, 8):
+        on_all(heads, f"echo 'TRIAL_LIMIT = {limit}' > {file}; condor_reconfig")
+        for daemon, head in daemons.items():
+            head.wait_for(f"condor_config_val {daemon} TRIAL_LIMIT | grep -x {limit}", 40)
+    on_all(heads, f"rm {file}; sync")
+    assert [head.try_sh(f"set +e; {pids}").stdout for head in heads] == before
 
 
 @fault()

@@ -1,15 +1,17 @@
 """The negotiator and a schedd on the same two head nodes, from a pool as get_htcondor leaves it."""
 
 import json
+import os
 import re
+import shutil
 import time
 
 import pytest
 
-from tests.real import manual
+from tests.real import manual, packages
 from tests.real.faults import wait_for_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
-from tests.real.htcondor_faults import FAULTS, judged_pool, resubmit_command
+from tests.real.htcondor_faults import FAULTS, advised_difference, judged_pool, resubmit_command
 from tests.real.machines import DOMAIN, on_all
 from tests.waiting import wait_until
 
@@ -80,11 +82,22 @@ def test_a_job_that_ends_during_a_failover_is_finished_soon(judge, cluster):
         leader.boot()
 
 
-def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
+def wait_for_start(cluster, job):
+    cluster.login.wait_for(f"grep '^001 (0*{job}00[.]' /shared/alice/events.log")
+
+
+def test_the_old_leader_names_the_jobs_and_the_starts_that_only_it_had(judge, cluster):
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    outages = []
+    login, outages = cluster.login, []
+    survives, starts = (
+        login.sh(cluster.long_job("waits", runs=runs)).split()[-1] for runs in (True, False)
+    )
+    wait_for_start(cluster, survives)
+    judge.wait_for_jobs(10)
     with judge.fault(outages, may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
+        login.sh(cluster.alice(f"condor_qedit {starts} Requirements true; condor_reschedule"))
+        wait_for_start(cluster, starts)
         judge.wait_for_jobs(4)
         leader.power_off()
         standby.wait_for("pgrep -x condor_schedd")
@@ -92,11 +105,15 @@ def test_the_old_leader_names_the_jobs_that_only_it_had(judge, cluster):
     lost = {job.id for job in outages[0].lost}
     assert len(lost) >= 3
     cluster.login.wait_for(f"{SCHEDD} lost | grep 'job {max(lost)} '", 60)
-    named = json.loads(cluster.login.sh(f"{SCHEDD} lost --format json 2>/dev/null"))["losses"][-1][
-        "jobs"
-    ]
+    login.wait_for(f"{SCHEDD} lost | grep 'job {starts}  state Running'", 60)
+    loss = json.loads(login.sh(f"{SCHEDD} lost --format json 2>/dev/null"))["losses"][-1]
+    named = loss["jobs"]
     assert lost <= {job["id"] for job in named}
     assert {(job["user"], job["directory"]) for job in named} == {("alice", "/shared/alice")}
+    assert survives not in {job["name"] for job in loss["may_run_twice"]}
+    print(login.sh(f"{SCHEDD} lost | grep -A9 'started again'"))
+    login.sh(cluster.alice(f"condor_rm {survives} {starts}"))
+    cluster.wait_for_working_node()
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
@@ -305,3 +322,40 @@ def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, clust
         login.sh(f"{NEW_KEY}\nsystemctl restart condor")
         wait_for_degraded(judge.matches, f"the collector refuses {login.address}")
         login.sh("cp -a /root/passwords.d /root/tokens.d /etc/condor/; systemctl restart condor")
+
+
+DOWNGRADE = f"""
+cd /shared/older; dpkg --force-unsafe-io --force-confold -i condor_*.deb condor-*.deb || true
+dpkg --force-unsafe-io --force-confold --configure -a; rm -f {CONFIG}/00-htcondor-9.0.config*
+systemctl restart condor; condor_version | grep ' 23[.]'
+"""
+
+
+@pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
+def test_the_schedd_moves_between_two_releases_of_htcondor(judge, cluster, stable_root):
+    """One head node goes back to the older release, as in the middle of an upgrade, and stays so.
+
+    The newer release adds a job transform of its own to those of the site.
+    """
+    new, old = judge.negotiators()
+    debs = packages.downloaded(stable_root, "--reinstall", "condor", "condor-upgrade-checks")
+    shutil.copytree(debs, new.site.shared / "older")
+    file, names = f"{CONFIG}/70-site.config", "JOB_TRANSFORM_NAMES = $(JOB_TRANSFORM_NAMES) Site\n"
+    with judge.fault([], may_lose=False):
+        new.sh(f"{SCHEDD} drain {old}")
+        old.sh(DOWNGRADE)
+        new.write(file, f"JOB_TRANSFORM_Site = SET Site 1\n{names}")
+        old.write(file, "JOB_TRANSFORM_Site = SET Site 1\n")
+        new.sh(f"{SCHEDD} undrain {old}")
+        refusal = new.sh(f"{SCHEDD} handover", code=1)
+        lines = advised_difference(refusal, new, old)
+        assert any(re.match("JOB_TRANSFORM_NAMES = +Site", line) for line in lines)
+        old.write(file, new.sh(f"cat {file}"))
+        new.wait_for(STATUS)
+        new.sh(f"{SCHEDD} handover")
+        judge.wait_until_served()
+        old.wait_for(STATUS)
+        old.sh(f"{SCHEDD} drain {old}")
+        judge.wait_until_served()
+        assert cluster.controllers.leader() is new
+        old.sh(f"{SCHEDD} undrain {old}")
