@@ -383,8 +383,9 @@ class ServiceWatch(Observer):
             return False
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
         unsaved_ms = await self._unsaved_ms() if cannot_save else Millis(0)
+        because, shows = obstacle.text, obstacle.shows_on_standby
         answer = await self._driver.ask(
-            lambda number: MakeWay(number, to, obstacle.text, cannot_save, unsaved_ms), "hadelect"
+            lambda number: MakeWay(number, to, because, cannot_save, unsaved_ms, shows), "hadelect"
         )
         return answer.ok
 

@@ -30,6 +30,7 @@ from hadelect.schedulers.htcondor import job_log, undone
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
+from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
@@ -80,8 +81,9 @@ class ScheddService(CondorService):
 
     program = SCHEDD
     advice_after_loss = (
-        "A job or a DAG that was removed, held or finished in that time may be running again. Its"
-        " owner must check it with `condor_q`, and stop it with `condor_rm` or `condor_hold`."
+        "A job or a DAG that was started, removed, held or finished in that time may be running"
+        " again. Its owner must check it with `condor_q`, and can stop it with `condor_rm` or"
+        " `condor_hold`."
     )
     harm_of_restore = (
         "jobs that are newer than that copy are lost, even if they are running; jobs and DAGs that"
@@ -95,7 +97,7 @@ class ScheddService(CondorService):
         "SCHEDD_NAME": "SCHEDD_NAME",
         "SCHEDD_CLUSTER_*": "SCHEDD_CLUSTER_.*",
         "SYSTEM_PERIODIC_*": "SYSTEM_PERIODIC_.*",
-        "JOB_TRANSFORM_*": "JOB_TRANSFORM_.*",
+        "JOB_TRANSFORM*": "JOB_TRANSFORM_.*",  # Release 0.6.0 has another checksum.
         "SUBMIT_REQUIREMENT_*": "SUBMIT_REQUIREMENT_.*",
     }
 
@@ -136,9 +138,9 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Read the settings that a start needs, and cache them. Raises OSError."""
+        """Read the settings that a start and the checks need, and cache them. Raises OSError."""
         names = ("JOB_QUEUE_LOG", "CONDOR_FSYNC", "COLLECTOR_HOST", "TRUST_DOMAIN", *NUMBERS)
-        self._settings = self._tools.settings(*names)
+        self._settings = self._tools.settings(*names, ADDRESS_FILE)
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
@@ -214,9 +216,11 @@ class ScheddService(CondorService):
             return []
         grave = Severity.NOT_READY if leads else Severity.UNABLE
         try:
-            log = Path(self._read_settings()["JOB_QUEUE_LOG"])
+            settings = self._read_settings()
         except OSError as error:
             return [Obstacle(grave, str(error), FaultName.SCHEDULER_MISCONFIGURED)]
+        self._follow_master(settings, leads=leads)
+        log = Path(settings["JOB_QUEUE_LOG"])
         if not is_dir(log.parent):
             spool = shlex.quote(str(log.parent))
             remedy = f"run `install -d -o condor -g condor {spool}`, or mount it"
@@ -380,11 +384,11 @@ class ScheddService(CondorService):
 
     def _revived(self, saved: str, void: tuple[int, int]) -> list[LostJob] | None:
         """Return the jobs that the loss has brought back, or None if that cannot be told now."""
-        if not (stopped := undone.stopped_in(saved)):
+        if not (jobs := undone.progress_in(saved)):
             return []
         try:
             log = Path(self._last_settings()["JOB_QUEUE_LOG"])
-            return undone.revived(stopped, log, lambda one: self.later_id(one, void[1]) != void[1])
+            return undone.revived(jobs, log, lambda one: self.later_id(one, void[1]) != void[1])
         except OSError:
             return None
 

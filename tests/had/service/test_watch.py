@@ -203,6 +203,23 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("shows_on_standby", [False, True])
+async def test_only_a_fault_that_a_standby_would_miss_costs_a_cooldown(
+    module, tmp_path, shows_on_standby
+):
+    async with pool_of(tmp_path, 2, with_slow_timing) as pool:
+        first = await wait_for_stable_leader(pool)
+        (second,) = (one for one in pool if one is not first)
+        fault = Obstacle(Severity.UNABLE, "it is off", FaultName.COLLECTOR_SILENT, shows_on_standby)
+        driver = first.member.driver
+        first.member._service._service = broken = StandInService()
+        broken.obstacles = lambda **_: [fault]
+        first.member._service._findings._timing = replace(FAST, obstacle=0)
+        await async_wait_until(lambda: driver.state.leader == second.name)
+        assert (driver.state.fitness.until is None) == shows_on_standby
+
+
+@pytest.mark.ci
 async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
     """As with hadelect 0.4.0, the standby does not report its newer scheduler as an obstacle."""
     async with pool_of(tmp_path, 2, with_slow_timing) as pool:
