@@ -44,23 +44,35 @@ def warning_for(config: Config, files: UnitFiles | None = None) -> str:
     return ""
 
 
-def startable_units(config: Config, files: UnitFiles) -> Iterator[OwnUnit]:
-    """Yield the units that would start this pool's scheduler, and that nothing keeps from it.
-
-    A unit with the scheduler's usual name may start a script, whose effect is not known. That unit
-    is taken for the scheduler's unless it names the configuration of another cluster.
-    """
+def startable_units(config: Config, files: UnitFiles) -> list[OwnUnit]:
+    """Return the units that would start this pool's scheduler, and that nothing keeps from it."""
     spec = scheduler_of(config)
     # With <X>_START there is no command, and hadelect itself may use the unit.
     if not spec.argv or not spec.argv[0].startswith("/"):
-        return
+        return []
     scheduler = PoolScheduler(spec, config.state_paths)
-    matcher, usual = ProcessMatcher(scheduler), usual_unit(spec)
-    for name in dict.fromkeys(filter(None, (usual, *files.services_that_name(scheduler.name)))):
-        unit = OwnUnit(name, files)
-        is_lasting = "oneshot" not in values_of(files.settings_of(unit.name), "Type")
-        argv = tuple(files.command_of(unit.name))
-        is_scheduler = name == usual or (is_lasting and matcher.is_command(argv))
-        process = SchedulerProcess(argv, files.variables_of(unit.name), (Path("/"),), ())
-        if unit.can_start and is_scheduler and scheduler.is_run_by(process):
-            yield unit
+    # A unit with the scheduler's usual name may start a script, whose effect is not known.
+    names = filter(None, (usual_unit(spec), *_serving(scheduler, files)))
+    units = (OwnUnit(name, files) for name in dict.fromkeys(map(files.own_name, names)))
+    return [
+        one for one in units if one.can_start and scheduler.is_run_by(_process_of(one.name, files))
+    ]
+
+
+def _serving(scheduler: PoolScheduler, files: UnitFiles) -> Iterator[str]:
+    """Yield the services that keep the scheduler's program running.
+
+    With other arguments, the program may only do a chore for a timer. Such a unit is left out
+    unless it is made to start at boot.
+    """
+    matcher = ProcessMatcher(scheduler)
+    for name in files.services_that_name(scheduler.name):
+        argv, types = files.command_of(name), values_of(files.settings_of(name), "Type")
+        is_service = tuple(argv[1:]) == scheduler.argv[1:] or files.install_links(name)
+        if matcher.is_command(argv) and is_service and "oneshot" not in types:
+            yield name
+
+
+def _process_of(unit: str, files: UnitFiles) -> SchedulerProcess:
+    argv = tuple(files.command_of(unit))
+    return SchedulerProcess(argv, files.variables_of(unit), (Path("/"),), ())

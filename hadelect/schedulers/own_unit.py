@@ -9,12 +9,13 @@ import os
 import shlex
 from pathlib import Path
 
-from hadelect.core.texts.pool_name import HADELECT
-from hadelect.schedulers.unit_files import RELOAD, UnitFiles, full_name, values_of
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.schedulers.unit_files import RELOAD, UnitFiles, full_name, settings_in, values_of
 from hadelect.system.paths import is_file, is_symlink
 
 DROP_IN = "hadelect-block.conf"  # scripts/package/prerm knows this name, too.
 ASSERTION = "AssertPathExists"
+BLOCKED_FOR = "X-BlockedFor"  # Tells the pools apart. systemd ignores a name that begins with X-.
 
 
 class OwnUnit:
@@ -70,7 +71,8 @@ class OwnUnit:
         """Return the commands after which the unit cannot start. They do not stop the unit."""
         # systemd shows the description in the journal's line about a refused start.
         why = f"Blocked, because hadelect runs this scheduler. Use: {HADELECT} restart"
-        lines = ("[Unit]", f"Description={why}", f"{ASSERTION}={self._assertion}")
+        lines = ["[Unit]", f"Description={why}", f"{ASSERTION}={self._assertion}"]
+        lines.append(f"{BLOCKED_FOR}={HAD_UNIT}")
         write = f"printf '%s\\n' {shlex.join(lines)} > {shlex.quote(str(self.drop_in))}"
         return [shlex.join(("mkdir", "-p", str(self.drop_in.parent))), write, RELOAD]
 
@@ -102,3 +104,12 @@ class OwnUnit:
 
     def _links(self) -> list[Path]:
         return self._files.local_links_to(self.name)
+
+
+def blocked_units(files: UnitFiles) -> list[OwnUnit]:
+    """Return the units that `activate` has blocked for this pool."""
+    return [
+        OwnUnit(file.parent.stem, files)
+        for file in sorted(files.local.glob(f"*.d/{DROP_IN}"))
+        if str(HAD_UNIT) in values_of(settings_in([file]), BLOCKED_FOR)
+    ]

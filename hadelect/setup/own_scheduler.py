@@ -14,10 +14,10 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
-from hadelect.had.foreign import find_foreign, scheduler_of
+from hadelect.had.foreign import find_foreign, interpreter_of, scheduler_of
 from hadelect.had.own_unit_check import startable_units
 from hadelect.schedulers.machine import listening_ports, run_tool
-from hadelect.schedulers.own_unit import OwnUnit
+from hadelect.schedulers.own_unit import OwnUnit, blocked_units
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for, usual_unit
 from hadelect.schedulers.unit_files import UnitFiles
@@ -56,8 +56,11 @@ class OwnScheduler:
         )
         self.recipe = self._recipe()
         self.is_unit_named = bool(unit)
+        self._blocked = blocked_units(UnitFiles())
         if unit:
             self.recipe.unit = OwnUnit(unit).short_name
+        elif len(self._blocked) == 1:
+            self.recipe.unit = self._blocked[0].short_name
 
     @property
     def unit(self) -> OwnUnit | None:
@@ -90,7 +93,12 @@ class OwnScheduler:
 
     def pid(self) -> int:
         """Return the pid of this pool's scheduler if it runs here without hadelect, or else 0."""
-        return find_foreign(self._spec, self.pool.state, supervisor=0)[1]
+        pid = find_foreign(self._spec, self.pool.state, supervisor=0)[1]
+        if pid or not (self._spec.argv and interpreter_of(self._spec.argv[0])):
+            return pid
+        # After a script's `exec`, only its unit still knows that the process is the scheduler.
+        units = startable_units(self._config, UnitFiles())
+        return max((_main_pid(one.name) for one in units), default=0)
 
     def state_changed(self) -> int:
         """Return when the state last changed, in seconds since 1970, or 0 if there is no state."""
@@ -130,6 +138,8 @@ class OwnScheduler:
         Releases up to 0.6.0 have deleted the link of a unit whose file is below /opt.
         """
         if (unit := self.unit) is None:
+            if names := " and ".join(one.name for one in self._blocked):
+                raise SetupError(f"{names} are blocked; name the scheduler's unit with --unit")
             return
         ours = Path(self.recipe.program)
         theirs = Path(*UnitFiles().command_of(unit.name)[:1])
@@ -143,9 +153,9 @@ class OwnScheduler:
         link = f"{unit.systemctl('unmask')}; " * unit.is_masked
         link += shlex.join(("systemctl", "link", _unit_file_near(ours, unit.name) or "/PATH/FILE"))
         raise SetupError(
-            f"{problem}, so nothing was changed. Install or correct that unit, and repeat this"
-            " command. If the unit was a link, an earlier release of hadelect has deleted the link."
-            f" Make it again with `{link}`"
+            f"{problem}, so nothing was changed. Check the unit's name and its file, and repeat"
+            " this command. If the unit was a link that hadelect 0.6.0 or earlier has deleted, make"
+            f" that link again with `{link}`"
         )
 
     # --- The commands ---
@@ -268,11 +278,14 @@ def state_changed(pool: Pool) -> int:
 
 def unit_of(pid: int, program: str) -> str:
     """Return the service that has started `program` as its main process `pid`, or ""."""
-    for unit in UnitFiles().services_that_start(program):
-        asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
-        if run_tool(asked, ANSWER_SECONDS).output.strip() == str(pid):
-            return unit
-    return ""
+    units = UnitFiles().services_that_start(program)
+    return next((unit for unit in units if _main_pid(unit) == pid), "")
+
+
+def _main_pid(unit: str) -> int:
+    asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
+    answer = run_tool(asked, ANSWER_SECONDS).output.strip()
+    return int(answer) if answer.isdecimal() else 0
 
 
 def _unit_file_near(program: Path, unit: str) -> str:

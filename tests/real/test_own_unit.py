@@ -121,11 +121,25 @@ def test_the_unit_is_blocked_and_comes_back(site, head, kind):
     manual.wait_for_status_ok(head)
     assert_is_blocked(head, name)
 
-    print(head.sh(f"hadelect deactivate --unit {name}"))
+    print(head.sh("hadelect deactivate"))
     assert_unit_runs_it(head, name)
     assert {*before.splitlines()} <= {*head.sh(LISTING).splitlines()}
     head.reboot()
     assert_unit_runs_it(head, name)
+
+
+def test_a_unit_whose_script_ends_with_exec_is_not_overlooked(site, head):
+    script = "/opt/app/start"
+    head.write(script, f"#!/bin/sh\nexec {PROGRAM}\n")
+    head.write(f"{LOCAL}/app.service", UNIT.replace(PROGRAM, script))
+    head.write("/etc/hadelect/hadelect.conf", f"{CONF}APP = {script}\nAPP_ARGS =\n")
+    head.sh(f"chmod +x {script}; systemctl enable --now app")
+    assert "Name its unit" in head.sh("hadelect activate --here", code=1)
+    assert_unit_runs_it(head, "app")
+    head.sh("hadelect activate --unit app")
+    assert_is_blocked(head, "app")
+    head.sh("hadelect deactivate")
+    assert_unit_runs_it(head, "app")
 
 
 @pytest.mark.parametrize("kind", ["in a package", "in etc", "enabled by its path"])

@@ -10,9 +10,10 @@ import pytest
 
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
+from hadelect.core.texts import pool_name
 from hadelect.had.own_unit_check import warning_for
 from hadelect.schedulers import machine
-from hadelect.schedulers.own_unit import OwnUnit
+from hadelect.schedulers.own_unit import OwnUnit, blocked_units
 from hadelect.schedulers.unit_files import UnitFiles
 from tests.had.members import config_of
 
@@ -129,6 +130,18 @@ def test_the_unit_of_another_cluster_causes_no_warning(host: Host):
     other = host.write("other.conf", "ClusterName=other\nStateSaveLocation=/other\n")
     host.install(LOCAL, more=f"Environment=SLURM_CONF={other}")
     assert not host.warning(host.program)
+
+
+def test_a_chore_with_the_same_program_causes_no_warning(host: Host):
+    host.write(f"{LOCAL}/tidy.service", f"[Service]\nExecStart={host.program} --tidy\n")
+    assert not host.warning(host.program)
+
+
+def test_a_pool_knows_only_the_units_that_it_has_blocked(host: Host, monkeypatch):
+    host.type(host.unit("ours").block())
+    monkeypatch.setattr(pool_name, "_chosen", "other")
+    host.type(host.unit("theirs@a").block())
+    assert [one.name for one in blocked_units(UnitFiles(host.root))] == ["theirs@a.service"]
 
 
 def test_a_unit_that_hadelect_starts_causes_no_warning(host: Host):
