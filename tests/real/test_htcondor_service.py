@@ -102,6 +102,8 @@ def test_the_old_leader_names_the_jobs_and_the_starts_that_only_it_had(judge, cl
         leader.power_off()
         standby.wait_for("pgrep -x condor_schedd")
         leader.boot()
+        # The lost start's first run blocks its slot until the judge follows this advice.
+        standby.wait_for(f"{SCHEDD} status | grep slots_blocked")
     lost = {job.id for job in outages[0].lost}
     assert len(lost) >= 3
     cluster.login.wait_for(f"{SCHEDD} lost | grep 'job {max(lost)} '", 60)
