@@ -25,6 +25,7 @@ from typing import NoReturn
 import pytest
 
 from hadelect.supervisor import fence
+from tests import old_kernel
 
 NOBODY = 65534
 AS_NOBODY = {"user": NOBODY, "group": NOBODY, "extra_groups": ()}
@@ -122,6 +123,10 @@ OTHER_USERS = Need(
     lambda: succeeds(f"touch file; chown {NOBODY} file") and succeeds("true", **AS_NOBODY),
 )
 PTRACE = Need("root with CAP_SYS_PTRACE, to look into other processes", _can_inspect_another_user)
+DESCRIPTORS_OF_OTHERS = Need(
+    "root with CAP_SYS_PTRACE, and pidfd_getfd of Linux 5.6",
+    lambda: PTRACE.is_met and old_kernel.has_call(old_kernel.PIDFD_GETFD),
+)
 PRIORITY = Need(
     "root with CAP_SYS_NICE, to raise a priority",
     lambda: succeeds('[ "$(nice -n -40 nice)" = -20 ]'),

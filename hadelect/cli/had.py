@@ -17,7 +17,7 @@ from hadelect.cli.options import Command, config_options
 from hadelect.cli.output import print_line
 from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Exit, Failure
-from hadelect.supervisor.linux import lacks
+from hadelect.supervisor.pidfds import lacks
 from hadelect.system.paths import is_dir
 
 

@@ -33,7 +33,7 @@ from hadelect.had.driver import Observer
 from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.table import program_of
-from hadelect.supervisor.linux import start_time
+from hadelect.supervisor.processes import start_time
 from hadelect.system import proc
 from hadelect.system.clock import boottime_ms
 from hadelect.system.threads import in_a_daemon_thread

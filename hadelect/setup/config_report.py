@@ -20,7 +20,7 @@ from hadelect.schedulers.table import advice_on, needs_long_lease
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.startup.memory_check import swap_advice
 from hadelect.state_dir.membership import rules_of
-from hadelect.supervisor.linux import lacks
+from hadelect.supervisor.pidfds import lacks
 from hadelect.system.manual import manual
 from hadelect.system.text import counted, printable
 

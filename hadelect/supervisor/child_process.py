@@ -8,22 +8,17 @@ import resource
 import signal
 
 from hadelect.supervisor.fence import kill_each
-from hadelect.supervisor.linux import (
-    boottime_ms,
-    children_of,
-    close_from,
-    die_with_parent,
-    has_ended,
-    memory_file,
-    pidfd_open,
-)
+from hadelect.supervisor.linux import boottime_ms, close_from, die_with_parent, memory_file
 from hadelect.supervisor.memory import restore_oom_score
+from hadelect.supervisor.pidfds import open_pidfd
+from hadelect.supervisor.processes import children_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from typing import ClassVar, NoReturn, Protocol
 
+    from hadelect.supervisor.pidfds import Pidfd
     from hadelect.supervisor.user import User
 
     Environment = dict[str, str]
@@ -162,12 +157,13 @@ class Command:
         self._reaper = reaper
         self._code: int | None = None
         self.is_late = False
-        self.pid, self.pidfd, self._output = 0, -1, -1
+        self.pid, self._output = 0, -1
+        self.pidfd: Pidfd | None = None
         try:
             self._output = memory_file("hadelect-output", _OUTPUT_BYTES)
             self.pid = (start or start_by_fork)(argv, environment, self._output)
             reaper.expect(self.pid)
-            self.pidfd = pidfd_open(self.pid)
+            self.pidfd = open_pidfd(self.pid)
         except OSError as error:
             if self._output >= 0:
                 os.write(self._output, f"cannot run {argv[0]}: {error.strerror}".encode())
@@ -185,7 +181,7 @@ class Command:
         """Return whether the command has ended. After its time limit, kill it and return True."""
         if self.is_late or self._code is not None:
             return True
-        if has_ended(self.pidfd):
+        if self.pidfd and self.pidfd.has_ended():
             status = self._reaper.status(self.pid)
             code = 1 if status is None else os.waitstatus_to_exitcode(status)
             self._code = code if code >= 0 else 128 - code
@@ -199,19 +195,20 @@ class Command:
 
         A process that has daemonised has left that group, and is not killed.
         """
-        if self.pid and self._code is None:
+        if self.pidfd and self._code is None:
             kill_each((-self.pid,))
-            if not has_ended(self.pidfd):  # The child may not have called setsid yet.
+            if not self.pidfd.has_ended():  # The child may not have called setsid yet.
                 kill_each((self.pid,))
 
     def close(self) -> None:
         """Close the command's descriptors. This does not kill any process."""
         if self.pid and self._code is None:
             self._reaper.forget(self.pid)  # The killed child must not remain as a zombie.
-        for fd in (self.pidfd, self._output):
-            if fd >= 0:
-                os.close(fd)
-        self.pidfd = self._output = -1
+        if self.pidfd:
+            self.pidfd.close()
+        if self._output >= 0:
+            os.close(self._output)
+        self.pidfd, self._output = None, -1
 
     def describe_end(self) -> str:
         """Say how the command has ended, with the last line of its output."""
@@ -329,11 +326,10 @@ class ChildReaper:
         """
         self.expected.update(children_of(os.getpid())[os.getpid()])
 
-    def exclude_foreign_orphans(self, init: int) -> None:
+    def exclude_foreign_orphans(self, init: Pidfd) -> None:
         """Record that the present children do not belong to the scheduler, if the init is alive.
 
-        `init` is a pidfd. After the init has ended, the scheduler's orphans may be among our
-        children.
+        After the init has ended, the scheduler's orphans may be among our children.
         """
         # While the init lives, it adopts all orphans of the scheduler. So an orphan that we have
         # adopted has another origin, for example `docker exec` if we are PID 1.
@@ -342,7 +338,7 @@ class ChildReaper:
         except OSError:  # Without a free descriptor, we cannot read /proc.
             return
         # This check comes last, so it proves that the init was alive when we listed the children.
-        if not has_ended(init):
+        if not init.has_ended():
             self.expected.update(here)
 
     def expect(self, pid: int) -> None:

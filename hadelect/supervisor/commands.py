@@ -23,10 +23,9 @@ from hadelect.supervisor.linux import (
     boottime_ms,
     describe_exit,
     die_with_parent,
-    has_ended,
     name_process,
-    pidfd_open,
 )
+from hadelect.supervisor.pidfds import open_pidfd
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES, environment_pairs, optional_user
 
 TYPE_CHECKING = False
@@ -58,7 +57,7 @@ class _RunningCommand:
         self.id = number
         self.name = name
         self.pid = pid  # The pid of the monitor.
-        self.pidfd = pidfd_open(pid)
+        self.pidfd = open_pidfd(pid)
         self.channel = channel
         self.is_reported = False
         self.is_orphan = False  # True once the daemon that asked for the command is gone.
@@ -148,7 +147,7 @@ class CommandRunner:
             theirs.close()
         self._running.append(running)
         self._loop.watch(ours.fileno(), lambda mask: self._on_packet(running, mask))
-        self._loop.watch(running.pidfd, lambda _: self._on_ended(running))
+        running.pidfd.watch(self._loop, lambda: self._on_ended(running))
         self._loop.after(command.limit_ms + _SLACK_MS, lambda: self._kill_monitor(running))
 
     def _cancel(self, number: int) -> None:
@@ -173,16 +172,16 @@ class CommandRunner:
 
     def _on_ended(self, running: _RunningCommand) -> None:
         """Clean up after a monitor has exited, and send a death notice that has waited for this."""
-        if running not in self._running or not has_ended(running.pidfd):
+        if running not in self._running or not running.pidfd.has_ended():
             return
         self._on_packet(running, 0)
         self._running.remove(running)
-        for fd in (running.channel.fileno(), running.pidfd):
+        for fd in (running.channel.fileno(), running.pidfd.fd):
             self._loop.unwatch(fd)
         running.channel.close()
         if running.kill_loop:
             running.kill_loop.cancel()  # The kill loop uses the pidfd that is closed next.
-        os.close(running.pidfd)
+        running.pidfd.close()
         self._children.status(running.pid)
         if not running.is_reported and not running.is_orphan:
             because = "the process that watched over it was killed"
@@ -196,7 +195,7 @@ class CommandRunner:
     def _kill_monitor(self, running: _RunningCommand) -> None:
         if running not in self._running or running.kill_loop:
             return
-        fence = SubreaperFence(running.pid, running.pidfd)
+        fence = SubreaperFence(running.pidfd)
         on_gone = lambda: self._on_ended(running)  # noqa: E731 - as the ones above.
         running.kill_loop = KillLoop(self._loop, fence, on_gone, lambda: self._on_stuck(running))
         running.kill_loop.check()

@@ -208,7 +208,7 @@ class ControlleeManager:
             do = "ready" if self._announced_init < 0 else "init"
             self._announced_init, self.was_ready = tree.pid if tree else 0, True
             facts = tree.facts() if tree else {"fence": "none", "pid": 0, "cgroup": ""}
-            fds = (tree.pidfd,) if tree else ()
+            fds = (tree.pidfd.fd,) if tree else ()
             self.report(do, fds, secret_hash=self._terms.secret_hash, **facts)
 
     def _pending_kill(self) -> KillLoop | None:
@@ -226,7 +226,7 @@ class ControlleeManager:
         self._tree = tree
         self._children.expect(tree.pid)
         self._loop.watch(tree.channel.fileno(), lambda mask: self._on_init_readable(tree, mask))
-        self._loop.watch(tree.pidfd, lambda _: self._on_init_ended(tree))
+        tree.pidfd.watch(self._loop, lambda: self._on_init_ended(tree))
         return True
 
     def _retry_later(self) -> None:
@@ -400,7 +400,7 @@ class ControlleeManager:
                 self.report("warned", because=prose(body, "because"))
 
     def _on_init_ended(self, tree: Tree) -> None:
-        self._loop.unwatch(tree.pidfd)
+        self._loop.unwatch(tree.pidfd.fd)
         self._receive(tree)
         self._kill(tree)
 
@@ -433,7 +433,7 @@ class ControlleeManager:
         assert tree is not None
         self._receive(tree)
         self._loop.unwatch(tree.channel.fileno())
-        self._loop.unwatch(tree.pidfd)
+        self._loop.unwatch(tree.pidfd.fd)
         self._tree = None
         because = tree.why_ended(self._children.status(tree.pid))
         if tree.kind == EXTERNAL:

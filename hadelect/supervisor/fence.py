@@ -23,12 +23,15 @@ from __future__ import annotations
 import errno
 import os
 
-from hadelect.supervisor.linux import boottime_ms, children_of, descendants, has_ended, kill, write
+from hadelect.supervisor.linux import boottime_ms, write
+from hadelect.supervisor.processes import children_of, descendants
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable
     from typing import Protocol
+
+    from hadelect.supervisor.pidfds import Pidfd
 
     class Fence(Protocol):
         """Kills a process tree, and verifies that all its processes are dead."""
@@ -59,17 +62,17 @@ class NamespaceFence:
 
     __slots__ = ("_pidfd", "first")
 
-    def __init__(self, pidfd: int) -> None:
+    def __init__(self, pidfd: Pidfd) -> None:
         self._pidfd = pidfd
-        self.first = -1  # A pidfd of the scheduler's first process, or -1 if it is unknown.
+        self.first: Pidfd | None = None  # The scheduler's first process, if it is known.
 
     def kill(self) -> None:
-        kill(self._pidfd)
-        if self.first >= 0:
-            kill(self.first)
+        self._pidfd.kill()
+        if self.first:
+            self.first.kill()
 
     def is_gone(self) -> bool:
-        return has_ended(self._pidfd)
+        return self._pidfd.has_ended()
 
 
 class CgroupFence:
@@ -108,7 +111,7 @@ def _processes_in(cgroup: str) -> list[int]:
 
 
 class SubreaperFence:
-    """Finds the descendants of the init process `pid` in /proc, and sends SIGKILL to each.
+    """Finds the descendants of the init process in /proc, and sends SIGKILL to each.
 
     The init is killed last. It is a subreaper, so orphans remain its descendants as long as it
     lives.
@@ -118,10 +121,9 @@ class SubreaperFence:
     `spared` and the processes that hooks have started.
     """
 
-    __slots__ = ("_pid", "_pidfd", "_reaper", "spared")
+    __slots__ = ("_pidfd", "_reaper", "spared")
 
-    def __init__(self, pid: int, pidfd: int, reaper: int = 0) -> None:
-        self._pid = pid
+    def __init__(self, pidfd: Pidfd, reaper: int = 0) -> None:
         self._pidfd = pidfd
         self._reaper = reaper
         self.spared: Container[int] = ()
@@ -130,17 +132,17 @@ class SubreaperFence:
         if below := self._below():
             kill_each(below)
         else:
-            kill(self._pidfd)
+            self._pidfd.kill()
 
     def is_gone(self) -> bool:
-        return has_ended(self._pidfd) and not self._below()
+        return self._pidfd.has_ended() and not self._below()
 
     def _below(self) -> list[int]:
-        below = [] if has_ended(self._pidfd) else descendants(self._pid)
+        below = [] if self._pidfd.has_ended() else descendants(self._pidfd.pid)
         if not self._reaper:
             return below
         adopted = children_of(self._reaper)[self._reaper]
-        others = (pid for pid in adopted if pid != self._pid and pid not in self.spared)
+        others = (pid for pid in adopted if pid != self._pidfd.pid and pid not in self.spared)
         strays = [pid for pid in others if not _comes_from_hook(pid)]
         return below + [pid for stray in strays for pid in (stray, *descendants(stray))]
 
@@ -181,14 +183,14 @@ def kill_below() -> bool:
     return bool(below)
 
 
-def make_fence(kind: str, pid: int, pidfd: int, cgroup: str) -> Fence:
-    """Return a fence for the process tree below the init `pid`.
+def make_fence(kind: str, pidfd: Pidfd, cgroup: str) -> Fence:
+    """Return a fence for the process tree below this init.
 
     The fence does not kill orphans that the caller has adopted.
     """
     if cgroup:
         return CgroupFence(cgroup)
-    return SubreaperFence(pid, pidfd) if kind == "subreaper" else NamespaceFence(pidfd)
+    return SubreaperFence(pidfd) if kind == "subreaper" else NamespaceFence(pidfd)
 
 
 # --- The cgroup of a process tree ---

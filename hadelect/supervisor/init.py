@@ -33,8 +33,6 @@ from hadelect.supervisor.linux import (
     EventLoop,
     adopt_orphans,
     boottime_ms,
-    children_of,
-    descendants,
     describe_exit,
     die_with_parent,
     name_process,
@@ -43,6 +41,7 @@ from hadelect.supervisor.linux import (
 from hadelect.supervisor.memory import lock_memory
 from hadelect.supervisor.mounts import Mounts
 from hadelect.supervisor.pids import Pids
+from hadelect.supervisor.processes import children_of, descendants
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

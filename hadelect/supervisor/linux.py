@@ -1,5 +1,5 @@
-"""Wrappers for the Linux features that hadelect needs: system calls that Python 3.11 lacks,
-processes as /proc shows them, an event loop, and sd_notify.
+"""Wrappers for the Linux features that hadelect needs: system calls that Python 3.11 lacks, an
+event loop, and sd_notify.
 
 Errors are raised as OSError with the name of the call. All instants are whole milliseconds of
 CLOCK_BOOTTIME. That clock goes on while the machine is suspended, so a deadline also passes during
@@ -95,26 +95,6 @@ def send_to(fd: int, data: bytes, address: bytes) -> None:
 def close_from(low: int) -> None:
     """Close the descriptor `low` and all higher ones. This needs Linux 5.9."""
     _system_call("close_range", low, -1, 0)
-
-
-def lacks() -> str:
-    """Return a message about a feature that the kernel or the C library lacks, or ""."""
-    try:
-        os.close(memory_file("hadelect-trial"))
-        pidfd = pidfd_open(os.getpid())
-        try:
-            kill(pidfd, 0)
-        finally:
-            os.close(pidfd)
-    except AttributeError:
-        return "the C library has no memfd_create; hadelect needs glibc 2.27 or later"
-    except OSError as error:
-        if error.errno not in SHORTAGE_ERRNOS:
-            return (
-                f"Linux {os.uname().release} refuses {error.strerror};"
-                " hadelect needs Linux 5.3 or later, and no seccomp filter against this call"
-            )
-    return ""
 
 
 # --- Files in memory ---
@@ -275,119 +255,12 @@ def boot_id() -> str:
         return file.read().strip()
 
 
-def _stat(pid: int) -> list[str]:
-    """Return the fields of /proc/PID/stat, beginning with the third one (the process's state).
-
-    Return an empty list if the process does not exist, or if the mount option hidepid hides it.
-    """
-    try:
-        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
-            return file.read().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
-        return []
-
-
-def _is_alive(fields: list[str]) -> bool:
-    """Return whether these fields of /proc/PID/stat describe a living process.
-
-    A zombie is not alive, unless only its first thread has exited and other threads still run.
-    """
-    return bool(fields) and (fields[0] not in "ZX" or int(fields[17]) > 1)
-
-
-def start_time(pid: int) -> int:
-    """Return the start time in clock ticks since the boot, or 0 for a dead process or a zombie."""
-    fields = _stat(pid)
-    return int(fields[19]) if _is_alive(fields) else 0
-
-
-def children_of(root: int) -> dict[int, list[int]]:
-    """Map the pid of each parent process on this machine to the pids of its living children.
-
-    The pid `root` is always a key, and its list is complete. The other lists may lack processes
-    that the mount option hidepid of /proc hides.
-    """
-    children: dict[int, list[int]] = {root: []}
-    for name in os.listdir("/proc"):
-        if name.isdecimal() and _is_alive(fields := _stat(int(name))):
-            children.setdefault(int(fields[1]), []).append(int(name))
-    # With hidepid, /proc hides a process from ordinary users while it runs a setuid program or is
-    # in an exec. So the children of `root` are also read from the kernel's own list.
-    seen = set(children[root])
-    children[root] += [
-        pid for pid in _listed_children(root) if pid not in seen and _is_running(pid)
-    ]
-    return children
-
-
-def _listed_children(pid: int) -> list[int]:
-    """Return the children of a process as the kernel lists them, including zombies.
-
-    Return an empty list if the process has ended, or if the kernel was built without this list.
-    """
-    try:
-        with open(f"/proc/{pid}/task/{pid}/children", "rb") as file:
-            return [int(child) for child in file.read().split()]
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
-        return []
-
-
 def pidfd_open(pid: int) -> int:
     return _system_call("pidfd_open", pid, 0)
 
 
-def pidfd_of(pid: int) -> int | None:
-    """Return a pidfd of the process `pid`, or None if no process has this pid.
-
-    The result is also None if the number belongs to a thread. The kernel then answers EINVAL, or
-    ENOENT (seen with Linux 6.18).
-    """
-    try:
-        return pidfd_open(pid)
-    except OSError as error:
-        if error.errno in (errno.ESRCH, errno.EINVAL, errno.ENOENT):
-            return None
-        raise
-
-
-def _is_running(pid: int) -> bool:
-    pidfd = pidfd_of(pid)
-    if pidfd is None:
-        return False
-    try:
-        return not has_ended(pidfd)
-    finally:
-        os.close(pidfd)
-
-
-def descendants(root: int) -> list[int]:
-    """Return the pids of all living descendants of `root`. A parent comes before its children."""
-    children = children_of(root)
-    found: list[int] = []
-    waiting = list(children.get(root, ()))
-    while waiting:
-        pid = waiting.pop(0)
-        found.append(pid)
-        waiting += children.get(pid, ())
-    return found
-
-
-def has_ended(pidfd: int) -> bool:
-    """Return whether the process has ended, with all its threads.
-
-    PID 1 of a PID namespace ends only after all other processes in that namespace.
-    """
-    poll = select.poll()
-    poll.register(pidfd, select.POLLIN)
-    return bool(poll.poll(0))
-
-
-def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
-    """Send a signal. Do nothing if the process has ended."""
-    try:
-        _system_call("pidfd_send_signal", pidfd, number, 0, 0)
-    except ProcessLookupError:
-        return
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    _system_call("pidfd_send_signal", pidfd, number, 0, 0)
 
 
 def describe_exit(status: int) -> str:
@@ -429,6 +302,7 @@ class EventLoop:
     def __init__(self) -> None:
         self._epoll = select.epoll()
         self._handlers: dict[int, Callable[[int], None]] = {}
+        self._unpolled: set[int] = set()  # The descriptors that `watch_children` was given.
         self._timers: list[Timer] = []
         self._serial = 0
         self._alarm = alarm_fd()
@@ -445,10 +319,19 @@ class EventLoop:
         self._handlers[fd] = act
         self._epoll.register(fd, events | select.EPOLLRDHUP)
 
+    def watch_children(self, fd: int, act: Callable[[int], None]) -> None:
+        """Call `act` whenever a child may have ended, for an `fd` that cannot be polled."""
+        self._handlers[fd] = act
+        self._unpolled.add(fd)
+        signal.signal(signal.SIGCHLD, _do_nothing)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGCHLD,))  # A mask is inherited.
+        signal.raise_signal(signal.SIGCHLD)  # The child may have ended already.
+
     def unwatch(self, fd: int) -> None:
         """Stop watching the descriptor. Call this before the descriptor is closed."""
-        if self._handlers.pop(fd, None):
+        if self._handlers.pop(fd, None) and fd not in self._unpolled:
             self._epoll.unregister(fd)
+        self._unpolled.discard(fd)
 
     def at(self, due_ms: int, act: Callable[[], None]) -> Timer:
         self._serial += 1
@@ -498,6 +381,10 @@ class EventLoop:
         for number in set(os.read(self._signal_pipe, 4096)):
             if act := self._signals.get(number):
                 act()
+        # Any signal will do, because a full pipe may have dropped SIGCHLD.
+        for fd in sorted(self._unpolled):
+            if fd in self._unpolled:
+                self._handlers[fd](READABLE)
 
 
 def _do_nothing(_number: int, _frame: object) -> None:

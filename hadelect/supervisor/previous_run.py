@@ -20,8 +20,10 @@ import time
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.external import ExternalFence
 from hadelect.supervisor.fence import CgroupFence, make_fence, remove_cgroup
-from hadelect.supervisor.linux import SHORTAGE_ERRNOS, boot_id, pidfd_of, start_time
+from hadelect.supervisor.linux import SHORTAGE_ERRNOS, boot_id
 from hadelect.supervisor.packets import JunkError, number, text
+from hadelect.supervisor.pidfds import find_pidfd
+from hadelect.supervisor.processes import start_time
 from hadelect.supervisor.spec import ConfigurationError, optional_external
 
 TYPE_CHECKING = False
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from hadelect.supervisor import packets
     from hadelect.supervisor.child_process import Reaper
     from hadelect.supervisor.fence import Fence
+    from hadelect.supervisor.pidfds import Pidfd
     from hadelect.supervisor.spec import External, Spec
 
 FILE = "tree.json"
@@ -235,16 +238,16 @@ def _recorded_tree(kind: str, cgroup: str, pid: int, started: int) -> Fence | No
         remove_cgroup(cgroup)  # A killed supervisor has left the empty cgroup behind.
         return None
     pidfd = _same_process(pid, started)
-    return None if pidfd is None else make_fence(kind, pid, pidfd, cgroup)
+    return None if pidfd is None else make_fence(kind, pidfd, cgroup)
 
 
-def _same_process(pid: int, started: int) -> int | None:
+def _same_process(pid: int, started: int) -> Pidfd | None:
     """Return a pidfd of the process with this pid and start time, or None if it has ended."""
-    pidfd = pidfd_of(pid)
+    pidfd = find_pidfd(pid)
     if pidfd is None:
         return None
     # The start time is read after the pidfd is opened, so that both belong to the same process.
     if started and start_time(pid) == started:
         return pidfd
-    os.close(pidfd)
+    pidfd.close()
     return None

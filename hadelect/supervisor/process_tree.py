@@ -22,10 +22,9 @@ from hadelect.supervisor.linux import (
     SHORTAGE_ERRNOS,
     describe_exit,
     enter_user_namespace,
-    kill,
-    pidfd_open,
     unshare,
 )
+from hadelect.supervisor.pidfds import open_pidfd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,9 +33,10 @@ if TYPE_CHECKING:
 
     from hadelect.supervisor.child_process import ChildReaper, Reaper
     from hadelect.supervisor.fence import Fence, KillLoop
+    from hadelect.supervisor.pidfds import Pidfd
     from hadelect.supervisor.spec import Spec
 
-    FenceFactory = Callable[[str, int, int, str], Fence]
+    FenceFactory = Callable[[str, Pidfd, str], Fence]
 
 
 class Tree:
@@ -51,7 +51,7 @@ class Tree:
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
         self.kind = kind  # One of fence.KINDS, or EXTERNAL.
         self.pid = pid  # The init's pid in the supervisor's namespace.
-        self.pidfd = pidfd_open(pid)
+        self.pidfd = open_pidfd(pid)
         self.channel = channel
         self.outputs = outputs  # The read ends of the scheduler's stdout and stderr.
         self.cgroup = ""
@@ -156,19 +156,19 @@ class Tree:
             self.mounts = -1
         self.mounts = os.open(f"/proc/{self.pid}/ns/mnt", os.O_RDONLY)
 
-    def _pidfd_inside(self, pid: int) -> int:
-        """Return a pidfd of `pid`, or -1 if no such process is in the init's PID namespace.
+    def _pidfd_inside(self, pid: int) -> Pidfd | None:
+        """Return a pidfd of `pid`, or None if no such process is in the init's PID namespace.
 
         The check is needed because an unrelated process may have got the same pid by now.
         """
         try:
-            pidfd = pidfd_open(pid)
+            pidfd = open_pidfd(pid)
         except OSError:
-            return -1
+            return None
         if _namespace(pid) == _namespace(self.pid) != "":
             return pidfd
-        os.close(pidfd)
-        return -1
+        pidfd.close()
+        return None
 
     def why_ended(self, status: int | None) -> str:
         """Return why the process tree has ended. `status` is the init's wait status, if known."""
@@ -188,8 +188,9 @@ class Tree:
         """Close all descriptors, and remove the cgroup. The processes must be dead."""
         self.close_outputs()
         self.channel.close()
-        first = self.fence.first if isinstance(self.fence, fence.NamespaceFence) else -1
-        for fd in (first, self.pidfd, self.state_lock, self.mounts):
+        if isinstance(self.fence, fence.NamespaceFence) and self.fence.first:
+            self.fence.first.close()
+        for fd in (self.pidfd.fd, self.state_lock, self.mounts):
             if fd >= 0:
                 os.close(fd)
         if self.cgroup:
@@ -297,14 +298,14 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
     try:
         if kind == EXTERNAL:
             tree.cgroup = fence.try_make_cgroup(f"hadelect-{tree.pid}-{os.urandom(4).hex()}")
-            tree.fence = fence.make_fence(kind, tree.pid, tree.pidfd, tree.cgroup)
+            tree.fence = fence.make_fence(kind, tree.pidfd, tree.cgroup)
         elif kind == "cgroup":
             tree.cgroup = fence.cgroup_path(f"hadelect-{tree.pid}-{os.urandom(4).hex()}")
             tree.fence = fence.CgroupFence(tree.cgroup)
         elif kind == "subreaper":
-            tree.fence = fence.SubreaperFence(tree.pid, tree.pidfd, os.getpid())
+            tree.fence = fence.SubreaperFence(tree.pidfd, os.getpid())
         if fence_factory:
-            tree.fence = fence_factory(kind, tree.pid, tree.pidfd, tree.cgroup)
+            tree.fence = fence_factory(kind, tree.pidfd, tree.cgroup)
         if spec.runs_something:  # The init of trial.py has nothing to start.
             _record(spec, kind, tree)
         if tree.cgroup:
@@ -316,7 +317,7 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
         if kind == "namespace":
             tree.hold_mounts()
     except (OSError, NoFenceError) as error:
-        kill(tree.pidfd)
+        tree.pidfd.kill()
         os.waitpid(tree.pid, 0)
         tree.close()
         if isinstance(error, NoFenceError):

@@ -7,7 +7,6 @@ import signal
 
 from hadelect.supervisor.child_process import Command
 from hadelect.supervisor.fence import KINDS, CgroupFence
-from hadelect.supervisor.linux import start_time
 from hadelect.supervisor.packets import (
     Body,
     JunkError,
@@ -18,6 +17,7 @@ from hadelect.supervisor.packets import (
     texts,
     truth,
 )
+from hadelect.supervisor.processes import start_time
 from hadelect.supervisor.user import User
 
 TYPE_CHECKING = False

@@ -40,12 +40,11 @@ from hadelect.supervisor.linux import (
     adopt_orphans,
     boottime_ms,
     describe_exit,
-    kill,
-    pidfd_open,
     raise_priority,
 )
 from hadelect.supervisor.memory import lock_memory, lower_oom_score, restore_oom_score
 from hadelect.supervisor.packets import Body, JunkError, Packet
+from hadelect.supervisor.pidfds import open_pidfd
 from hadelect.supervisor.spec import ConfigurationError
 
 TYPE_CHECKING = False
@@ -125,16 +124,16 @@ class Supervisor:
         self._manager.on_daemon_started(self._send)
         self._commands.on_daemon_started(self._send)
         self._loop.watch(daemon.sock.fileno(), lambda mask: self._on_packets(daemon, mask))
-        self._loop.watch(daemon.pidfd, lambda _: self._on_daemon_ended(daemon))
+        daemon.pidfd.watch(self._loop, lambda: self._on_daemon_ended(daemon))
 
     def _forward(self, number: int) -> None:
         if number != signal.SIGHUP:
             self._asked_to_end = True
         if self._daemon and not self._daemon.has_ended:
-            kill(self._daemon.pidfd, number)
+            self._daemon.pidfd.kill(number)
             if self._asked_to_end:
                 # Wake a daemon that SIGSTOP has frozen, so that it can handle the signal.
-                kill(self._daemon.pidfd, signal.SIGCONT)
+                self._daemon.pidfd.kill(signal.SIGCONT)
         elif self._asked_to_end and not self._ends_without_daemon:
             self._ends_without_daemon = True
             self._end_without_daemon(boottime_ms())
@@ -199,7 +198,7 @@ class Supervisor:
         """
         daemon = self._daemon
         if daemon and not daemon.gone_at and not packets.send(daemon.sock, body, fds):
-            kill(daemon.pidfd)
+            daemon.pidfd.kill()
 
     # --- The end of the daemon ---
 
@@ -221,7 +220,7 @@ class Supervisor:
         self._loop.unwatch(daemon.sock.fileno())
         daemon.sock.close()
         self._loop.after(
-            _DAEMON_LIMIT_MS, lambda: kill(daemon.pidfd) if not daemon.has_ended else None
+            _DAEMON_LIMIT_MS, lambda: daemon.pidfd.kill() if not daemon.has_ended else None
         )
 
     def _on_daemon_ended(self, daemon: Daemon) -> None:
@@ -231,9 +230,9 @@ class Supervisor:
             daemon.watch.end()
             # This frees the shared page at once, without the garbage collector.
             daemon.watch = None
-        self._loop.unwatch(daemon.pidfd)
+        self._loop.unwatch(daemon.pidfd.fd)
         status = self._children.status(daemon.pid)
-        os.close(daemon.pidfd)
+        daemon.pidfd.close()
         self._end_or_restart(daemon, _UNKNOWN_STATUS if status is None else status)
 
     def _end_or_restart(self, daemon: Daemon, status: int) -> None:
@@ -350,7 +349,7 @@ class Daemon:
         finally:
             lower_oom_score()
             theirs.close()
-        self.pidfd = pidfd_open(self.pid)
+        self.pidfd = open_pidfd(self.pid)
         self.started_at = boottime_ms()
         self.gone_at = 0  # When the supervisor stopped obeying this daemon, or 0 until then.
         self.has_ended = False

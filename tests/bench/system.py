@@ -1,14 +1,13 @@
 """A system that keeps one scheduler running on one of its nodes: hadelect, or a peer of it."""
 
 import contextlib
-import os
 import random
 import select
 import signal
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from hadelect.supervisor.linux import kill, pidfd_open
+from hadelect.supervisor.pidfds import Pidfd, open_pidfd
 from tests.bench.blows import Blow
 from tests.bench.lives import Schedulers
 from tests.e2e.judge import Journal
@@ -51,21 +50,21 @@ class Frozen:
     """Processes under SIGSTOP, held by descriptors, so that no reused pid is ever continued."""
 
     def __init__(self) -> None:
-        self._held: list[int] = []
+        self._held: list[Pidfd] = []
 
     def hold(self, pids: Iterable[int]) -> Strike:
-        self._held = [pidfd_open(pid) for pid in pids]
+        self._held = [open_pidfd(pid) for pid in pids]
         return lambda: self._send(signal.SIGSTOP)
 
     def thaw(self) -> None:
         self._send(signal.SIGCONT)
         for descriptor in self._held:
-            os.close(descriptor)
+            descriptor.close()
         self._held = []
 
     def _send(self, number: signal.Signals) -> None:
         for descriptor in self._held:
-            kill(descriptor, number)
+            descriptor.kill(number)
 
 
 def killed(pids: list[int]) -> Strike:
@@ -74,18 +73,18 @@ def killed(pids: list[int]) -> Strike:
     They die one by one, from the last to the first. So a lock is not released while a process that
     relies on it still runs.
     """
-    held: list[int] = []
+    held: list[Pidfd] = []
     for pid in reversed(pids):
         with contextlib.suppress(ProcessLookupError):  # It has ended already.
-            held.append(pidfd_open(pid))
+            held.append(open_pidfd(pid))
 
     def strike() -> None:
         for number in (signal.SIGSTOP, signal.SIGKILL)[len(held) == 1 :]:
             for process in held:
-                kill(process, number)
+                process.kill(number)
                 if number is signal.SIGKILL:
-                    select.select([process], [], [])
+                    select.select([process.fd], [], [])
         for process in held:
-            os.close(process)
+            process.close()
 
     return strike

@@ -292,13 +292,13 @@ def test_a_kernel_without_pidfds_is_refused_with_the_needed_version(
 ) -> None:
     """No kernel has a system call with the number 9999."""
     program = (
-        "from hadelect.supervisor import linux; linux._SYSTEM_CALLS['pidfd_open'] = 9999\n"
+        "from hadelect.supervisor import linux; linux._SYSTEM_CALLS['pidfd_send_signal'] = 9999\n"
         "from hadelect.cli.main import main; main()"
     )
     done = subprocess.run(
         [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False
     )
     assert done.returncode == code
-    assert "pidfd_open: Function not implemented; hadelect needs Linux 5.3" in " ".join(
+    assert "pidfd_send_signal: Function not implemented; hadelect needs Linux 5.3" in " ".join(
         (done.stdout + done.stderr).split()
     )

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from hadelect.had.admin.split_watch import SETTLE_SECONDS
-from hadelect.supervisor.linux import children_of
+from hadelect.supervisor.processes import children_of
 from tests import needs
 from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host, Part, environment

@@ -427,7 +427,98 @@ PIDS_AND_MOUNTS = (
     ),
 )
 
+PIDFDS = (
+    Mutant(
+        "any error chooses /proc",
+        "supervisor/pidfds.py",
+        "if error.errno != errno.ENOSYS:",
+        "if not error.errno:",
+        "a new kernel uses a /proc that the start has not checked",
+        test("supervisor/test_pidfds.py::test_only_enosys_chooses_the_fallback"),
+    ),
+    Mutant(
+        "a received directory is polled",
+        "supervisor/pidfds.py",
+        "if is_directory else",
+        "if not fd else",
+        "the daemon takes a living scheduler for dead, and does not kill it",
+        test("supervisor/test_pidfds.py::test_a_received_directory_is_not_polled"),
+    ),
+    Mutant(
+        "/proc is read before the kill",
+        "supervisor/pidfds.py",
+        "return self.may_read and self._is_zombie()",
+        "return self._is_zombie()",
+        "a blocked read lets the scheduler outlive its lease",
+        test("supervisor/test_pidfds.py::test_a_kill_does_not_wait_for_a_read_of_proc"),
+    ),
+    Mutant(
+        "a sent SIGKILL proves the death",
+        "supervisor/pidfds.py",
+        "return self.may_read and self._is_zombie()",
+        "return self.may_read",
+        "the leader resigns while its namespace still has processes",
+        test("supervisor/test_pidfds.py::test_an_init_has_not_ended_when_its_pipe_closes"),
+    ),
+    Mutant(
+        "a refused signal proves the death",
+        "supervisor/pidfds.py",
+        "return error.errno == errno.ESRCH",
+        "return bool(error)",
+        "a process that we may not kill is reported as dead",
+        test("supervisor/test_pidfds.py::test_an_error_proves_no_death"),
+    ),
+    Mutant(
+        "an unreadable status proves the death",
+        "supervisor/pidfds.py",
+        "        except OSError:\n            return False\n",
+        "        except OSError:\n            return True\n",
+        "a daemon without free descriptors reports a living scheduler as dead",
+        test("supervisor/test_pidfds.py::test_an_error_proves_no_death"),
+    ),
+    Mutant(
+        "the first thread stands for all",
+        "supervisor/pidfds.py",
+        ' and b"\\nThreads:\\t1\\n" in status',
+        "",
+        "a process whose other threads still run is reported as dead",
+        test("supervisor/test_pidfds.py::test_a_process_lives_on_after_its_first_thread"),
+    ),
+    Mutant(
+        "a thread passes for a process",
+        "supervisor/pidfds.py",
+        "if not directory.is_thread():",
+        "if directory:",
+        "a stranger is killed because its thread has the recorded pid",
+        test("supervisor/test_pidfds.py::test_neither_a_thread_nor_a_reaped_process_is_found"),
+    ),
+    Mutant(
+        "any /proc will do",
+        "supervisor/pidfds.py",
+        'if os.readlink("/proc/self") == str(os.getpid()):',
+        "if pid:",
+        "the end of a stranger is taken for the end of the init",
+        test("supervisor/test_pidfds.py::test_a_proc_that_misleads_is_refused"),
+    ),
+    Mutant(
+        "SIGCHLD stays blocked",
+        "supervisor/linux.py",
+        "signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGCHLD,))",
+        "pass",
+        "a crashed daemon is never started again",
+        test(
+            "supervisor/test_pidfds.py::test_a_killed_daemon_is_replaced_even_if_sigchld_was_blocked"
+        ),
+    ),
+)
+
+# The catchers of these mutants need clone3 or pidfd_getfd.
+ONLY_ON_NEW_KERNELS = (
+    "the scheduler has another pid on the host",
+    "the start does not look for new mounts",
+)
+
 SUPERVISOR = (
     *(*CONTROLLEE_MANAGER, *SUPERVISOR_ITSELF, *INIT, *DAEMON),
-    *(*FENCE, *CHILDREN, *MEMORY, *PIDS_AND_MOUNTS),
+    *(*FENCE, *CHILDREN, *MEMORY, *PIDS_AND_MOUNTS, *PIDFDS),
 )

@@ -7,18 +7,27 @@ from pathlib import Path
 
 import pytest
 
+from tests import old_kernel
 from tests.mutations.core_mutants import CORE
 from tests.mutations.lifecycle_mutants import LIFECYCLE
 from tests.mutations.mutant import ROOT, Catcher, Mutant, StaleMutantError, mutated, plant
 from tests.mutations.replication_mutants import REPLICATION
-from tests.mutations.supervisor_mutants import SUPERVISOR
+from tests.mutations.supervisor_mutants import ONLY_ON_NEW_KERNELS, SUPERVISOR
 
 MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION)
+RUNS = (
+    *(pytest.param(mutant, (), id=mutant.name) for mutant in MUTANTS),
+    *(
+        pytest.param(mutant, old_kernel.WRAPPER, id=f"old kernel: {mutant.name}")
+        for mutant in SUPERVISOR
+        if mutant.name not in ONLY_ON_NEW_KERNELS
+    ),
+)
 CATCH = Path(__file__).parent / "catch.py"
 PATIENCE_S = 280  # A catcher takes seconds, but much longer on a busy machine.
 
 
-def run_catcher(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[str]:
+def run_catcher(catcher: Catcher, place: Path, wrapper=()) -> subprocess.CompletedProcess[str]:
     environment = {
         **{
             key: value
@@ -31,7 +40,7 @@ def run_catcher(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[st
         "HADELECT_TEST_PATIENCE": "10",
     }
     return subprocess.run(
-        [sys.executable, str(CATCH), catcher.kind, *catcher.names],
+        [*wrapper, sys.executable, str(CATCH), catcher.kind, *catcher.names],
         cwd=place,
         env=environment,
         capture_output=True,
@@ -43,11 +52,11 @@ def run_catcher(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[st
 
 @pytest.mark.full
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize(("mutant", "wrapper"), RUNS)
 @pytest.mark.release
-def test_a_mutant_is_found_by_its_catcher(mutant: Mutant, tmp_path: Path) -> None:
+def test_a_mutant_is_found_by_its_catcher(mutant: Mutant, wrapper, tmp_path: Path) -> None:
     plant(mutant, tmp_path)
-    done = run_catcher(mutant.caught_by, tmp_path)
+    done = run_catcher(mutant.caught_by, tmp_path, wrapper)
     assert done.returncode == 3, (
         f"survived {mutant.caught_by}: {mutant.danger}\n"
         f"{done.stdout[-2000:]}\n{done.stderr[-2000:]}"

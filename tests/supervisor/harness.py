@@ -23,12 +23,12 @@ import pytest
 from hadelect.supervisor import death_notice, fence, packets, previous_run
 from hadelect.supervisor.linux import pidfd_open
 from tests import needs
+from tests.old_kernel import PIDFD_GETFD
 from tests.processes import is_alive, our_environment, processes
 from tests.waiting import PATIENCE_S, wait_until
 
 HERE = Path(__file__).parent
 BARE_PYTHON = (sys.executable, "-I", "-S", "-E")  # Starts twice as fast.
-PIDFD_GETFD = 438  # On every architecture; see pidfd_getfd(2).
 FAR_MS = 600_000  # A deadline that no test reaches.
 NAMESPACE = pytest.param("namespace", marks=needs.NAMESPACE_FENCE.mark)
 CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
@@ -39,7 +39,7 @@ Report = dict[str, Any]
 
 
 def unread_packets(pid: int) -> list[bytes]:
-    """Peek at the first unread packet in each socket of a process. This needs ptrace rights."""
+    """Peek at the first unread packet in each socket of a process."""
     syscall = ctypes.CDLL(None, use_errno=True).syscall
     pidfd = pidfd_open(pid)
     found = []

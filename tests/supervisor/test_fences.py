@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence, previous_run
-from hadelect.supervisor.linux import children_of, pidfd_open
 from hadelect.supervisor.packets import text
+from hadelect.supervisor.pidfds import open_pidfd
+from hadelect.supervisor.processes import children_of
 from tests import needs
 from tests.processes import QUOTED_PYTHON, ROOT
 from tests.seeds import few_first
@@ -127,7 +128,7 @@ def test_a_process_whose_first_thread_has_ended_is_killed_too(
 
 
 @pytest.mark.full
-@needs.PTRACE.mark
+@needs.DESCRIPTORS_OF_OTHERS.mark
 @pytest.mark.parametrize("kind", [NAMESPACE, CGROUP, "subreaper"])
 def test_an_older_message_of_a_frozen_init_does_not_acknowledge_an_extend(
     had: SupervisorProcess, kind: str
@@ -239,7 +240,7 @@ HIDDEN = f"""
 import os, signal, subprocess, sys
 sys.path.insert(0, {str(ROOT)!r})
 from hadelect.supervisor.fence import SubreaperFence, kill_below
-from hadelect.supervisor.linux import pidfd_open
+from hadelect.supervisor.pidfds import open_pidfd
 os.setgroups([])
 os.setresgid(65534, 65534, 65534)
 os.setresuid(65534, 65534, 65534)
@@ -249,7 +250,7 @@ except PermissionError:
     # A process is also hidden during its exec, so the child prints a line afterwards.
     child = subprocess.Popen(["/bin/sh", "-c", "echo; read _"], stdin=-1, stdout=-1)
     child.stdout.readline()
-    init = pidfd_open(child.pid)
+    init = open_pidfd(child.pid)
     print(kill_below(), child.wait())
     # A child that makes no exec after the change of user stays hidden.
     if not (hidden := os.fork()):
@@ -257,7 +258,7 @@ except PermissionError:
     try:
         open(f"/proc/{{hidden}}/stat")
     except PermissionError:
-        fence = SubreaperFence(child.pid, init, os.getpid())
+        fence = SubreaperFence(init, os.getpid())
         print(fence.is_gone(), kill_below() or os.kill(hidden, 15), os.waitpid(hidden, 0)[1])
         print(fence.is_gone(), kill_below())
 """
@@ -282,12 +283,12 @@ def test_the_namespace_fence_kills_both_the_init_and_the_first_process(
     held = []
     for path in Path(f"/proc/{had.process.pid}/fdinfo").iterdir():
         with contextlib.suppress(FileNotFoundError):  # The descriptor may be closed by now.
-            held.append(path.read_text())
+            held.append(f"{path.read_text()}{(path.parents[1] / 'fd' / path.name).readlink()}\n")
     for pid in (had.init, first):
-        assert any(f"Pid:\t{pid}\n" in info for info in held)
+        assert any(f"Pid:\t{pid}\n" in info or f"/proc/{pid}\n" in info for info in held)
     with subprocess.Popen(["sleep", "60"]) as init, subprocess.Popen(["sleep", "60"]) as besides:
-        namespace = fence.NamespaceFence(pidfd_open(init.pid))
-        namespace.first = pidfd_open(besides.pid)
+        namespace = fence.NamespaceFence(open_pidfd(init.pid))
+        namespace.first = open_pidfd(besides.pid)
         namespace.kill()
         assert (init.wait(PATIENCE_S), besides.wait(PATIENCE_S)) == (-9, -9)
 

@@ -54,7 +54,7 @@ def namespaces_held(had: SupervisorProcess) -> list[str]:
 
 
 @pytest.mark.ci
-@needs.PTRACE.mark
+@needs.DESCRIPTORS_OF_OTHERS.mark
 def test_a_private_mount_is_seen_even_if_the_start_overtakes_its_event(tmp_path: Path) -> None:
     with machine(tmp_path, "private") as had:
         had.kill(had.init, signal.SIGSTOP)

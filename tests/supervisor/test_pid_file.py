@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from hadelect.supervisor.pids import ROOM, unused_range
 from tests import needs
+from tests.old_kernel import CLONE3, WRAPPER
 from tests.processes import QUOTED_PYTHON, children, write_script
-from tests.supervisor.harness import FAR_MS, HERE, SupervisorProcess
-from tests.supervisor.without_clone3 import CLONE3
+from tests.supervisor.harness import FAR_MS, SupervisorProcess
 from tests.waiting import wait_until
 
 
@@ -123,7 +123,7 @@ def test_an_old_pid_file_blocks_no_restart(
 @pytest.mark.ci
 @COUNTER.mark
 def test_without_clone3_the_fence_is_the_same_and_the_pid_names_nothing(tmp_path: Path) -> None:
-    filtered = f'exec {QUOTED_PYTHON} {shlex.quote(str(HERE / "without_clone3.py"))} "$@"'
+    filtered = f'exec {shlex.join(WRAPPER)} {QUOTED_PYTHON} "$@"'
     python = write_script(tmp_path / "python", filtered)
     with SupervisorProcess(tmp_path / "state", python=str(python)) as had:
         ready = had.configure_and_wait(controllee={"argv": shlex.split(PROGRAM)})

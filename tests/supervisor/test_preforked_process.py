@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.init import PreforkedProgram
-from hadelect.supervisor.linux import boottime_ms, children_of
+from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Body
+from hadelect.supervisor.processes import children_of
 from hadelect.supervisor.spec import Spec
 from tests.supervisor.harness import NAMESPACE, SupervisorProcess, is_alive
 from tests.waiting import wait_until

@@ -12,10 +12,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from hadelect.supervisor import double_slot_file, linux
+from hadelect.supervisor import double_slot_file, pidfds, processes
 from hadelect.supervisor.child_process import SimpleReaper
-from hadelect.supervisor.linux import boot_id, start_time
+from hadelect.supervisor.linux import boot_id
 from hadelect.supervisor.previous_run import FILE, lock_state_dir, read, recorded_leftover
+from hadelect.supervisor.processes import start_time
 from hadelect.supervisor.spec import ConfigurationError
 from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
 from tests.waiting import wait_until
@@ -149,15 +150,15 @@ def test_a_thread_with_the_recorded_pid_does_not_prevent_the_start(
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EINVAL, errno.ESRCH])
 def test_the_id_of_a_thread_gives_no_pidfd(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """Kernels differ in the error that pidfd_open returns for a thread's id."""
-    monkeypatch.setattr(linux, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
-    assert linux.pidfd_of(7) is None
+    monkeypatch.setattr(pidfds, "pidfd_open", Mock(side_effect=OSError(number, "no process")))
+    assert pidfds.find_pidfd(7) is None
 
 
 def test_a_thread_that_has_got_the_pid_of_an_ended_child_is_no_child(
     monkeypatch: pytest.MonkeyPatch, thread: int
 ) -> None:
-    monkeypatch.setattr(linux, "_listed_children", lambda _: [thread])
-    assert thread not in linux.children_of(os.getpid())[os.getpid()]
+    monkeypatch.setattr(processes, "_listed_children", lambda _: [thread])
+    assert thread not in processes.children_of(os.getpid())[os.getpid()]
 
 
 @pytest.mark.ci

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from hadelect.supervisor import linux
+from hadelect.supervisor.processes import start_time
 from hadelect.system import proc
 
 
@@ -20,7 +20,7 @@ def test_no_name_disturbs_the_readers(name):
         assert stat.state in "RS"
         assert proc.status(shell.pid, "Uid")[0] == str(os.getuid())
         assert proc.words(shell.pid, "cmdline") == tuple(map(os.fsdecode, argv))
-        assert linux.start_time(shell.pid) == int(stat.fields[19])
+        assert start_time(shell.pid) == int(stat.fields[19])
 
 
 def test_reading_a_process_that_is_gone_raises_an_error(tmp_path):

@@ -13,7 +13,6 @@
 
 import asyncio
 import contextlib
-import os
 import time
 from collections.abc import Callable
 from enum import Enum, auto
@@ -29,7 +28,7 @@ from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.stuck import Sign, ThreadWatch
 from hadelect.had.service.verdict import served_peers
 from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
-from hadelect.supervisor import linux
+from hadelect.supervisor.pidfds import open_pidfd
 
 
 class Remedy(Enum):
@@ -147,11 +146,9 @@ class HangWatch:
 
     async def _kill_if_stopped(self, watch: ThreadWatch) -> None:
         """Send SIGKILL before <X>_STOP_TIMEOUT, because a stopped process cannot obey SIGTERM."""
-        with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
-            process = linux.pidfd_open(watch.pid)
-            opened.callback(os.close, process)
+        with contextlib.suppress(OSError), contextlib.closing(open_pidfd(watch.pid)) as process:
             await asyncio.sleep(self._timing.local_check)
             while self._driver.state.check.hung:
                 await asyncio.sleep(self._timing.local_check)
                 if await call(watch.look) is Sign.STOPPED:
-                    linux.kill(process)
+                    process.kill()

@@ -44,8 +44,9 @@ from hadelect.startup.supervisor_settings import adjust_body, configure_body
 from hadelect.supervisor import packets
 from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
-from hadelect.supervisor.linux import boottime_ms, has_ended
+from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Body, JunkError, Packet, entries, number, prose, text, truth
+from hadelect.supervisor.pidfds import Pidfd, received_pidfd
 from hadelect.supervisor.spec import Spec
 
 if TYPE_CHECKING:
@@ -90,15 +91,6 @@ def shut(sock: socket.socket) -> None:
         return  # The other end has closed it already.
 
 
-def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
-    """Return a fence around the init process that `packet` announces, or None if there is none."""
-    if not packet.fds:
-        return None
-    kind, cgroup = text(packet.body, "fence"), text(packet.body, "cgroup")
-    fence = make_fence(kind, number(packet.body, "pid"), packet.fds[0], cgroup)
-    return add_external_fence(external, fence)
-
-
 class SupervisorClient:
     """Starts and stops the scheduler through the supervisor."""
 
@@ -125,7 +117,7 @@ class SupervisorClient:
         self._sock = socket_of(fd)
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(fd, self._on_readable)
-        self._pidfd = -1
+        self._pidfd: Pidfd | None = None
         # Set if another service manager runs the scheduler.
         self._external: External | None = None
         self._fence: Fence | None = None
@@ -329,10 +321,13 @@ class SupervisorClient:
         )
         self._ending.check()
         if self._external:  # <X>_KILL may fail, so its time is taken only in `_on_killed`.
-            self._kill_time.was_alive |= not has_ended(self._pidfd)
+            self._kill_time.was_alive |= not self._has_init_ended()
         elif not self._kill_time.by_daemon:
             self._kill_time.was_alive = True
             self._note_own_kill()
+
+    def _has_init_ended(self) -> bool:
+        return self._pidfd is not None and self._pidfd.has_ended()
 
     def _note_own_kill(self) -> None:
         self._kill_time.by_daemon = self._kill_time.by_daemon or boottime_ms()
@@ -370,7 +365,7 @@ class SupervisorClient:
         """Forget the scheduler's process tree, which is gone, and pass `stopped` to the core."""
         self._kill_time.settle()
         self._term = Term(0)
-        if self._pidfd >= 0 and has_ended(self._pidfd):
+        if self._has_init_ended():
             self._fence = None  # The next `init` message brings a new fence.
         self._acks.clear()
         self._stop_watching()
@@ -445,12 +440,15 @@ class SupervisorClient:
             # Check the previous process tree a last time, while its pidfd is open.
             self._ending.check()
             self._ending.cancel()
-        if self._pidfd >= 0:
-            os.close(self._pidfd)
-        self._pidfd = packet.fds[0] if packet.fds else -1
+        if self._pidfd:
+            self._pidfd.close()
+        self._pidfd = self._fence = None
         self.fence_kind = text(packet.body, "fence")
         self.init_pid = number(packet.body, "pid")
-        self._fence = fence_around(packet, self._external)
+        if packet.fds:
+            self._pidfd = received_pidfd(self.init_pid, packet.fds[0])
+            fence = make_fence(self.fence_kind, self._pidfd, text(packet.body, "cgroup"))
+            self._fence = add_external_fence(self._external, fence)
         self._hash = text(packet.body, "secret_hash")
         if packet.do == "ready":
             self._say_ready()

@@ -15,8 +15,9 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.schedulers.owners import real_uid, users_of_state
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.double_slot_file import NewerSlotError
-from hadelect.supervisor.linux import boot_id, start_time
+from hadelect.supervisor.linux import boot_id
 from hadelect.supervisor.packets import number
+from hadelect.supervisor.processes import start_time
 
 
 @frozen_struct

@@ -10,7 +10,7 @@ import signal
 from pathlib import Path
 
 from hadelect.schedulers.machine import find_tool
-from hadelect.supervisor import linux
+from hadelect.supervisor.pidfds import open_pidfd
 from hadelect.system import proc
 
 ADDRESS_FILE = "MASTER_ADDRESS_FILE"
@@ -48,11 +48,9 @@ def _send_sighup(pid: int, program: str) -> bool:
     The signal would kill a wrapper script, or a daemon that is only starting. After an upgrade, the
     old daemon may exit on the new configuration, and the new release would then start unasked.
     """
-    with contextlib.suppress(OSError, IndexError), contextlib.ExitStack() as opened:
-        process = linux.pidfd_open(pid)
-        opened.callback(os.close, process)
+    with contextlib.suppress(OSError, IndexError), contextlib.closing(open_pidfd(pid)) as process:
         has_handler = int(proc.status(pid, "SigCgt")[0], 16) >> (signal.SIGHUP - 1) & 1
         if has_handler and Path(f"/proc/{pid}/exe").samefile(find_tool(program) or program):
-            linux.kill(process, signal.SIGHUP)
+            process.kill(signal.SIGHUP)
             return True
     return False
