@@ -100,7 +100,7 @@ def test_a_newer_catalog_is_refused_and_left_alone(member_dir: Path) -> None:
     set_catalog_column(member_dir, "format", FORMAT + 1)
     catalog = member_dir / "replication/catalog.sqlite"
     with closing(sqlite3.connect(catalog)) as db, db:
-        db.execute("ALTER TABLE state DROP COLUMN roots")
+        db.execute("ALTER TABLE state RENAME COLUMN roots TO paths")
         db.execute("DROP TABLE versions")
     before = catalog.read_bytes()
     with pytest.raises(StoreError, match=REMEDY):

@@ -342,7 +342,7 @@ def test_a_catalog_without_store_numbers_is_opened_and_continued(source: Member)
     assert old
     source.store.close()
     with contextlib.closing(sqlite3.connect(source.path / "replication/catalog.sqlite")) as db:
-        db.execute("ALTER TABLE versions DROP COLUMN store")
+        db.execute("ALTER TABLE versions RENAME COLUMN store TO unused")
         db.execute("UPDATE versions SET ends = '[[0, 4]]'")
         db.commit()
     source.store = source.open()

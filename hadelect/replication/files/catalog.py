@@ -60,6 +60,8 @@ NOTHING = 0  # The number of an imaginary version that has no entries.
 # a line in docs/reference/compatibility.md. The column `state.format` must never move, because
 # every release reads the number from that column.
 FORMAT = 3
+# SQLite's limit for one statement before 3.32. We set it everywhere, so that tests meet it, too.
+MOST_VARIABLES = 999
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
 _KINDS = {int(kind): kind for kind in EntryKind}  # Calling the enum is slow.
@@ -215,6 +217,7 @@ class Catalog:
         self.db.execute("PRAGMA wal_autocheckpoint=4000")
 
     def _open(self, roots: list[str]) -> None:
+        self.db.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, MOST_VARIABLES)
         is_made = _is_made(self.db)
         if is_made:
             _check_stored(self.db, self.path, roots)
@@ -362,10 +365,8 @@ class Catalog:
 
         `kept` must be in ascending order. Call this within a transaction.
         """
-        marks = ", ".join("?" * len(kept))
-        query = f"SELECT id FROM versions WHERE id NOT IN ({marks})"
-        dropped = [number for (number,) in self.db.execute(query, kept)]
-        self.db.execute(f"DELETE FROM versions WHERE id NOT IN ({marks})", kept)
+        dropped = {number for (number,) in self.db.execute("SELECT id FROM versions")} - {*kept}
+        self.db.executemany("DELETE FROM versions WHERE id = ?", ((one,) for one in dropped))
         for before, number in pairwise((NOTHING, *kept)):
             if not any(before < one < number for one in dropped):
                 continue
@@ -471,7 +472,7 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
 #
 # Long results are read in pages, so that rows may be written meanwhile and memory is bounded.
 
-PAGE = 1000
+PAGE = MOST_VARIABLES
 CHUNK = 1024  # The number of blocks whose hashes share one row of the table `chunks`.
 
 

@@ -1,0 +1,39 @@
+"""What the catalog needs from SQLite and from the machine."""
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows
+from hadelect.replication.files.manifest import EntryChange, EntryKind
+
+OLD_LIMIT = 999  # The variables of one statement in RHEL 8's SQLite.
+
+
+@pytest.fixture
+def catalog(tmp_path: Path) -> Iterator[Catalog]:
+    with closing(Catalog(tmp_path / "catalog.sqlite", [])) as catalog:
+        yield catalog
+
+
+def test_every_sqlite_gets_the_limit_of_the_oldest(catalog: Catalog) -> None:
+    assert catalog.db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER) == OLD_LIMIT
+
+
+def test_a_version_may_have_more_entries_than_a_statement_has_variables(catalog: Catalog) -> None:
+    paths = [b"%04d" % number for number in range(OLD_LIMIT + 1)]
+    catalog.begin()
+    pending = PendingVersion(catalog)
+    for path in paths:
+        pending.put(EntryChange(0, path, EntryKind.DIRECTORY, 0o700, 0, 0, 0, 0, b""), b"", 0, None)
+    assert [row.path for row in Rows(catalog).of(pending.number)] == paths
+
+
+def test_more_versions_may_be_kept_than_a_statement_has_variables(catalog: Catalog) -> None:
+    catalog.begin()
+    _, *kept = (catalog.new() for _ in range(OLD_LIMIT + 2))
+    catalog.drop_others(kept)
+    assert sorted(catalog.unfinished()) == kept
