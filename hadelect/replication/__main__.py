@@ -39,7 +39,7 @@ from hadelect.replication.daemon.daemon import (
     PreparedConfig,
     prepare,
 )
-from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
+from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError, sqlite_code
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
 from hadelect.startup.startup_checks import is_passing
@@ -107,8 +107,7 @@ def start_anew() -> None:
 
 def is_transient(error: Exception) -> bool:
     """Return whether this error at the daemon's start may go away by itself."""
-    # The low byte is SQLite's primary result code.
-    code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF
+    code = sqlite_code(error.__cause__)
     return isinstance(error, LockedError | EmptyStateError) or code in FULL or is_passing(error)
 
 

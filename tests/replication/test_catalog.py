@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows
+from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.files.manifest import EntryChange, EntryKind
 
 OLD_LIMIT = 999  # The variables of one statement in RHEL 8's SQLite.
@@ -37,3 +38,20 @@ def test_more_versions_may_be_kept_than_a_statement_has_variables(catalog: Catal
     _, *kept = (catalog.new() for _ in range(OLD_LIMIT + 2))
     catalog.drop_others(kept)
     assert sorted(catalog.unfinished()) == kept
+
+
+@pytest.mark.parametrize("guard", [Catalog.transaction, store_errors])
+@pytest.mark.parametrize(
+    ("pragma", "statement", "advice"),
+    [
+        ("query_only=0", f"SELECT ?{OLD_LIMIT + 1}", "report"),
+        ("query_only=1", "DELETE FROM state", "may write"),
+        ("max_page_count=1", "UPDATE state SET seed = zeroblob(100000)", "disk"),
+    ],
+)
+def test_an_error_gets_only_its_own_remedy(catalog: Catalog, guard, pragma, statement, advice):
+    catalog.db.execute(f"PRAGMA {pragma}")
+    with pytest.raises(StoreError) as raised, guard(catalog):
+        catalog.db.execute(statement)
+    said = str(raised.value).replace(str(catalog.path.parent), "")
+    assert [one for one in ("report", "may write", "disk", "remove") if one in said] == [advice]

@@ -147,7 +147,7 @@ def why_unusable(path: Path, roots: list[str]) -> str:
     except (OSError, sqlite3.OperationalError):
         return ""
     except (sqlite3.Error, ValueError) as error:
-        return str(_damaged(path, str(error)))
+        return str(disk.catalog_error(error, path, disk.IF_DAMAGED))
     return ""
 
 
@@ -177,14 +177,6 @@ def _check_stored(db: sqlite3.Connection, path: Path, roots: list[str]) -> None:
         )
 
 
-def _damaged(path: Path, why: str) -> StoreError:
-    return StoreError(
-        f"{path} cannot be used ({why}): check that its disk is not full; if the file is"
-        f" damaged, remove {path.parent}:"
-        " this member then starts without stored versions or saved copies"
-    )
-
-
 class Catalog:
     def __init__(self, path: Path, roots: list[str]) -> None:
         """Open or create the database at `path`, for a STATE_FILE that lists `roots`.
@@ -203,7 +195,7 @@ class Catalog:
                 self.last_with_empty_file = self.head()
                 held.pop_all()
         except (sqlite3.Error, ValueError) as error:
-            raise _damaged(self.path, str(error)) from error
+            raise disk.catalog_error(error, path, disk.IF_DAMAGED) from error
 
     def close(self) -> None:
         self.db.close()
@@ -251,7 +243,7 @@ class Catalog:
             yield
             self.commit()
         except sqlite3.Error as error:
-            raise _damaged(self.path, str(error)) from error
+            raise disk.catalog_error(error, self.path) from error
         finally:
             self.rollback()
 

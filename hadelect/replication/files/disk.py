@@ -432,6 +432,20 @@ REMEDIES = {
     errno.EINVAL: "its file system cannot swap two files atomically: use ext4, XFS, btrfs or tmpfs",
     errno.EMFILE: "raise the limit of open files",
 }
+IF_DAMAGED = (
+    "if the file is damaged, remove {store}:"
+    " this member then starts without stored versions or saved copies"
+)
+_IF_UNEXPECTED = f"please report this error, and that you have SQLite {sqlite3.sqlite_version}"
+_SQLITE_REMEDIES = {
+    sqlite3.SQLITE_FULL: "check that the disk of HAD_STATE_DIR is not full",
+    sqlite3.SQLITE_IOERR: "check that the disk of HAD_STATE_DIR is not full or failing",
+    sqlite3.SQLITE_CANTOPEN: "check that the replication daemon can create files in {store}",
+    sqlite3.SQLITE_READONLY: "check that the replication daemon may write the files in {store}",
+    sqlite3.SQLITE_BUSY: "stop the other program that has this file open",
+    sqlite3.SQLITE_CORRUPT: IF_DAMAGED,
+    sqlite3.SQLITE_NOTADB: IF_DAMAGED,
+}
 
 
 def printable(path: str | bytes | Path) -> str:
@@ -455,6 +469,21 @@ def store_error(what: str | Path, error: OSError) -> StoreError:
     return StoreError(f"{path}: {error.strerror or error}; {remedy}")
 
 
+def sqlite_code(error: BaseException | None) -> int:
+    """Return SQLite's primary result code, or 0 if the error is not from SQLite."""
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF
+
+
+def catalog_error(
+    error: Exception,
+    path: Path = Path("$(HAD_STATE_DIR)/replication/catalog.sqlite"),
+    otherwise: str = _IF_UNEXPECTED,
+) -> StoreError:
+    """Return a StoreError with the remedy for SQLite's result code, or else with `otherwise`."""
+    remedy = _SQLITE_REMEDIES.get(sqlite_code(error), otherwise)
+    return StoreError(f"{path} cannot be used ({error}): {remedy.format(store=path.parent)}")
+
+
 @contextmanager
 def store_errors(what: object) -> Iterator[None]:
     """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy."""
@@ -463,6 +492,4 @@ def store_errors(what: object) -> Iterator[None]:
     except OSError as error:
         raise store_error(str(what), error) from error
     except sqlite3.Error as error:
-        raise StoreError(
-            f"the catalog of versions: {error}; check that the disk of HAD_STATE_DIR is not full"
-        ) from error
+        raise catalog_error(error) from error
