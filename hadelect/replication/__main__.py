@@ -39,6 +39,7 @@ from hadelect.replication.daemon.daemon import (
     PreparedConfig,
     prepare,
 )
+from hadelect.replication.files.catalog import keep_temporary_files_in
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError, sqlite_code
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
@@ -83,6 +84,7 @@ def main(argv: list[str]) -> NoReturn:
     raise_fd_limit()
     lower_priority()
     tune_malloc()
+    keep_temporary_files_in(prepared.config.state_dir / DIRECTORY)
     started = (lambda: None) if had_pid else turn.give_back
     asyncio.run(Process(prepared, arguments).live(started))
     os._exit(BUG)  # Not reached, because live() ends the process.

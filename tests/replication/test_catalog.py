@@ -1,6 +1,7 @@
 """What the catalog needs from SQLite and from the machine."""
 
 import sqlite3
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -10,6 +11,8 @@ import pytest
 from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows
 from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.files.manifest import EntryChange, EntryKind
+from tests.ports import free_ports
+from tests.processes import configure, run_captured
 
 OLD_LIMIT = 999  # The variables of one statement in RHEL 8's SQLite.
 
@@ -55,3 +58,37 @@ def test_an_error_gets_only_its_own_remedy(catalog: Catalog, guard, pragma, stat
         catalog.db.execute(statement)
     said = str(raised.value).replace(str(catalog.path.parent), "")
     assert [one for one in ("report", "may write", "disk", "remove") if one in said] == [advice]
+
+
+# The daemon, up to the opening of its catalog. It then prints the temporary files of a large table.
+WITH_A_LARGE_TABLE = """
+import glob, os, sys
+from hadelect.replication.__main__ import main
+from hadelect.replication.files.catalog import Catalog
+
+def fill(catalog):
+    catalog.db.execute("CREATE TEMP TABLE large AS SELECT zeroblob(8000000)")
+    for path in map(os.path.realpath, glob.glob("/proc/self/fd/*")):
+        if "etilqs" in path:
+            print(os.path.dirname(path), flush=True)
+    os._exit(0)
+
+Catalog.expect_writes = fill
+main(sys.argv[1:])
+"""
+
+
+@pytest.mark.ci
+def test_the_daemon_has_its_temporary_files_in_the_store(tmp_path_factory) -> None:
+    home, (had, port) = tmp_path_factory.mktemp("t").resolve(), free_ports(2)
+    settings = {
+        "HAD_LIST": f"127.0.0.1:{had}",
+        "HAD_STATE_DIR": home / "it's",
+        "HAD_USE_REPLICATION": "true",
+        "REPLICATION_LIST": f"127.0.0.1:{port}",
+        "STATE_FILE": home / "queue",
+        "NEGOTIATOR": "/bin/true",
+    }
+    configure(conf := home / "conf", settings)
+    done = run_captured([sys.executable, "-P", "-c", WITH_A_LARGE_TABLE, "--config", str(conf)])
+    assert set(done.stdout.splitlines()) == {f"{home}/it's/replication"}, done.stderr

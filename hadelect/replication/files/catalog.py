@@ -21,7 +21,7 @@ import sqlite3
 import time
 from array import array
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
@@ -129,6 +129,19 @@ class VersionRow:
     taken_at: float
     entries: int
     size: int
+
+
+def keep_temporary_files_in(store: Path) -> None:
+    """Let SQLite write large temporary tables and sorts into `store`, and not into /var/tmp.
+
+    This holds for the whole process, so call it before any other use of SQLite. SQLITE_TMPDIR would
+    not do, because SQLite may read it at the import, before the store's place is known.
+    """
+    # If `store` is unusable, the opening of the store reports that.
+    with suppress(OSError, UnicodeError, sqlite3.Error), closing(sqlite3.connect(":memory:")) as db:
+        store.mkdir(mode=0o700, parents=True, exist_ok=True)
+        quoted = str(store).replace("'", "''")
+        db.execute(f"PRAGMA temp_store_directory='{quoted}'")
 
 
 def why_unusable(path: Path, roots: list[str]) -> str:
