@@ -33,11 +33,17 @@ from hadelect.setup.files import Change, finish_writing, write_all
 from hadelect.setup.installation import Installation, first_machine, other_machine
 from hadelect.setup.layout import Layout
 from hadelect.setup.other_pools import ports_for
+from hadelect.setup.own_scheduler import has_systemd
 from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
+from hadelect.setup.steps import WITHOUT_SYSTEMD
 from hadelect.startup.config_checks import INIT_CHECKS
 from hadelect.system.paths import real_path
 
 UNITS = "etc/systemd/system"
+NO_SYSTEMD = (
+    "systemd does not run here. In place of the steps with `activate` or `systemctl`, follow"
+    f" {WITHOUT_SYSTEMD}"
+)
 CORRECT_FIRST = Instruction(
     "Do not start the pool yet. Correct the errors above and run `init` again, with --force if you"
     " change its options. It then prints the remaining steps."
@@ -169,6 +175,8 @@ def init(
         report.check = report_for(_as_written(plan, layout), checks=checks)
     is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
     report.steps = [*plan.precautions, CORRECT_FIRST] if is_bad else plan.steps
+    if plan.member and top == Path("/") and not has_systemd():
+        report.warnings.append(NO_SYSTEMD)
     _print(report, form)
     if top != Path("/"):
         warn(f"this was a trial in {top}: do not do these steps")

@@ -6,11 +6,13 @@ The "own" scheduler is the one that its own service runs, without hadelect.
 import contextlib
 import os
 import shlex
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+from hadelect.config.commands import SYSTEMD_RUNS
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
@@ -269,6 +271,11 @@ class OwnScheduler:
         """Wait until the own scheduler runs. Raises SetupError after START_SECONDS."""
         if not _within(START_SECONDS, lambda: bool(self.pid())):
             raise SetupError("the scheduler's own service has not started it; see its log")
+
+
+def has_systemd() -> bool:
+    """Return whether systemd runs here. A container often has systemctl, but no systemd."""
+    return is_dir(SYSTEMD_RUNS) and bool(shutil.which("systemctl"))
 
 
 def state_changed(pool: Pool) -> int:

@@ -48,7 +48,7 @@ from hadelect.setup.cutover import (
     plan_deactivation,
 )
 from hadelect.setup.dependents import Advice
-from hadelect.setup.own_scheduler import FLUSH, POLL_SECONDS, OwnScheduler
+from hadelect.setup.own_scheduler import FLUSH, POLL_SECONDS, OwnScheduler, has_systemd
 from hadelect.setup.sessions import Sessions
 from hadelect.setup.site_settings import advice_on_units
 from hadelect.setup.survey import ANSWER_SECONDS, take_survey
@@ -121,6 +121,11 @@ class ThisMachine:
             raise SetupError(
                 "another manager runs this scheduler, so only you know its steps: follow"
                 f" {manual('admin/external.md')}"
+            )
+        if not has_systemd():
+            raise SetupError(
+                "this command needs a running systemd, and systemctl on the PATH; nothing was"
+                f" changed. Follow {steps.WITHOUT_SYSTEMD}"
             )
         self._own = OwnScheduler(self._config, unit, say)
         self._me = self._config.me.name
