@@ -15,13 +15,14 @@ Runs one Member, and handles the signals and the exit of the process.
 
 import gc
 
-from hadelect.supervisor.memory import lock_memory, lower_oom_score
+from hadelect.supervisor.memory import lock_memory
+from hadelect.system.commands import protect_from_oom_killer
 
 if __name__ == "__main__":
     # Imported modules stay in memory anyway. Searching them for garbage would take a tenth of the
     # start-up time.
     gc.disable()
-    lower_oom_score()
+    protect_from_oom_killer()
     lock_memory()
 
 import asyncio

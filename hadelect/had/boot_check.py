@@ -78,9 +78,7 @@ def _starts_at_boot(unit: str, show: Show, seen: set[str]) -> bool:
 
 def _show(unit: str) -> dict[str, str]:
     keys = ",".join(("InvocationID", "ActiveState", "UnitFileState", *STARTED_BY))
-    # With NOTIFY_SOCKET, systemctl would report its own exit to systemd in the name of HAD's unit.
-    environment = {"PATH": os.environ.get("PATH", os.defpath)}
     words = ("systemctl", "show", f"--property={keys}", "--", unit)
-    ran = run_command(words, SYSTEMCTL_SECONDS, env=environment)
+    ran = run_command(words, SYSTEMCTL_SECONDS)
     ran.check_returncode()
     return dict(line.partition("=")[::2] for line in ran.stdout.splitlines())

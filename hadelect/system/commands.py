@@ -8,11 +8,12 @@ import selectors
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Sequence
 from typing import Any
 
-from hadelect.supervisor.memory import restore_oom_score
+from hadelect.supervisor.memory import lower_oom_score, restore_oom_score
 
 # How long the pipes are read after the command's exit. A child of the command may keep them open.
 LINGER_SECONDS = 0.5
@@ -21,13 +22,29 @@ _LARGEST_PIPE = 1 << 20  # One read of this size empties a pipe.
 # These Pythons keep the interpreter lock from a vfork to the end of the exec (CPython's gh-104372).
 _VFORK_STOPS_THREADS = sys.version_info < (3, 11, 5)
 
+_has_low_oom_score = threading.Event()
+
+
+def protect_from_oom_killer() -> None:
+    """Lower the OOM score of this process, but not of the commands that it starts."""
+    lower_oom_score()
+    _has_low_oom_score.set()
+
 
 def start_process(argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
     """Call Popen so that only the calling thread waits for a slow exec. Raises OSError."""
     if _VFORK_STOPS_THREADS:
         options.setdefault("group", os.getegid())  # With a group, Popen uses a plain fork.
-    process = subprocess.Popen(argv, **options)
-    restore_oom_score(process.pid)
+    options["env"] = dict(os.environ if options.get("env") is None else options["env"])
+    options["env"].pop("NOTIFY_SOCKET", None)  # A command must not speak to systemd in our name.
+    # The command must inherit the score, because a script may fork before we can change its score.
+    restore_oom_score()
+    try:
+        process = subprocess.Popen(argv, **options)
+    finally:
+        if _has_low_oom_score.is_set():
+            lower_oom_score()
+    restore_oom_score(process.pid)  # Another thread may have lowered our score before the fork.
     return process
 
 

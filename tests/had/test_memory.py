@@ -67,7 +67,7 @@ def test_a_limit_on_locked_memory_makes_no_allocation_fail():
 @needs.OOM_SCORES.mark
 def test_only_had_gets_a_lower_oom_score(had):
     """HAD starts with a high score, because only root with CAP_SYS_RESOURCE may go below 0."""
-    # The scripts must wait, because the daemon sets a command's score only after its exec.
+    # The scripts must wait, because a command may get its score only after its exec.
     waits = 'until grep -qx 950 /proc/$$/oom_score_adj; do :; done; touch "$0.done"'
     commands = {
         name: write_script(had.home / name, waits) for name in ("HAD_PRE_START", "NEGOTIATOR_READY")
@@ -75,8 +75,27 @@ def test_only_had_gets_a_lower_oom_score(had):
     had.settings |= commands
     with_score = ["/bin/sh", "-ec", 'echo 950 >/proc/self/oom_score_adj; exec "$@"', ""]
     had.run([*with_score, *had.module_command("hadelect.supervisor", "--")])
-    scores = [
-        int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in wait_for_processes(had)
-    ]
-    assert scores == [50, 50, 50, 950]
+    supervisor, daemon, *others = (
+        Path(f"/proc/{pid}/oom_score_adj") for pid in wait_for_processes(had)
+    )
+    assert [int(score.read_text()) for score in (supervisor, *others)] == [50, 50, 950]
+    wait_until(lambda: int(daemon.read_text()) == 50)  # It may be starting a command.
     wait_until(lambda: all(path.with_suffix(".done").exists() for path in commands.values()))
+
+
+@needs.OOM_SCORES.mark
+def test_a_command_has_the_given_oom_score_before_it_can_fork():
+    code = """if True:
+        import contextlib, os, pathlib
+        from hadelect.system import commands
+        score = pathlib.Path("/proc/self/oom_score_adj")
+        show = lambda: os.write(1, score.read_bytes())
+        score.write_text("950")
+        commands.protect_from_oom_killer()
+        for program in ("/bin/true", "/no/such/program"):
+            with contextlib.suppress(FileNotFoundError):
+                commands.start_process([program], preexec_fn=show).wait()
+            show()
+    """
+    done = run_captured([sys.executable, "-P", "-c", code])
+    assert done.stdout.split() == ["950", "50"] * 2, done.stderr

@@ -60,3 +60,13 @@ def test_other_threads_run_while_an_exec_waits(tmp_path):
         run = threads.submit(run_command, [str(tool)], NEVER)
         wait_until(exec_waits)
     assert run.result().stdout == "done\n"
+
+
+@pytest.mark.parametrize("env", [None, os.environ], ids=["inherited", "given"])
+def test_a_command_cannot_speak_to_systemd_in_our_name(monkeypatch, env):
+    monkeypatch.setenv("NOTIFY_SOCKET", "/nowhere")
+    monkeypatch.setenv("OTHER", "kept")
+    assert (
+        run_command(["sh", "-c", "echo $NOTIFY_SOCKET $OTHER"], NEVER, env=env).stdout == "kept\n"
+    )
+    assert "NOTIFY_SOCKET" in os.environ

@@ -62,7 +62,6 @@ class SnapshotCommand:
 def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> str:
     """Run the command until it exits or `is_over` is set. Return how it has failed, or ""."""
     environ = {**os.environ, "HADELECT_TERM": str(term)}
-    environ.pop("NOTIFY_SOCKET", None)
     # A pipe would not do, because a leftover process could keep it open.
     with TemporaryFile() as output:
         streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
