@@ -13,6 +13,7 @@ from hadelect.config.schema import builtins
 from hadelect.config.values import Settings
 from hadelect.schedulers.htcondor.defaults import NEGOTIATOR_PROBE
 from hadelect.schedulers.table import with_built_in_probe
+from hadelect.schedulers.unit_files import settings_in
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
@@ -146,3 +147,10 @@ def test_our_files_for_htcondor_leave_its_tokens_valid(name: str) -> None:
     """Tokens name TRUST_DOMAIN as their issuer, and a standard pool makes it from CONDOR_HOST."""
     lines = (DEPLOY / "htcondor" / name).read_text().upper().splitlines()
     assert not [line for line in lines if line.startswith(("CONDOR_HOST", "TRUST_DOMAIN"))]
+
+
+@pytest.mark.parametrize("unit", ["hadelect-had.service", "hadelect-had@.service"])
+def test_had_gets_a_cgroup_but_no_controller(unit: str) -> None:
+    """With the cpu controller of cgroup v1, RHEL 8 refuses SCHED_RR to every service."""
+    settings = settings_in([DEPLOY / "systemd" / unit])
+    assert [one.value for one in settings if one.name == "Delegate"] == [""]
