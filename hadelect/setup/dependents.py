@@ -66,7 +66,9 @@ def _loaded_dependents(unit: str, files: UnitFiles) -> list[str]:
     asked = ("systemctl", "show", "--value", f"--property={REQUIRED_BY}", "--", unit)
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         if is_dir(files.root / "run/systemd/system"):  # See sd_booted(3).
-            return shlex.split(run_command(asked, ANSWER_SECONDS).stdout)
+            names = run_command(asked, ANSWER_SECONDS).stdout.split()
+            # systemd quotes a name that has a backslash, but that of RHEL 8 does not.
+            return [shlex.split(name)[0] if name.startswith('"') else name for name in names]
     return []
 
 

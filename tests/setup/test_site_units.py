@@ -16,6 +16,7 @@ from hadelect.schedulers.unit_files import RELOAD, UnitFiles
 from hadelect.setup.dependents import Advice
 from hadelect.setup.pool import settings_with_config_d
 from hadelect.setup.site_settings import advice_on_units
+from tests.processes import write_script
 
 LOCAL, PACKAGED = "etc/systemd/system", "usr/lib/systemd/system"
 OWN = "[Service]\nUser=root\nEnvironment=ARGS=\nExecStart=/bin/queued $ARGS\nNice=1\n"
@@ -93,6 +94,15 @@ def test_the_commands_remove_only_the_dependency(host: SystemdHost, file, lines,
     assert "p.service" in host.follow_advice().step.text
     assert host.settings("p.service") == [*left, "After=queued.service"]
     assert (path.read_bytes() == before) == (not file.startswith("etc"))
+
+
+@pytest.mark.parametrize("shown", [r"a\x2db.mount", r'"a\\x2db.mount"'], ids=["rhel-8", "newer"])
+def test_a_loaded_unit_keeps_the_backslash_in_its_name(host: SystemdHost, monkeypatch, shown):
+    (host.root / "run/systemd/system").mkdir(parents=True)
+    write_script(host.root / "systemctl", f"printf %s '{shown} c.service'")
+    monkeypatch.setenv("PATH", str(host.root))
+    (advice,) = host.advice()
+    assert r": a\x2db.mount, c.service." in advice.step.text
 
 
 def test_units_that_the_block_does_not_harm_are_not_named(host: SystemdHost):
