@@ -14,6 +14,7 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Item
+from tests import needs
 from tests.replication.sample_backups import ITEMS, backup_of
 from tests.seeds import RELEASE
 
@@ -52,6 +53,7 @@ def test_the_stored_sample_opens_whole() -> None:
     assert without_times(read(backup_of(ITEMS))) == ITEMS
 
 
+@needs.program("tar").mark
 def test_tar_unpacks_a_backup(tmp_path: Path) -> None:
     command = ["tar", "-x", "--warning=no-timestamp", "--warning=no-unknown-keyword"]
     subprocess.run(command, input=backup_of(ITEMS), cwd=tmp_path, check=True)

@@ -16,6 +16,7 @@ from hadelect.schedulers.recipe import Pool
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity, certificates_in, is_of_client, names_of
 from hadelect.setup.pool import settings_in, with_value
+from tests import needs
 from tests.setup.conftest import (
     MEMBERS,
     PROGRAM,
@@ -95,6 +96,7 @@ def test_install_refuses_what_would_cut_this_member_off(first: SetupMachine, tmp
 
 
 @pytest.mark.full
+@needs.program("openssl").mark
 def test_renew_uses_a_hand_made_authority_and_no_certificate_outlives_it(
     first: SetupMachine, tmp_path: Path
 ):

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.ci
 # Root without CAP_SYS_ADMIN, and without a cgroup.
 FEW_RIGHTS = [
     *("unshare", "--mount", "sh", "-ec", 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"', ""),
-    *("setpriv", "--inh-caps=-all", "--bounding-set=-sys_admin"),
+    *("setpriv", "--inh-caps=-sys_admin", "--bounding-set=-sys_admin"),
 ]
 AS_PID_1 = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", *FEW_RIGHTS]
 TRIAL = [sys.executable, "-P", "-m", "hadelect.supervisor.trial"]

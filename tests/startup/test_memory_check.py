@@ -38,7 +38,7 @@ def test_without_the_right_to_lock_there_is_advice_and_the_same_exit_code(conf, 
     check = command_line("check", "config", "--config", conf)
     may = run_captured([*with_swap, *check])
     may_not = run_captured(
-        [*with_swap, "setpriv", "--inh-caps=-all", "--bounding-set=-ipc_lock", *check]
+        [*with_swap, "setpriv", "--inh-caps=-ipc_lock", "--bounding-set=-ipc_lock", *check]
     )
     assert "has swap" not in may.stdout
     assert "advice: this machine has swap" in may_not.stdout
