@@ -242,6 +242,8 @@ def server_options() -> Options:
 def channel_options(heartbeat_ms: int, lease_ms: int, longest: int = MAX_BYTES) -> Options:
     return [
         ("grpc.initial_reconnect_backoff_ms", 100),
+        # This also limits one attempt to connect. A floor would delay the next attempt after a lost
+        # packet, for which a short lease has no time.
         ("grpc.min_reconnect_backoff_ms", 2 * heartbeat_ms),
         ("grpc.max_reconnect_backoff_ms", 2 * heartbeat_ms),
         ("grpc.keepalive_time_ms", CLEAN_UP_MS),
