@@ -39,7 +39,8 @@ from hadelect.replication.daemon.daemon import (
     PreparedConfig,
     prepare,
 )
-from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
+from hadelect.replication.files.catalog import keep_temporary_files_in
+from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError, sqlite_code
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
 from hadelect.startup.startup_checks import is_passing
@@ -83,6 +84,7 @@ def main(argv: list[str]) -> NoReturn:
     raise_fd_limit()
     lower_priority()
     tune_malloc()
+    keep_temporary_files_in(prepared.config.state_dir / DIRECTORY)
     started = (lambda: None) if had_pid else turn.give_back
     asyncio.run(Process(prepared, arguments).live(started))
     os._exit(BUG)  # Not reached, because live() ends the process.
@@ -107,8 +109,7 @@ def start_anew() -> None:
 
 def is_transient(error: Exception) -> bool:
     """Return whether this error at the daemon's start may go away by itself."""
-    # The low byte is SQLite's primary result code.
-    code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF
+    code = sqlite_code(error.__cause__)
     return isinstance(error, LockedError | EmptyStateError) or code in FULL or is_passing(error)
 
 

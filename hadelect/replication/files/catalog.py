@@ -21,7 +21,7 @@ import sqlite3
 import time
 from array import array
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
@@ -60,6 +60,8 @@ NOTHING = 0  # The number of an imaginary version that has no entries.
 # a line in docs/reference/compatibility.md. The column `state.format` must never move, because
 # every release reads the number from that column.
 FORMAT = 3
+# SQLite's limit for one statement before 3.32. We set it everywhere, so that tests meet it, too.
+MOST_VARIABLES = 999
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
 _KINDS = {int(kind): kind for kind in EntryKind}  # Calling the enum is slow.
@@ -129,6 +131,19 @@ class VersionRow:
     size: int
 
 
+def keep_temporary_files_in(store: Path) -> None:
+    """Let SQLite write large temporary tables and sorts into `store`, and not into /var/tmp.
+
+    This holds for the whole process, so call it before any other use of SQLite. SQLITE_TMPDIR would
+    not do, because SQLite may read it at the import, before the store's place is known.
+    """
+    # If `store` is unusable, the opening of the store reports that.
+    with suppress(OSError, UnicodeError, sqlite3.Error), closing(sqlite3.connect(":memory:")) as db:
+        store.mkdir(mode=0o700, parents=True, exist_ok=True)
+        quoted = str(store).replace("'", "''")
+        db.execute(f"PRAGMA temp_store_directory='{quoted}'")
+
+
 def why_unusable(path: Path, roots: list[str]) -> str:
     """Return why a replication daemon would refuse the catalog at `path`, or "".
 
@@ -145,7 +160,7 @@ def why_unusable(path: Path, roots: list[str]) -> str:
     except (OSError, sqlite3.OperationalError):
         return ""
     except (sqlite3.Error, ValueError) as error:
-        return str(_damaged(path, str(error)))
+        return str(disk.catalog_error(error, path, disk.IF_DAMAGED))
     return ""
 
 
@@ -175,14 +190,6 @@ def _check_stored(db: sqlite3.Connection, path: Path, roots: list[str]) -> None:
         )
 
 
-def _damaged(path: Path, why: str) -> StoreError:
-    return StoreError(
-        f"{path} cannot be used ({why}): check that its disk is not full; if the file is"
-        f" damaged, remove {path.parent}:"
-        " this member then starts without stored versions or saved copies"
-    )
-
-
 class Catalog:
     def __init__(self, path: Path, roots: list[str]) -> None:
         """Open or create the database at `path`, for a STATE_FILE that lists `roots`.
@@ -201,7 +208,7 @@ class Catalog:
                 self.last_with_empty_file = self.head()
                 held.pop_all()
         except (sqlite3.Error, ValueError) as error:
-            raise _damaged(self.path, str(error)) from error
+            raise disk.catalog_error(error, path, disk.IF_DAMAGED) from error
 
     def close(self) -> None:
         self.db.close()
@@ -215,6 +222,7 @@ class Catalog:
         self.db.execute("PRAGMA wal_autocheckpoint=4000")
 
     def _open(self, roots: list[str]) -> None:
+        self.db.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, MOST_VARIABLES)
         is_made = _is_made(self.db)
         if is_made:
             _check_stored(self.db, self.path, roots)
@@ -248,7 +256,7 @@ class Catalog:
             yield
             self.commit()
         except sqlite3.Error as error:
-            raise _damaged(self.path, str(error)) from error
+            raise disk.catalog_error(error, self.path) from error
         finally:
             self.rollback()
 
@@ -362,10 +370,8 @@ class Catalog:
 
         `kept` must be in ascending order. Call this within a transaction.
         """
-        marks = ", ".join("?" * len(kept))
-        query = f"SELECT id FROM versions WHERE id NOT IN ({marks})"
-        dropped = [number for (number,) in self.db.execute(query, kept)]
-        self.db.execute(f"DELETE FROM versions WHERE id NOT IN ({marks})", kept)
+        dropped = {number for (number,) in self.db.execute("SELECT id FROM versions")} - {*kept}
+        self.db.executemany("DELETE FROM versions WHERE id = ?", ((one,) for one in dropped))
         for before, number in pairwise((NOTHING, *kept)):
             if not any(before < one < number for one in dropped):
                 continue
@@ -471,7 +477,7 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
 #
 # Long results are read in pages, so that rows may be written meanwhile and memory is bounded.
 
-PAGE = 1000
+PAGE = MOST_VARIABLES
 CHUNK = 1024  # The number of blocks whose hashes share one row of the table `chunks`.
 
 
