@@ -46,7 +46,7 @@ from hadelect.supervisor.external import add_external_fence, note_running
 from hadelect.supervisor.fence import KillLoop, make_fence
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Body, JunkError, Packet, entries, number, prose, text, truth
-from hadelect.supervisor.pidfds import Pidfd, received_pidfd
+from hadelect.supervisor.pidfds import Pidfd, ProcDirectory, received_pidfd
 from hadelect.supervisor.spec import Spec
 
 if TYPE_CHECKING:
@@ -323,7 +323,9 @@ class SupervisorClient:
         if self._external:  # <X>_KILL may fail, so its time is taken only in `_on_killed`.
             self._kill_time.was_alive |= not self._has_init_ended()
         elif not self._kill_time.by_daemon:
-            self._kill_time.was_alive = True
+            # /proc is read only after the kill, so the init may have been a zombie for long.
+            is_unknown = isinstance(self._pidfd, ProcDirectory) and self._has_init_ended()
+            self._kill_time.was_alive = not is_unknown
             self._note_own_kill()
 
     def _has_init_ended(self) -> bool:
