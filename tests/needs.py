@@ -131,6 +131,7 @@ PRIORITY = Need(
     "root with CAP_SYS_NICE, to raise a priority",
     lambda: succeeds('[ "$(nice -n -40 nice)" = -20 ]'),
 )
+REAL_TIME = Need("the right to real-time priority", lambda: succeeds("chrt --rr 1 true"))
 MEMORY_LOCKS = Need(
     "root with CAP_IPC_LOCK, to lock memory",
     lambda: succeeds(

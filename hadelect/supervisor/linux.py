@@ -196,15 +196,23 @@ def set_timer_slack(most_ms: int) -> None:
 
 
 def raise_priority() -> None:
-    """Give this thread the real-time policy SCHED_RR, if that is permitted.
+    """Give this thread the real-time policy SCHED_RR, or else the lowest nice value.
 
-    Forked processes do not inherit the policy. Do nothing if the administrator has set another
-    policy or a nice value, because with SCHED_RR our children would not inherit that setting.
+    Forked processes inherit neither. Do nothing if the administrator has set another policy or a
+    nice value, because our children would then not inherit that setting.
     """
     if os.sched_getscheduler(0) != os.SCHED_OTHER or os.getpriority(os.PRIO_PROCESS, 0):
         return
     try:
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
+    except OSError:  # RHEL 8 refuses even root, if the unit is in a cgroup of the cpu controller.
+        _lower_nice_value()
+
+
+def _lower_nice_value() -> None:
+    try:
+        os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+        os.setpriority(os.PRIO_PROCESS, 0, -20)
     except OSError:
         return  # We are not root, or are in a container. A busy machine may then delay a kill.
 

@@ -146,7 +146,7 @@ def test_the_supervisor_keeps_the_mount_namespace_open_until_the_tree_is_dead(
     wait_until(lambda: mounts not in held())
 
 
-@needs.PRIORITY.mark
+@needs.REAL_TIME.mark
 def test_only_supervisor_and_init_have_real_time_priority(had: SupervisorProcess) -> None:
     """The supervisor and the init must meet their deadlines on a busy machine."""
     if os.getpriority(os.PRIO_PROCESS, 0) != 0:
