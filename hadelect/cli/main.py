@@ -154,6 +154,9 @@ def cli() -> None:
 
 
 def main() -> NoReturn:
+    if sys.platform != "linux":
+        click.echo(f"hadelect needs Linux, but this system is {sys.platform}.", err=True)
+        sys.exit(int(Exit.USAGE))
     try:
         answer = cli.main(prog_name="hadelect", standalone_mode=False)
         code = answer if isinstance(answer, int) else int(Exit.OK)

@@ -38,6 +38,15 @@ def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:
     assert {path: flaws for path, flaws in found.items() if flaws} == {}
 
 
+@pytest.mark.parametrize("command", COMMANDS)
+def test_on_another_system_every_command_asks_for_linux(command, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(sys, "argv", ["hadelect", command, "--help"])
+    monkeypatch.setattr(sys, "platform", "darwin")
+    with pytest.raises(SystemExit, match="64"):
+        main()
+    assert "hadelect needs Linux" in capsys.readouterr().err
+
+
 def test_version_is_printed() -> None:
     assert run_hadelect("--version").stdout == f"hadelect {__version__}\n"
 
