@@ -1,4 +1,8 @@
-# `make help` lists the targets. Each target installs what it needs; only root can install Debian packages.
+# `make help` lists the targets. Each target installs what it needs; only root can install the system's packages.
+
+ifneq ($(shell uname -s),Linux)
+$(error hadelect needs Linux)
+endif
 
 # Otherwise, every process would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
@@ -63,7 +67,7 @@ deb:  ## Build the package for this release of Debian or Ubuntu, in dist/.
 	scripts/package/deb dist
 
 # The package uses RHEL's python3.12, unless you add RPM_PYTHON=3.11.
-rpm:  ## Build the package for RHEL, Alma and Rocky 9, in dist/.
+rpm:  ## Build the package for RHEL 8, 9 and 10 and their relatives, in dist/.
 	scripts/package/rpm dist $(RPM_PYTHON)
 
 dev: $(STAMP).developed  ## Install all tools for development into .venv.
