@@ -1,10 +1,11 @@
-"""The package of this checkout, built on the machines' own Debian release."""
+"""The packages of this checkout, and those of Debian and conda-forge that the stories need."""
 
 import fcntl
 import hashlib
 import os
 import shutil
 import ssl
+import sys
 import tempfile
 from pathlib import Path
 
@@ -32,10 +33,10 @@ mkdir /downloaded; mv /var/cache/apt/archives/*.deb /downloaded
 """
 
 
-def built(root: Path, *, later: bool = False) -> Path:
+def built(root: Path, *, later: bool = False, kind: str = "deb") -> Path:
     """Return the package of this checkout, which is cached beside `root` until a file changes.
 
-    With `later`, the package has the version of a commit one minute later.
+    With `later`, the package has the version of a commit one minute later. `kind` may be "rpm".
     """
     run(CHECKOUT / "scripts/built-from")
     listed = run("git", "-C", CHECKOUT, "ls-files", "-coz", "--exclude-standard", *SHIPPED)
@@ -43,15 +44,15 @@ def built(root: Path, *, later: bool = False) -> Path:
     at, commit, *_ = (CHECKOUT / "hadelect/built_from").read_text().split()
     noted = f"{int(at) + 60 * later} {commit}\n"
     digest = hashlib.sha256(b"".join((CHECKOUT / name).read_bytes() for name in names))
-    kept = root.parent / ("later-package" if later else "package")
+    kept = root.parent / (f"later-{kind}" if later else kind)
     stamp, wanted = kept / "made-of", f"{digest.hexdigest()} {noted}"
     with (root.parent / "packages.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_text() != wanted:
             shutil.rmtree(kept, ignore_errors=True)
-            _build(root, names, noted, kept)
+            {"deb": _build_deb, "rpm": _build_rpm}[kind](root, names, noted, kept)
             stamp.write_text(wanted)
-    (package,) = kept.glob("*.deb")
+    (package,) = kept.glob(f"*.{kind}")
     return package
 
 
@@ -64,7 +65,7 @@ def released(root: Path, commit: str) -> Path:
             source = unpacked(commit, Path(home, "source"), *SHIPPED[1:])
             names = [str(path.relative_to(source)) for path in source.rglob("*") if path.is_file()]
             noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", commit)
-            _build(root, names, noted, kept, source)
+            _build_deb(root, names, noted, kept, source)
     (package,) = kept.glob("*.deb")
     return package
 
@@ -88,6 +89,22 @@ def downloaded(root: Path, *names: str, sources_of: Path | None = None) -> Path:
     return kept
 
 
+def from_conda_forge(root: Path, *names: str) -> Path:
+    """Return an environment with these packages, which is kept beside `root`."""
+    tool = shutil.which("micromamba") or shutil.which("conda")
+    assert tool, f"{', '.join(names)} can be installed only with micromamba or conda on the PATH"
+    kept = root.parent / "-".join(("conda", *names)).replace("=", "-")
+    with (root.parent / "packages.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (kept / ".made").exists():
+            shutil.rmtree(kept, ignore_errors=True)
+            run(
+                tool, "create", "-y", "--override-channels", "-c", "conda-forge", "-p", kept, *names
+            )
+            (kept / ".made").touch()
+    return kept
+
+
 def _run_in_a_copy(root: Path, home: Path, *command: str) -> None:
     """Run the command on an overlay of `root`. The files that it writes stay in `home`/upper."""
     for name in ("upper", "work", "root"):
@@ -95,14 +112,27 @@ def _run_in_a_copy(root: Path, home: Path, *command: str) -> None:
     run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_A_COPY, "-", home, root, *command)
 
 
-def _build(root: Path, names: list[str], noted: str, into: Path, checkout: Path = CHECKOUT) -> None:
+def _copy_source(checkout: Path, names: list[str], noted: str, source: Path) -> None:
+    for name in names:
+        (source / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(checkout / name, source / name)
+    (source / "hadelect/built_from").write_text(noted)
+
+
+def _build_rpm(root: Path, names: list[str], noted: str, into: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=root.parent) as source:
+        _copy_source(CHECKOUT, names, noted, Path(source))
+        run("make", "-C", source, "rpm", f"PYTHON={sys.executable}")
+        shutil.move(Path(source, "dist"), into)
+
+
+def _build_deb(
+    root: Path, names: list[str], noted: str, into: Path, checkout: Path = CHECKOUT
+) -> None:
     with tempfile.TemporaryDirectory(dir=root.parent) as directory:
         home = Path(directory)
         source = home / "upper/source"
-        for name in names:
-            (source / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(checkout / name, source / name)
-        (source / "hadelect/built_from").write_text(noted)
+        _copy_source(checkout, names, noted, source)
         pip = [f"{name}={os.environ[name]}" for name in ("PIP_INDEX_URL",) if name in os.environ]
         if authorities := os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile:
             shutil.copy(authorities, home / "upper/authorities.pem")
