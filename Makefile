@@ -41,7 +41,7 @@ CLIENTS := curl jq protobuf-compiler  # For the examples in docs/reference/api.m
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
 MACHINES := debootstrap gdb lintian rpm systemd-container
 GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
-CONTAINERS := debootstrap git podman runc
+CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
@@ -117,10 +117,11 @@ test-all: check  ## Run the slow tests and every end-to-end story, too. Needs ro
 	scripts/core-coverage $(BIN)/coverage
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' --ignore=tests/core --ignore=tests/e2e $(PYTEST)
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' tests/e2e $(PYTEST)
+	$(BIN)/python -I tests/old_kernel.py $(PARALLEL) -W error -m '$(SELECTION)' tests/supervisor $(PYTEST)
 
-test-anywhere: $(STAMP).testable  ## Run demo and test in containers, with other users and Pythons. Needs root.
+test-anywhere: $(STAMP).testable  ## Run demo and test in containers, and a failover on an old system. Needs root.
 	scripts/debian-packages $(CONTAINERS)
-	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/anywhere.py -v -rPfE --show-capture=stdout $(PYTEST)
+	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/anywhere.py tests/real/old_system.py -v -rPfE --show-capture=stdout $(PYTEST)
 
 prepare-machines:
 	scripts/debian-packages $(DEBIAN) $(MACHINES)

@@ -84,7 +84,11 @@ def test_the_real_stories_can_be_loaded() -> None:
     """The stories in tests/real run rarely, so a renamed helper could break them unnoticed."""
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
     done = subprocess.run(
-        [*command, "tests/real", "tests/real/soak.py", "tests/real/anywhere.py"],
+        [
+            *command,
+            "tests/real",
+            *(f"tests/real/{name}.py" for name in ("soak", "anywhere", "old_system")),
+        ],
         cwd=ROOT,
         capture_output=True,
         text=True,

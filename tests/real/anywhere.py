@@ -4,13 +4,9 @@ Each container has Podman's default rights, only loopback, and a minimal Debian 
 that the README names. pip installs from wheels that were downloaded before.
 """
 
-import os
 import re
-import shutil
 import subprocess
-import sys
 import tempfile
-import tomllib
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.needs import NOBODY
-from tests.processes import ROOT
+from tests.real import systems
+from tests.real.machines import run
 from tests.surroundings import LONGEST_PREFIX
 
 # With the method "signal", the fixture still removes the container after a timeout.
@@ -34,6 +31,7 @@ ODD_SHELL = (
     " USER=firstname.lastname@example.org TMPDIR=/tmp/scratch/firstname.lastname/job-12345678;"
     " mkdir -p $TMPDIR"
 )
+WITHOUT_PYTHON = "PYTHON= make demo 2>&1 | grep 'uv.*PYTHON='"
 NEW_HISTORY = "git init -q; git add -A; git -c user.name=A -c user.email=a@example.org commit -qm A"
 
 
@@ -66,47 +64,14 @@ RUNS = {
     "conda-3.12-root-git-odd-shell": Surroundings(
         "bookworm", "3.12", has_git=True, commands=f"{ODD_SHELL}; {README}"
     ),
+    "old-debian-old-kernel": Surroundings(
+        systems.OLD_DEBIAN,
+        "3.12",
+        NOBODY,
+        options=("--security-opt=unmask=ALL",),
+        commands=f"{WITHOUT_PYTHON}; python3 -I tests/old_kernel.py sh -ec '{README}'",
+    ),
 }
-
-
-def run(*command, **how):
-    subprocess.run(command, check=True, **how)
-
-
-def made_once(name, command_for):
-    """Return the directory `name` beside ROOT, which the command fills at the first call."""
-    path = Path(os.environ["HADELECT_ROOT"]).absolute().with_name(name)
-    if not (path / ".made").exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        run("rm", "-rf", "--one-file-system", path)
-        run(*command_for(path), stdout=subprocess.DEVNULL)
-        (path / ".made").touch()
-    return path
-
-
-def minimal_debian(suite):
-    debootstrap = ("debootstrap", "--variant=minbase", "--include=git,make,python3-venv", suite)
-    mirror = os.environ.get("DEBIAN_MIRROR", "").split()
-    return made_once(f"minimal-{suite}", lambda path: (*debootstrap, path, *mirror))
-
-
-def conda_environment(version):
-    tool = shutil.which("micromamba") or shutil.which("conda")
-    assert tool, "conda-forge's Python needs micromamba or conda on the PATH"
-    create = (tool, "create", "-y", "--override-channels", "-c", "conda-forge", f"python={version}")
-    return made_once(f"conda-{version}", lambda path: (*create, "-p", path))
-
-
-def download_wheels(source, python_version, into):
-    settings = tomllib.loads((source / "pyproject.toml").read_text())
-    run(
-        *(sys.executable, "-m", "pip", "download", "-qq", "--only-binary=:all:", "--dest", into),
-        f"--python-version={python_version}",
-        *settings["project"]["dependencies"],
-        *settings["project"]["optional-dependencies"]["test"],
-        *settings["build-system"]["requires"],
-        "editables",  # hatchling asks for it during the build.
-    )
 
 
 @pytest.fixture
@@ -125,11 +90,9 @@ def container():
 @pytest.mark.parametrize("given", RUNS.values(), ids=RUNS)
 def test_make_demo_and_make_test_pass(given, home, container):
     source, wheels = home / "source", home / "wheels"
-    archive = subprocess.check_output(["git", "-C", ROOT, "archive", "--prefix=source/", "HEAD"])
-    run("tar", "-x", "-C", home, input=archive)
+    systems.export_last_commit(home, given.conda_python or DEBIAN_PYTHONS[given.debian])
     if given.has_git:
-        run("sh", "-ec", NEW_HISTORY, cwd=source)
-    download_wheels(source, given.conda_python or DEBIAN_PYTHONS[given.debian], wheels)
+        subprocess.run(["sh", "-ec", NEW_HISTORY], cwd=source, check=True)
     run("chown", "-R", f"{given.user}:{given.user}", source, wheels)
     options = [
         *("--rm", f"--name={container}", "--network=none", "--runtime=runc"),
@@ -140,9 +103,9 @@ def test_make_demo_and_make_test_pass(given, home, container):
         *("--env=PIP_NO_INDEX=1", "--env=PIP_FIND_LINKS=/wheels", "--env=CI=true"),
     ]
     if given.conda_python:
-        conda = conda_environment(given.conda_python)
-        options += [f"--volume={conda}:{conda}:ro", f"--env=PYTHON={conda}/bin/python"]
-    root = f"{minimal_debian(given.debian)}:O"  # The container writes only to an overlay.
+        conda = systems.conda_python(given.conda_python)
+        options += [f"--volume={conda}:/opt/python:ro", "--env=PYTHON=/opt/python/bin/python"]
+    root = f"{systems.debian(given.debian)}:O"  # The container writes only to an overlay.
 
     done = subprocess.run(
         ["podman", "run", *options, "--rootfs", root, "sh", "-ec", given.commands],

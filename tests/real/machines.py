@@ -114,7 +114,7 @@ class Machine:
         names = {"NAME": self.name, "ROOT": str(site.root), "SHARED": str(site.shared)}
         with (self.home / "console").open("a") as console:
             self._nspawn = subprocess.Popen(
-                ["sh", "-c", script, BOOT],
+                [*site.wrapper, "sh", "-c", script, BOOT],
                 cwd=self.home,
                 env={"PATH": os.environ["PATH"], **names},
                 stdin=subprocess.DEVNULL,
@@ -194,6 +194,7 @@ class Machine:
         assert self.init, f"{self} is off"
         enter = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w")
         return [
+            *self.site.wrapper,
             *enter,
             "env",
             "-i",
@@ -255,6 +256,7 @@ class Site:
 
     def __init__(self, home: Path, root: Path, names: Sequence[str], gigabytes: int = 2) -> None:
         self.gigabytes = gigabytes  # The size of each machine's disk.
+        self.wrapper: Sequence[str] = ()  # All processes of the machines run below this command.
         self.home, self.root, self.shared = home, root, home / "shared"
         self.prefix = f"hadelect-{os.getpid()}-{secrets.token_hex(2)}"
         self.cgroup = Path(run("findmnt", "-nt", "cgroup2", "-o", "TARGET").split()[0], self.prefix)

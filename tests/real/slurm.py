@@ -17,6 +17,7 @@ GHOST_SECONDS = 120  # A ghost is a job that has ended, but that Slurm still sho
 SAVE_SECONDS = 6  # The time between two saves of a busy slurmctld.
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 
+NO_CGROUPS = "CgroupPlugin=disabled\n"
 POOL_CONF = """
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
@@ -65,10 +66,12 @@ class SlurmCluster(Batch):
         ghosts = "squeue -h -t running -o '%j %M' | grep '^judged' | grep -v ' 0:[0-2].$'"
         self.login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
 
-    def start(self, conf: str = OLD_CONF, controllers: int = 2) -> None:
+    def start(
+        self, conf: str = OLD_CONF, controllers: int = 2, cgroup_conf: str = NO_CGROUPS
+    ) -> None:
         for machine in self.machines:
             machine.write("/etc/slurm/pool.conf", POOL_CONF)
-            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
+            machine.write("/etc/slurm/cgroup.conf", cgroup_conf)
             machine.write("/etc/slurm/slurm.conf", conf)
         self.login.sh(f"chmod 755 /shared; install -d -o slurm -g slurm -m 700 {SHARED_STATE}")
         if STATE in conf:
@@ -82,7 +85,7 @@ class SlurmCluster(Batch):
         manual.install(self.machines, package)
         for machine in self.machines:
             machine.write("/etc/slurm/pool.conf", pool_conf)
-            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
+            machine.write("/etc/slurm/cgroup.conf", NO_CGROUPS)
         on_all(self.machines, "systemctl enable --now munge; systemctl mask slurmctld")
 
     def set_up(self, state: str = STATE) -> None:

@@ -1,0 +1,58 @@
+"""What `make test-anywhere` builds its systems from. The root file systems are kept beside ROOT."""
+
+import os
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+from tests.processes import ROOT
+from tests.real import packages
+from tests.real.machines import run
+
+# Debian 11 stands for RHEL 8: it has Python 3.9, systemd 247 and Slurm 20.11.
+OLD_DEBIAN = "bullseye"
+FOR_THE_README = ("git", "make", "python3-venv")
+FOR_A_STORY = (
+    *("systemd-sysv", "dbus", "ifupdown", "iproute2", "procps"),
+    *("munge", "slurmctld", "slurmd", "slurm-client"),
+)
+
+
+def _stable_root():
+    root = Path(os.environ["HADELECT_ROOT"]).absolute()
+    root.parent.mkdir(parents=True, exist_ok=True)
+    return root
+
+
+def debian(suite):
+    path = _stable_root().with_name(f"minimal-{suite}")
+    if not (path / ".made").exists():
+        names = ",".join(FOR_THE_README + FOR_A_STORY * (suite == OLD_DEBIAN))
+        mirror = os.environ.get("DEBIAN_MIRROR", "").split()
+        run("rm", "-rf", "--one-file-system", path)
+        run("debootstrap", "--variant=minbase", f"--include={names}", suite, path, *mirror)
+        run("find", path / "var/cache/apt", path / "var/lib/apt/lists", "-type", "f", "-delete")
+        (path / ".made").touch()
+    return path
+
+
+def conda_python(version):
+    return packages.from_conda_forge(_stable_root(), f"python={version}")
+
+
+def export_last_commit(home, python_version):
+    """Write the last commit to `home`/source, and the wheels that it needs to `home`/wheels."""
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", "--prefix=source/", "HEAD"])
+    subprocess.run(["tar", "-x", "-C", home], input=archive, check=True)
+    settings = tomllib.loads((home / "source/pyproject.toml").read_text())
+    run(
+        *(sys.executable, "-m", "pip", "download", "-qq", "--only-binary=:all:"),
+        *("--dest", home / "wheels", f"--python-version={python_version}"),
+        # These wheels also run on the glibc of RHEL 8.
+        *(f"--platform=manylinux{age}_{os.uname().machine}" for age in ("2014", "_2_28")),
+        *settings["project"]["dependencies"],
+        *settings["project"]["optional-dependencies"]["test"],
+        *settings["build-system"]["requires"],
+        "editables",  # hatchling asks for it during the build.
+    )
