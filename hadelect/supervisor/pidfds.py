@@ -81,12 +81,20 @@ class ProcDirectory(Pidfd):
             # The daemon has killed the init, for example, and the frozen supervisor cannot reap it.
             return self.may_read and self._is_zombie()
 
+    def had_exited(self) -> bool:
+        """Return whether our SIGKILL has hit a zombie, which `has_ended` could not see before."""
+        try:
+            # The 52nd field is the wait status.
+            return self.has_ended() and self._read("stat").rpartition(b")")[2].split()[49] != b"9"
+        except OSError:
+            return False
+
     def watch(self, loop: EventLoop, on_ended: Callable[[], None]) -> None:
         loop.watch_children(self.fd, lambda _: on_ended() if self.has_ended() else None)
 
     def is_thread(self) -> bool:
         """Unlike pidfd_open, /proc also accepts the id of a thread. Raises OSError."""
-        return b"\nTgid:\t%d\n" % self.pid not in self._status()
+        return b"\nTgid:\t%d\n" % self.pid not in self._read("status")
 
     def _was_reaped(self) -> bool:
         try:
@@ -97,14 +105,14 @@ class ProcDirectory(Pidfd):
 
     def _is_zombie(self) -> bool:
         try:
-            status = self._status()
+            status = self._read("status")
         except OSError:
             return False
         # The state is that of the first thread, which may exit long before the others.
         return b"\nState:\tZ" in status and b"\nThreads:\t1\n" in status
 
-    def _status(self) -> bytes:
-        with open(os.open("status", os.O_RDONLY, dir_fd=self.fd), "rb") as file:
+    def _read(self, name: str) -> bytes:
+        with open(os.open(name, os.O_RDONLY, dir_fd=self.fd), "rb") as file:
             return file.read()
 
 

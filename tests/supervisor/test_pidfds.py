@@ -80,7 +80,7 @@ def test_only_enosys_chooses_the_fallback(monkeypatch, number):
 
 
 def test_the_end_of_a_child_is_seen_without_a_read_of_proc(monkeypatch, child):
-    monkeypatch.setattr(ProcDirectory, "_status", Mock(side_effect=AssertionError))
+    monkeypatch.setattr(ProcDirectory, "_read", Mock(side_effect=AssertionError))
     assert not child.has_ended()
     child.kill()
     wait_until(child.has_ended)
@@ -114,9 +114,19 @@ def test_a_received_directory_is_not_polled(child):
 def test_a_kill_does_not_wait_for_a_read_of_proc(monkeypatch):
     with grandchild() as init:
         with monkeypatch.context() as patch:
-            patch.setattr(ProcDirectory, "_status", Mock(side_effect=AssertionError))
+            patch.setattr(ProcDirectory, "_read", Mock(side_effect=AssertionError))
             KillLoop(Mock(), NamespaceFence(init), Mock(), Mock()).check()
         wait_until(init.has_ended)
+
+
+def test_an_earlier_exit_is_told_from_our_kill():
+    """Only a kill that hits a living scheduler may be reported as late."""
+    with grandchild("os._exit(0)") as exited, grandchild() as living:
+        wait_for_zombie(exited.pid)
+        exited.kill()
+        living.kill()
+        wait_for_zombie(living.pid)
+        assert (exited.had_exited(), living.had_exited()) == (True, False)
 
 
 def test_a_process_lives_on_after_its_first_thread():
@@ -138,7 +148,7 @@ def test_a_name_cannot_pass_for_a_state():
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EPERM, errno.EMFILE])
 def test_an_error_proves_no_death(monkeypatch, number):
     with grandchild() as process, contextlib.closing(find_pidfd(process.pid)) as found:
-        monkeypatch.setattr(ProcDirectory, "_status", failing(number))
+        monkeypatch.setattr(ProcDirectory, "_read", failing(number))
         monkeypatch.setattr(pidfds, "pidfd_send_signal", failing(number))
         assert not found.has_ended()
         with pytest.raises(OSError, match=os.strerror(number)):

@@ -323,9 +323,8 @@ class SupervisorClient:
         if self._external:  # <X>_KILL may fail, so its time is taken only in `_on_killed`.
             self._kill_time.was_alive |= not self._has_init_ended()
         elif not self._kill_time.by_daemon:
-            # /proc is read only after the kill, so the init may have been a zombie for long.
-            is_unknown = isinstance(self._pidfd, ProcDirectory) and self._has_init_ended()
-            self._kill_time.was_alive = not is_unknown
+            was_zombie = isinstance(self._pidfd, ProcDirectory) and self._pidfd.had_exited()
+            self._kill_time.was_alive = not was_zombie
             self._note_own_kill()
 
     def _has_init_ended(self) -> bool:
