@@ -80,6 +80,28 @@ def test_an_ordinary_user_is_told_one_command_that_helps(
     assert WORKS[target] in machine.sh(f"make {target}")
 
 
+def test_an_earlier_rhel_gets_python_3_11(tmp_path: Path) -> None:
+    machine = Machine(tmp_path, "rhel 9.2", uid=0)
+    machine.add(
+        dnf='case $* in *3.11*) cp "$PATH/suitable" "$PATH/python3.11" ;; *) exit 1 ;; esac'
+    )
+    assert "FAILED" not in machine.sh("make install")
+
+
+def test_the_advice_for_the_rpm_names_the_chosen_python(tmp_path: Path) -> None:
+    machine = Machine(tmp_path, "rhel 9.2", uid=1000)
+    machine.add(rpmbuild="true")
+    printed = machine.sh("make rpm RPM_PYTHON=3.11")
+    assert re.findall(r"python3\.\d+|\buv\b", printed) == ["python3.11"]
+
+
+def test_a_directory_with_other_files_is_not_replaced(tmp_path: Path) -> None:
+    machine = Machine(tmp_path, "debian 13", uid=0)
+    printed = machine.sh("mkdir mine; touch mine/notes; make install VENV=mine")
+    assert "mine is no virtual environment" in printed
+    assert (tmp_path / "mine/notes").exists()
+
+
 def test_on_debian_root_gets_python_from_apt(tmp_path: Path) -> None:
     assert "FAILED" not in Machine(tmp_path, "debian 13", uid=0).sh("make install")
 
