@@ -23,6 +23,11 @@ BUSY_TICKS, BUSY_BYTES = os.sysconf("SC_CLK_TCK"), 2**20
 HEALTHY_SAMPLES = 12
 PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # The timeout is this argument of the system call futex.
+# The system calls that wait for a lock or for a time, by their numbers.
+WAITING_CALLS = {
+    "x86_64": {"202": "futex", "35": "nanosleep", "230": "nanosleep"},
+    "aarch64": {"98": "futex", "101": "nanosleep", "115": "nanosleep"},
+}.get(os.uname().machine, {})
 
 # The kernel's function, the system call's first argument, the stack pointer and the instruction
 # pointer. Of the argument and the stack pointer, only the offset within the memory page is used.
@@ -76,6 +81,8 @@ def _thread(task: Path) -> Thread:
         waits_in, call = (task / "wchan").read_text(), (task / "syscall").read_text().split()
     except PermissionError:
         waits_in, call = "", []
+    if waits_in == "0" and call:  # Before Linux 5.16, many kernels cannot name the function.
+        waits_in = WAITING_CALLS.get(call[0], waits_in)
     has_timeout = call[TIMEOUT_ARGUMENT : TIMEOUT_ARGUMENT + 1] != ["0x0"]
     # A condition variable waits on either half of an 8-byte word. Both halves must give one place.
     word = 8 if "futex" in waits_in else 1

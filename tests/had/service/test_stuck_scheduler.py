@@ -1,6 +1,7 @@
 """Samples of a scheduler's threads show whether it hangs or is only waiting or busy."""
 
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -15,6 +16,20 @@ while True:
     print(order := os.read(0, 99), flush=True)
     while order == b"loop": pass
 """
+
+
+@pytest.fixture(
+    autouse=True, params=["this kernel", pytest.param("no wchan", marks=pytest.mark.ci)]
+)
+def kernel(request, monkeypatch):
+    """On RHEL 8, the file wchan of a thread may always say 0."""
+    if request.param == "no wchan":
+        read = Path.read_text
+        monkeypatch.setattr(
+            Path,
+            "read_text",
+            lambda path, *a, **k: "0" if path.name == "wchan" else read(path, *a, **k),
+        )
 
 
 def watched(process, order):
