@@ -133,7 +133,7 @@ def test_a_command_that_cannot_be_run_is_named(monkeypatch):
     assert "could not run" in said[1]
 
 
-EMPTY = "the collector on cm1 knows no slots or no idle jobs, but another collector knows some"
+EMPTY = "the collector on cm1 knows no free slots or no idle jobs, but another collector knows some"
 
 
 @pytest.mark.parametrize(

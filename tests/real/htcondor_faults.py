@@ -332,10 +332,11 @@ def htcondor_stops_on_the_leader(judge, leader, standby):
 
 @fault()
 def condor_restart_on_the_leader(judge, leader, standby):
-    leader, standby = judge.negotiators()
+    leader, _ = judge.negotiators()
     leader.sh("condor_restart")
     wait_until(lambda: not is_negotiator_ok(judge), 75, lambda: "the new collector is not noticed")
-    wait_for_takeover(judge.matches, standby)
+    # The negotiator moves only if it cannot match. In both cases, jobs must start without a refill.
+    judge.matches.wait_until_served()
     refill_without_cooldown(judge, leader)
 
 

@@ -339,3 +339,28 @@ def test_a_new_collector_that_knows_the_waiting_user_keeps_the_negotiator(head, 
     install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
     better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
     assert better == [MEMBERS[1]] * moves
+
+
+@pytest.mark.parametrize(
+    ("age", "free_here", "known_here", "free_there", "moves"),
+    [
+        pytest.param(5, "true", "echo slot1", "echo slot2", True, id="only busy slots are known"),
+        pytest.param(700, "true", "echo slot1", "echo slot2", False, id="the collector is old"),
+        pytest.param(5, "echo slot1", "echo slot1", "echo slot2", False, id="it can match"),
+        pytest.param(5, "true", "echo slot2", "echo slot2", False, id="a job has just ended"),
+        pytest.param(5, "true", "echo slot1", "true", False, id="the pool is full"),
+        pytest.param(5, "false", "echo slot1", "echo slot2", False, id="a query fails"),
+    ],
+)
+def test_the_negotiator_leaves_a_new_collector_that_lacks_all_free_slots(  # noqa: PLR0913, PLR0917
+    head, age, free_here, known_here, free_there, moves
+):
+    started = head.home / ".collector_address"
+    started.touch()
+    os.utime(started, (time.time() - age,) * 2)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    free = f"*cm1*Unclaimed*) {free_here} ;; *Unclaimed*) {free_there} ;;"
+    rest = f"*-submitters*) echo ann ;; *cm1*) {known_here} ;; *) echo slot1 ;;"
+    install_tool(head.home, "condor_status", f'case "$*" in {free} {rest} esac')
+    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    assert better == [MEMBERS[1]] * moves

@@ -20,6 +20,12 @@ from hadelect.schedulers.htcondor.tools import Tools
 ENOUGH = 0.8  # For each kind of ad, a collector needs this share of what the fullest one has.
 ANSWER_SECONDS = 20.0
 WAITING_USERS = ("-submitters", "-constraint", "IdleJobs > 0")
+FREE_SLOTS = ("-constraint", 'State == "Unclaimed" && Cpus > 0')
+# A match needs one of each. The values select all ads of the same kind.
+FOR_A_MATCH: dict[tuple[str, ...], tuple[str, ...]] = {
+    FREE_SLOTS: (),
+    WAITING_USERS: ("-submitters",),
+}
 # These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
 # because that lists one ad for each machine, which arrives long after the machine's slots.
 KINDS = {"slots": (), "users with idle jobs": WAITING_USERS}
@@ -64,8 +70,9 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     The other collectors are asked only in these two cases. In any other case, return [].
 
     - The collector of `me` knows no slots.
-    - The collector of `me` has just started, and knows no idle jobs. The other collector must then
-      know idle jobs of a user who is unknown here.
+    - The collector of `me` has just started, and knows no free slot or no user with idle jobs. The
+      other collector must then know such a slot or user that is unknown here. Busy slots do not
+      help, although they report to a new collector first.
 
     If the collector of `me` does not answer, the result is [], too: users' queries may keep it
     busy, and the negotiator then asks another collector.
@@ -73,26 +80,37 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     own = collectors.pop(me.host)
     ours = _ask(tools, own, "-limit", "1")
-    if ours is None or _can_match(ours) or (ours["slots"] and not is_filling(tools, own)):
+    if ours is None or (ours["slots"] and not is_filling(tools, own)):
+        return []
+    missing = [ads for ads in FOR_A_MATCH if _names(tools, own, *ads, "-limit", "1") == set()]
+    if not missing:
         return []
     others = [member for member in members if member.host != me.host]
     counts = _ask_all(tools, collectors, "-limit", "1")
     better = [member for member in others if _can_match(counts[member.host])]
     if not ours["slots"]:
         return better
-    return [member for member in better if _lacks_user(tools, own, collectors[member.host])]
+    return [
+        member
+        for member in better
+        if any(_lacks_one(tools, own, collectors[member.host], ads) for ads in missing)
+    ]
 
 
-def _lacks_user(tools: Tools, own: str, other: str) -> bool:
-    """Return whether `own` has no ad at all of a user whose idle jobs `other` knows.
+def _lacks_one(tools: Tools, own: str, other: str, ads: tuple[str, ...]) -> bool:
+    """Return whether `own` has no ad at all of a slot or user that `ads` selects in `other`.
 
-    Different numbers of idle jobs prove nothing, because jobs come and go between two queries.
+    Different states prove nothing, because jobs come and go between two queries.
     """
-    status, names = ("condor_status", "-pool"), ("-af", "Name", "ScheddName")
-    waiting = tools.run(*status, other, *WAITING_USERS, *names, seconds=ANSWER_SECONDS)
-    known = tools.run(*status, own, "-submitters", *names, seconds=ANSWER_SECONDS)
-    lacking = set(waiting.output.splitlines()) - set(known.output.splitlines())
-    return waiting.code == known.code == 0 and bool(lacking)
+    needed = _names(tools, other, *ads)
+    known = _names(tools, own, *FOR_A_MATCH[ads])
+    return needed is not None and known is not None and bool(needed - known)
+
+
+def _names(tools: Tools, collector: str, *options: str) -> set[str] | None:
+    words = ("condor_status", "-pool", collector, *options, "-af", "Name", "ScheddName")
+    ran = tools.run(*words, seconds=ANSWER_SECONDS)
+    return set(ran.output.splitlines()) if ran.code == 0 else None
 
 
 def is_filling(tools: Tools, collector: str) -> bool:

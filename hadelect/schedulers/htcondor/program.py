@@ -90,7 +90,7 @@ class CondorDaemon(Program):
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
         because = (
-            f"the collector on {me.host} knows no slots or no idle jobs,"
+            f"the collector on {me.host} knows no free slots or no idle jobs,"
             " but another collector knows some"
         )
         return collectors.could_match_instead(self._tools, me, members), because
