@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -23,6 +24,16 @@ def head(tmp_path, request):
     head.program = shutil.copy("/bin/sh", tmp_path / program)
     head.configure(f"MASTER_ADDRESS_FILE = {tmp_path}/.master_address")
     return head
+
+
+@pytest.fixture(autouse=True)
+def sighup_is_not_ignored():
+    """Under nohup, the shell would inherit an ignored SIGHUP, which it cannot trap."""
+    before = signal.getsignal(signal.SIGHUP)
+    if before is signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
+    yield
+    signal.signal(signal.SIGHUP, before)
 
 
 def reconfigure_master(head):
