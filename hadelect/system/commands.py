@@ -35,6 +35,9 @@ def start_process(argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
     """Call Popen so that only the calling thread waits for a slow exec. Raises OSError."""
     if _VFORK_STOPS_THREADS:
         options.setdefault("group", os.getegid())  # With a group, Popen uses a plain fork.
+    if not options.get("start_new_session"):
+        # Without either option, Python 3.13 uses posix_spawn, which also keeps the lock.
+        options.setdefault("process_group", os.getpgrp())
     options["env"] = dict(os.environ if options.get("env") is None else options["env"])
     options["env"].pop("NOTIFY_SOCKET", None)  # A command must not speak to systemd in our name.
     # The command must inherit the score, because a script may fork before we can change its score.
