@@ -19,3 +19,5 @@ def stalled(path: Path) -> Iterator[Callable[[], bool]]:
         except OSError:
             needs.excuse("a file system with leases")
         yield lambda: "BREAKING" in Path(f"/proc/self/fdinfo/{file.fileno()}").read_text()
+        # A child that waits in its exec may have inherited the descriptor.
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
