@@ -35,7 +35,8 @@ def certify(home: Path, name: str, days: int = 2, first: int = 0, key: str = P_2
     if not (home / "ca.pem").exists():
         authority(home, "ca")
     stem = name.replace(":", "_")
-    (home / f"{stem}.ext").write_text(f"subjectAltName={name}")
+    # Only OpenSSL 3 adds the second extension by itself.
+    (home / f"{stem}.ext").write_text(f"subjectAltName={name}\nauthorityKeyIdentifier=keyid")
     openssl(home, f"req -newkey {key} -nodes -subj /CN=member -keyout {stem}.key -out {stem}.csr")
     (home / "ca.conf").write_text(AUTHORITY)
     (home / "index").touch()
