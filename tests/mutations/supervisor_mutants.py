@@ -471,8 +471,8 @@ PIDFDS = (
     Mutant(
         "an unreadable status proves the death",
         "supervisor/pidfds.py",
-        "        except OSError:\n            return False\n",
-        "        except OSError:\n            return True\n",
+        "return False\n        # The state is",
+        "return True\n        # The state is",
         "a daemon without free descriptors reports a living scheduler as dead",
         test("supervisor/test_pidfds.py::test_an_error_proves_no_death"),
     ),
