@@ -253,6 +253,8 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         drain.go_on(rules, state, state.draining)
     if state.leaving is not None:
         resign.watch_successor(rules, state, state.leaving)
+    if state.awaits_voters:
+        resign.watch_for_voters(rules, state)
     if state.leading is not None and state.replica is not None:
         update_state_mark(rules, state)
     if state.leaderless is not None:
@@ -445,6 +447,7 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             state.update_peer(as_heard(view, state.now))
             leader.on_peer_connected(rules, state, sender)
             pool_config.offer_to(state, sender)
+            resign.repeat_resign(state, sender)
         case _:
             note_sender(rules, state, sender, message)
 

@@ -19,6 +19,7 @@ from hadelect.core.messages import (
     KilledStop,
     Message,
     PeerState,
+    Resign,
     ServiceReport,
 )
 from hadelect.core.replication.versions import Replica, Version
@@ -478,6 +479,12 @@ class State(Frozen):
     # The last leaderships that are proven over. Promises to them are void, and their late messages
     # are ignored.
     released: tuple[Leadership, ...] = ()
+    # Our last Resign with a secret. It is repeated while a voter's promise to us may last.
+    resigned: Resign | None = None
+    resigned_until: Millis = LONG_AGO
+    # We have lost the leadership against our will, our scheduler is verified dead, and we have not
+    # heard a majority since.
+    awaits_voters: bool = False
     fenced: Leadership | None = None  # The last leadership for which HAD_FENCE_COMMAND succeeded.
     # When we become a candidate, or check again whether we may. If set, `wanted` is set, too.
     stand_at: Millis | None = None

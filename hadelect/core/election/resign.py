@@ -19,14 +19,14 @@ The refusals of `hadelect handover` and the clean stop of HAD are here, too.
 #    nothing.
 
 from hadelect.core.effects import Answer, Quit
-from hadelect.core.election.candidate import schedule, start_candidacy
+from hadelect.core.election.candidate import return_left_ms, schedule, start_candidacy
 from hadelect.core.election.lease import proves, release
 from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
 from hadelect.core.queries.fitness import why_barred, why_unready
-from hadelect.core.queries.leases import active_promise, leader_lives
+from hadelect.core.queries.leases import active_promise, leader_lives, longest_lease
 from hadelect.core.queries.peers import is_backed, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer
 from hadelect.core.scheduler import actions, cooldown, planned_stop, start_gate
@@ -119,7 +119,7 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     resigned = logged(Kind.RESIGNED, because=leaving.because, ended_ms=ended_ms)
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
-    state.send(rules.peers, word)
+    announce(rules, state, word)
     if leaving.command and leaving.called_off:
         text = f"the scheduler was stopped, but {leaving.called_off}; see `{HADELECT} status`"
         state.do(Answer(leaving.command, ok=False, text=text, unknown=True))
@@ -169,6 +169,40 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
         cooldown.begin(rules, state)
     leaving = ResignState(asked.to, Cause.HANDOVER, asked.because, asked.id, makes_way=True)
     begin_resign(rules, state, leaving)
+
+
+# --- After the leadership: nobody waits for a lease that is known to be over ---
+#
+# Example with a lease of 12 s: the network fails at 0 s, and flickers at 11 s. So cm2 gets one more
+# heartbeat, and promises its vote to cm1 until 23 s. No answer reaches cm1, whose lease ends at
+# 12 s. Its Resign is lost, because it has no connection then. When the network returns at 13 s, cm1
+# repeats the Resign. Otherwise nobody would lead until 23 s.
+
+
+def announce(rules: Rules, state: Draft, word: Resign) -> None:
+    state.resigned = word if word.proof.secret else None
+    state.resigned_until = Millis(state.now + longest_lease(rules, state))
+    state.send(rules.peers, word)
+
+
+def repeat_resign(state: Draft, newcomer: Name) -> None:
+    """Tell a peer that has just connected that our scheduler has ended, if it may wait for us."""
+    word = state.resigned
+    if word and word.proof.term == state.term and state.now < state.resigned_until:
+        state.send((newcomer,), word)
+
+
+def watch_for_voters(rules: Rules, state: Draft) -> None:
+    """Shorten a former leader's wait for another leader, once it hears a majority again.
+
+    It may be the only head node that can lead. A standby that can lead gets one round's head start.
+    """
+    heard = [peer.name for peer in state.peers if peer.heard_at >= state.since]
+    if state.leader or state.role is not Role.PASSIVE or active_promise(state, state.now):
+        state.awaits_voters = False
+    elif rules.has_majority((rules.me, *heard)):
+        state.awaits_voters = False
+        state.patience_until = min(state.patience_until, Millis(state.now + rules.round_ms))
 
 
 # --- A successor that cannot take over any more ---
@@ -445,6 +479,8 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     named = word.successor == rules.me
     candidacy = replace(released_candidacy(cause, why, proof), named=named)
     delay = rules.successor_ms if word.successor and not named else Millis(0)
+    if not (word.planned or word.successor):  # The old leader may have writes that we lack.
+        delay = return_left_ms(rules, state)
     on_proven_end(rules, state, candidacy, proof, delay)
 
 
@@ -487,7 +523,7 @@ def on_proven_end(
     followed = state.leader and Leadership(state.term, state.leader) in state.released
     if state.role is Role.LEADER or not (freed or followed) or leader_lives(state, state.now):
         return
-    # If the leader has named another successor, `objected` keeps us from objecting to that one.
+    # If another head node has a head start, `objected` keeps us from objecting to that one.
     state.leader, state.objected = None, delay > 0
     to_passive(rules, state, candidacy.cause, candidacy.reason)
     schedule(rules, state, candidacy, delay)

@@ -14,7 +14,7 @@ from hadelect.core.effects import Cancel
 from hadelect.core.election import killed_stop
 from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import release
-from hadelect.core.election.resign import begin_resign, on_tree_dead
+from hadelect.core.election.resign import announce, begin_resign, on_tree_dead
 from hadelect.core.election.roles import to_passive
 from hadelect.core.events import ControlleeChanged, SchedulerStuck, ServiceChanged
 from hadelect.core.frozen import replace
@@ -147,7 +147,8 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
         return
     proof = DeathProof(event.term, rules.me, event.secret)
     release(state, proof)
-    state.send(rules.peers, Resign(proof, None, event.because or "its scheduler has ended"))
+    announce(rules, state, Resign(proof, None, event.because or "its scheduler has ended"))
+    state.awaits_voters = rules.counts_votes
 
 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
