@@ -55,6 +55,7 @@ class FaultName(StrEnum):
     TOO_FEW_VOTES = auto()
     GIVES_NO_VOTE = auto()
     COOLDOWN = auto()
+    PRIMARY_WAITS = auto()
     STATE_DIR_FAILS = auto()
     LOCK_OUT_OF_REACH = auto()
     WAITS_FOR_CUT_OVER = auto()

@@ -10,8 +10,8 @@ due.
 
 from typing import assert_never
 
-from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
-from hadelect.core.election import candidate, killed_stop, leader, resign, voter
+from hadelect.core.effects import Emit, Persist, Record, SendDatagram
+from hadelect.core.election import candidate, killed_stop, leader, primary, resign, voter
 from hadelect.core.election.lease import remember, shorten_embargo
 from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import (
@@ -76,7 +76,6 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.fitness import is_drained, unfit_because, why_unready
 from hadelect.core.queries.leases import leader_lives, longest_lease
 from hadelect.core.queries.misfits import blocking_misfits, unverified_peer
 from hadelect.core.queries.peers import reaches
@@ -106,7 +105,6 @@ from hadelect.core.vocabulary import (
     TERM_STRIDE,
     Arbitration,
     Cause,
-    ControlleeState,
     Hold,
     Leadership,
     Millis,
@@ -247,7 +245,9 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
     if state.leading and state.now >= state.leading.authority_until:
         why = logged(Kind.LOCK_RAN_OUT if rules.uses_lock else Kind.LEASE_RAN_OUT)
         change_role(rules, state, Role.PASSIVE, Cause.LOST_AUTHORITY, why)
+    primary.watch(rules, state)
     dispatch(rules, state, event)
+    primary.watch(rules, state)
     mode.go_on(rules, state)
     if state.draining is not None:
         drain.go_on(rules, state, state.draining)
@@ -689,7 +689,7 @@ def tick_passive(rules: Rules, state: Draft) -> None:
         return
     candidate.probe_if_due(rules, state)
     if leader_lives(state, state.now):
-        ask_for_place(rules, state)
+        primary.ask_if_due(rules, state)
     else:
         if state.wanted is None and patience_is_over(rules, state):
             candidate.on_leader_timeout(rules, state)
@@ -724,32 +724,6 @@ def listens_until(rules: Rules, state: State) -> Millis:
     if all(peer.was_new for peer in state.peers) or (lock and lock.leader is None):
         return min(state.patience_until, Millis(state.started_at + rules.greet_ms))
     return state.patience_until
-
-
-def ask_for_place(rules: Rules, state: Draft) -> None:
-    """If this member is the primary and is ready, ask the present leader to hand over to it.
-
-    The request is repeated once in a lease. The primary never starts a scheduler beside the leader.
-    """
-    if rules.primary != rules.me or why_unready(state) or not could_lead(rules, state):
-        state.ask_at = None
-        return
-    assert state.leader is not None
-    if state.ask_at is None:
-        state.ask_at = Millis(state.now + rules.preempt_delay_ms)
-    if state.now >= state.ask_at:
-        state.ask_at = Millis(state.now + rules.lease_ms)
-        state.do(Send(state.leader, AskHandover(state.term, f"the primary {rules.me} is back")))
-
-
-def could_lead(rules: Rules, state: State) -> bool:
-    """Return whether this member could take over now if the present leader handed over."""
-    if unfit_because(rules, state) or is_drained(state) or state.ending:
-        return False
-    if state.durable < state.promise_serial:
-        return False  # The disk may hang, and then this member could not even vote for itself.
-    stopped = state.controllee.state is ControlleeState.STOPPED
-    return stopped and state.now >= state.embargo_until and start_gate.is_current(rules, state)
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
@@ -801,11 +775,7 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
         return []
     probe = candidate.probe_due(rules, state)
     if leader_lives(state, state.now):
-        instants = [state.patience_until, probe]
-        if state.ask_at is not None:
-            # After a pause, `ask_at` may be long past. A Tick that late would look like a stall.
-            instants.append(max(state.ask_at, state.heard_at))
-        return instants
+        return [state.patience_until, probe, primary.ask_due(rules, state)]
     if state.stand_at is not None:
         return [state.stand_at, probe]
     return [listens_until(rules, state)]
@@ -816,7 +786,8 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
 # 1. A reload itself never moves the leadership, and never touches the scheduler. A member that it
 #    makes the primary asks for a handover like any other primary.
 # 2. A value that was sent or set before the reload keeps its meaning. Examples are the lease in an
-#    Alive or a VoteRequest, a deadline, and a cooldown. Later values follow the new rules.
+#    Alive or a VoteRequest, a deadline, and a cooldown. Later values follow the new rules, and so
+#    does a running HAD_PREEMPT_DELAY.
 # 3. A reload never changes the pool's name, its members, its mode or the scheduler's name.
 # 4. A hook or probe that is running ends under the old rules. The next one follows the new rules.
 

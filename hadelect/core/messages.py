@@ -158,6 +158,7 @@ class PeerState:
     service: ServiceReport | None = None  # None without HAD_SCHEDULER.
     # The newest killed stop that the sender knows of, on any member (election/killed_stop.py).
     killed_stop: KilledStop | None = None
+    primary_wait_ms: Millis = Millis(0)  # As in `own_wait_ms` (queries/primary.py).
 
 
 @frozen_struct

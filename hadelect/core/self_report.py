@@ -17,6 +17,7 @@ from hadelect.core.queries.misfits import is_calling
 from hadelect.core.queries.mode import mode_is_confirmed
 from hadelect.core.queries.own_scheduler import why_stopped
 from hadelect.core.queries.peers import reached
+from hadelect.core.queries.primary import own_wait_ms
 from hadelect.core.queries.terms import known_term, led_term
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.state import LeaderState, State
@@ -83,6 +84,7 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         faults=tuple(faults_of(rules, state, now, is_fit=not unfit)),
         service=state.service,
         killed_stop=state.killed_stop,
+        primary_wait_ms=own_wait_ms(rules, state, now),
     )
 
 

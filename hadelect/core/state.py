@@ -522,7 +522,9 @@ class State(Frozen):
     gate: Gate = Gate()
     fitness: Fitness = Fitness()
     relapses: int = 0  # This member's cooldowns in a row, including the present one.
-    ask_at: Millis | None = None  # When this member, as the primary, next asks for a handover.
+    # Since when this member, as the primary, could have taken over without a break.
+    ready_since: Millis | None = None
+    ask_at: Millis = LONG_AGO  # The primary does not ask for a handover before this time.
     service: ServiceReport | None = None  # Our own report, if HAD_SCHEDULER is set.
     primary: PrimaryReturns = PrimaryReturns()
     draining: PendingDrain | None = None  # While set, we already report that we are drained.

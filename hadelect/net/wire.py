@@ -567,6 +567,7 @@ PEER_STATE = table(
     faults=Faults("fault_names"),
     service=optional(nested(SERVICE_REPORT)),
     killed_stop=optional(nested(KILLED_STOP)),
+    primary_wait_ms=NUMBER,
 )
 
 

@@ -7,10 +7,11 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.peers import leads, reached, reaches
+from hadelect.core.queries.primary import primary_wait
 from hadelect.core.state import Check, State
 from hadelect.core.texts.explain import misfits, recent_ends, two_leaders
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.texts.sentences import because, end_of, held, refused
+from hadelect.core.texts.sentences import because, end_of, explained, held, refused
 from hadelect.core.vocabulary import LOCK, Millis, Name, Role, Rules, seconds
 from hadelect.faults.notices import warnings
 from hadelect.pb.control_pb2 import Notice
@@ -85,6 +86,9 @@ def warnings_of(facts: Facts, digests: Digests, state: State, now: Millis) -> It
     yield from warnings(FaultName.SCHEDULER_EXITS, _exits(rules, state, now), me)
     yield from warnings(FaultName.TWO_LEADERS, map(because, two_leaders(rules, state, now)))
     yield from warnings(FaultName.INCOMPATIBLE_MEMBER, map(because, misfits(rules, state)))
+    if wait := primary_wait(rules, state, now):
+        text = explained(wait)
+        yield Notice(name=FaultName.PRIMARY_WAITS, text=text, member=rules.primary, is_note=True)
     led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
     if not (led or hold or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
         yield Notice(name=FaultName.NOBODY_MAY_LEAD, text=NOBODY_FIT)

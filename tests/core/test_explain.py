@@ -362,7 +362,7 @@ def test_gone_refused_drained_and_unfit_peers_have_their_own_sentences() -> None
 
 
 def test_members_say_whether_the_scheduler_moves_back_to_the_first_head_node() -> None:
-    rules = replace(rules_of(A), use_primary=True, preempt_delay_ms=Millis(5000))
+    rules = replace(rules_of(A), use_primary=True)
     primary = Member(rules)
     primary.follow(B, 65)
     primary.wait(500)
@@ -374,7 +374,7 @@ def test_members_say_whether_the_scheduler_moves_back_to_the_first_head_node() -
     assert words in lines(other)
     waits = Member(rules)
     waits.follow(B, 65)
-    waits.state = replace(waits.state, ask_at=None)
+    waits.state = replace(waits.state, ready_since=None)
     assert Topic.PRIMARY_ASKS not in topics(waits)
     senior = Member(rules_of(A))
     senior.follow(B, 65)

@@ -92,6 +92,7 @@ def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
     assert not sent(member.wait(2000), AskHandover)
     assert "once it is ready" in explained(member)
     member.feed(ReplicaChanged(copy_of(5)))
+    member.follow(B, 65)
     assert sent(member.wait(1000), AskHandover, B)
 
 

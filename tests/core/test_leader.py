@@ -653,14 +653,14 @@ def test_the_primary_asks_for_a_handover_after_the_preempt_delay_unless_drained(
     primary.feed(Drain(1, drained=True, because=""))
     primary.follow(B, 65)
     primary.wait(1100)
-    assert primary.state.ask_at is None
+    assert primary.state.ready_since is None
 
 
 def test_an_overdue_request_for_a_handover_is_not_taken_for_a_stall() -> None:
-    """The request was due during a pause. Taking it for a stall could double the failover time."""
+    """A reload has shortened the delay. Taking it for a stall could double the failover time."""
     primary = Member(primary_rules(A))
     primary.follow(B, 65)
-    primary.state = replace(primary.state, ask_at=Millis(primary.now - 5000))
+    primary.state = replace(primary.state, ready_since=-5000, ask_at=-5000)
     assert sent(primary.feed(Tick(wake_at(primary.rules, primary.state))), AskHandover, B)
     assert primary.state.stalled_ms == 0
 
@@ -670,7 +670,7 @@ def test_a_primary_whose_promise_is_not_written_yet_does_not_ask() -> None:
     primary = Member(primary_rules(A))
     primary.hear(B, say_alive(B, 65))
     assert not sent(primary.wait(1100), AskHandover)
-    primary.feed(Persisted(primary.state.record.serial))
+    primary.follow(B, 65)
     assert sent(primary.wait(1100), AskHandover)
 
 

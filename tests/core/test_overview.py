@@ -3,12 +3,12 @@
 import re
 
 from hadelect.core import election, member, messages
-from hadelect.core.election import candidate, leader, lease, lock, resign, voter
+from hadelect.core.election import candidate, leader, lease, lock, primary, resign, voter
 from hadelect.core.queries import ranking
 from hadelect.core.vocabulary import Rules
 from tests.processes import ROOT
 
-OWNERS = (candidate, leader, lease, lock, member, ranking, resign, voter, Rules)
+OWNERS = (candidate, leader, lease, lock, member, primary, ranking, resign, voter, Rules)
 
 
 def test_the_functions_and_messages_in_the_overview_exist():

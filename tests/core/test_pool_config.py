@@ -308,7 +308,7 @@ def test_a_member_that_a_change_makes_the_primary_asks_for_a_handover():
     member.follow(A, 64)
     member.hear(A, OffersConfig(config_of(B, A, C, number=2)))
     member.wait(1000)
-    assert member.state.ask_at is not None
+    assert member.state.ready_since is not None
 
 
 # --- The lease in a member's configuration file ---

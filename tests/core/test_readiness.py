@@ -87,6 +87,7 @@ def test_a_primary_asks_for_its_place_once_it_is_ready():
     member.follow(B, 65)
     assert not sent(member.wait(2000), AskHandover)
     member.feed(ReadinessChanged(""))
+    member.follow(B, 65)
     assert sent(member.wait(1000), AskHandover, B)
 
 

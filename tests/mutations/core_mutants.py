@@ -388,7 +388,7 @@ CANDIDATES = (
     ),
     Mutant(
         "a primary that cannot write asks for its place",
-        "core/member.py",
+        "core/election/primary.py",
         "    if state.durable < state.promise_serial:\n",
         "    if state.durable < 0:\n",
         "the scheduler is moved every lease while its disk hangs",

@@ -88,6 +88,7 @@ peer_states = st.builds(
     is_unable=st.booleans(),
     declines=st.booleans(),
     has_made_way=st.booleans(),
+    primary_wait_ms=number,
     twins=st.lists(named, unique=True).map(tuple),
     faults=st.sampled_from([(), (unnamed_fault("two HADs run under one name"),)]),
 )

@@ -1,5 +1,6 @@
 """The pool as one member sees it, in a reply, in JSON and as a page."""
 
+
 import pytest
 
 from hadelect.core.frozen import replace
@@ -363,6 +364,14 @@ def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> No
     unwarned = status_of(FACTS, {}, replicating(Replica(), Replica()), NOW)
     assert [row.fit for row in reply.members] == [row.fit for row in unwarned.members]
     assert "theirs" not in page(status_of(FACTS, {}, state, Millis(NOW + 3000)))
+
+
+def test_the_wait_of_the_primary_is_a_note() -> None:
+    state = follower()
+    waits = replace(LEADS, role=Role.PASSIVE, leader=C, primary_wait_ms=30_000)
+    state = with_peer(state, replace(state.peer(A), peer_state=waits, heard_at=NOW))
+    (note,) = status_of(FACTS, {}, replace(state, leader=C), NOW).notes
+    assert note.endswith("after HAD_PREEMPT_DELAY (30.0 s left)")
 
 
 def lags(state: State, after_ms: int) -> list[float]:

@@ -16,7 +16,7 @@ by gRPC. `member.dispatch_message` in core/member.py passes it to its function.
 4. "I am leader" is `Leader`, which the winner sends to all members (`leader.become_leader`). The
    winner also tells its replication daemon, and starts the scheduler.
 5. Unlike in the classic algorithm, a returning member does not replace a working leader. Only the
-   primary of HAD_USE_PRIMARY does. It sends `AskHandover` (`member.ask_for_place`), and the leader
+   primary of HAD_USE_PRIMARY does. It sends `AskHandover` (`primary.ask_if_due`), and the leader
    stops its scheduler before it sends `Resign` (`resign.on_ask_handover`).
 
 In mode none, each side of a split network elects a leader, which is a split brain. When the two

@@ -18,6 +18,7 @@ from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.misfits import blocking_misfits, misfit_leaders
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.queries.peers import electors_heard, leads, reached, reaches
+from hadelect.core.queries.primary import primary_wait
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer, own_turn, turn_of
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import start_gate
@@ -121,7 +122,7 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield from what_would_help(rules, state, now)
     yield from peer_lines(rules, state, now)
     yield from state_lines(rules, state)
-    yield from lasting_rules(rules, state)
+    yield from lasting_rules(rules, state, now)
 
 
 def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
@@ -318,19 +319,21 @@ def is_promise_to_leader(state: State, blocker: Reason) -> bool:
 # --- The configuration's part ---
 
 
-def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
+def lasting_rules(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     """Yield the lines about this member's priority, and about a move back to the primary."""
     priority = rules.priority(rules.me)
     if priority is not None:
         entries = len(rules.identity.members)
         entry = entries - priority
         yield reason(Topic.PRIORITY, priority=priority, entry=entry, entries=entries)
-    if state.role is Role.LEADER or state.leader is None:
+    if wait := primary_wait(rules, state, now):
+        yield wait
+    elif state.role is Role.LEADER or state.leader is None:
         return
-    if rules.primary == rules.me and why_unready(state):
+    elif rules.primary == rules.me and why_unready(state):
         yield reason(Topic.PRIMARY_NOT_READY, leader=state.leader)
-    elif rules.primary == rules.me and state.ask_at is not None:
-        left = seconds(state.ask_at - state.now)
+    elif state.ready_since is not None:
+        left = seconds(max(0, state.ask_at - now))
         yield reason(Topic.PRIMARY_ASKS, leader=state.leader, left_seconds=left)
     elif rules.primary not in (None, rules.me, state.leader):
         yield reason(Topic.PRIMARY_ELSEWHERE, primary=str(rules.primary))

@@ -168,6 +168,8 @@ class Topic(Enum):
     WITNESS = "witness"
     PRIORITY = "priority"
     PRIMARY_ASKS = "primary_asks"
+    PRIMARY_DELAY = "primary_delay"
+    PRIMARY_COOLDOWN = "primary_cooldown"
     PRIMARY_NOT_READY = "primary_not_ready"
     PRIMARY_ELSEWHERE = "primary_elsewhere"
     NO_FAILBACK = "no_failback"
@@ -613,6 +615,9 @@ REASONS: dict[Topic, str] = {
     Topic.WITNESS: "a witness votes and never leads",
     Topic.PRIORITY: "priority {priority}: entry {entry} of {entries} in HAD_LIST",
     Topic.PRIMARY_ASKS: "it is the primary: it asks {leader} to hand over",
+    Topic.PRIMARY_DELAY: "the primary {primary} gets the scheduler back after HAD_PREEMPT_DELAY",
+    Topic.PRIMARY_COOLDOWN: "moves back to the primary {primary} have failed, so it waits for a"
+    " cooldown; once it is repaired, `{hadelect} handover --to {primary}` ends the wait",
     Topic.PRIMARY_NOT_READY: "it is the primary: once it is ready, it asks {leader} to hand over",
     Topic.PRIMARY_ELSEWHERE: "{primary} is the primary: it leads whenever it is alive and fit",
     Topic.NO_FAILBACK: "it has a higher priority than {leader}, but without HAD_USE_PRIMARY the"

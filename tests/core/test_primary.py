@@ -1,0 +1,121 @@
+"""The primary returns when the manual says, and every member names its wait."""
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from hadelect.core.events import ReadinessChanged
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Alive, AskHandover, Report
+from hadelect.core.state import PrimaryReturns
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import Topic
+from tests.core.member import (
+    LEASE,
+    A,
+    B,
+    C,
+    Member,
+    leader_of,
+    peer_state,
+    rules_of,
+    say_alive,
+    sent,
+)
+
+BEAT = rules_of().heartbeat_ms
+DELAY = 4 * LEASE
+COOLDOWN = 10 * LEASE
+
+
+def with_primary(me):
+    return replace(rules_of(me), use_primary=True, preempt_delay_ms=DELAY)
+
+
+def beats_until_it_asks(primary, beats):
+    """Send up to so many heartbeats. Return after how many the primary has asked, or None."""
+    for count in range(1, beats + 1):
+        if sent(primary.follow(B, 65) + primary.wait(BEAT), AskHandover):
+            return count
+    return None
+
+
+def short_silence(primary):
+    primary.wait(LEASE // 2)
+
+
+def long_silence(primary):
+    primary.wait(DELAY)
+
+
+def frozen_daemon(primary):
+    primary.now += DELAY
+
+
+def unheard_by_the_leader(primary):
+    primary.hear(B, say_alive(B, 65, hears=(C,)))
+
+
+def unready_for_a_moment(primary):
+    primary.feed(ReadinessChanged("its collector is empty"))
+    primary.feed(ReadinessChanged(""))
+
+
+BREAKS = (short_silence, long_silence, frozen_daemon, unheard_by_the_leader, unready_for_a_moment)
+SPELLS = st.tuples(st.integers(1, DELAY // BEAT - 1), st.sampled_from(BREAKS))
+
+
+@pytest.mark.ci
+@given(st.lists(SPELLS, max_size=3))
+@example([(3, long_silence)])
+def test_the_primary_asks_exactly_one_delay_after_its_last_break(spells):
+    primary = Member(with_primary(A))
+    for beats, interrupt in spells:
+        assert beats_until_it_asks(primary, beats) is None
+        interrupt(primary)
+    assert beats_until_it_asks(primary, 2 * DELAY // BEAT) == DELAY // BEAT
+
+
+def test_one_lost_heartbeat_is_no_break():
+    primary = Member(with_primary(A))
+    primary.follow(B, 65)
+    primary.wait(2 * BEAT)
+    assert beats_until_it_asks(primary, DELAY // BEAT) == DELAY // BEAT - 2
+
+
+def test_the_primary_asks_again_as_soon_as_its_cooldown_ends():
+    primary = Member(replace(with_primary(A), preempt_delay_ms=0))
+    primary.follow(B, 65)
+    primary.hear(B, say_alive(B, 65, primary_wait_ms=BEAT))
+    assert sent(primary.wait(BEAT - 1), AskHandover)
+    assert sent(primary.wait(1), AskHandover)
+
+
+def waits_in_explain(member):
+    lines = explain(member.rules, member.state, member.now)
+    return [
+        (line.topic, dict(line.facts)["left_seconds"] * 1000)
+        for line in lines
+        if line.topic in {Topic.PRIMARY_DELAY, Topic.PRIMARY_COOLDOWN, Topic.PRIMARY_ASKS}
+    ]
+
+
+@pytest.mark.parametrize("me", [A, C])
+@pytest.mark.parametrize(
+    ("cooldown", "named"),
+    [(LEASE, (Topic.PRIMARY_DELAY, DELAY)), (COOLDOWN, (Topic.PRIMARY_COOLDOWN, COOLDOWN))],
+)
+def test_each_standby_names_the_longer_wait(me, cooldown, named):
+    member = Member(with_primary(me))
+    member.follow(B, 65)
+    member.hear(B, say_alive(B, 65, primary_wait_ms=cooldown))
+    member.hear(A, Report(peer_state(primary_wait_ms=DELAY)))
+    assert waits_in_explain(member) == [named]
+
+
+def test_the_leader_names_the_cooldown_and_sends_it_in_its_heartbeats():
+    leader = leader_of(with_primary(B), C)
+    leader.state = replace(leader.state, primary=PrimaryReturns(waits_until=leader.now + COOLDOWN))
+    assert waits_in_explain(leader) == [(Topic.PRIMARY_COOLDOWN, COOLDOWN)]
+    (alive,) = sent(leader.wait(BEAT), Alive, C)
+    assert alive.peer_state.primary_wait_ms == COOLDOWN - BEAT
