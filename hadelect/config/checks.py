@@ -4,6 +4,7 @@ A check only adds errors and warnings to the Settings, and raises nothing. All c
 all errors are reported at once.
 """
 
+import difflib
 import os
 import re
 import shlex
@@ -24,6 +25,8 @@ from hadelect.system.paths import is_dir, is_file
 SLOW_LEASE = 60  # In seconds. A longer lease gets a warning, unless it was chosen for hadelect.
 LONGEST_POOL = 255  # In characters.
 LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
+# A name with this similarity to HAD_ARBITRATION is a misspelling. HAD_MIGRATION is just below it.
+LIKE_THE_MODE = 0.82
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -41,7 +44,33 @@ def check_all(settings: Settings, config: Config) -> None:
     replication.check(settings, config)
     _check_lock_file(settings, config)
     service_address.check(settings, config)
-    settings.warn_unknown()
+    _check_unknown_names(settings, config)
+
+
+def _check_unknown_names(settings: Settings, config: Config) -> None:
+    """Warn about unknown names, but refuse one that leaves a new member in mode none by mistake.
+
+    A member that has run is only warned, because an upgrade must not keep it from starting.
+    """
+    unknown = settings.unknown() if config.arbitration == "none" else ()
+    misspelt = [one for name, one in unknown if _is_meant_as_mode(settings, name, one.text)]
+    for one in misspelt:
+        notes, remedy = settings.errors, "write HAD_ARBITRATION, or remove this line"
+        if settings.has_run():
+            steps = manual("admin/configure.md", "Changing the mode")
+            notes, remedy = settings.warnings, f"if you meant HAD_ARBITRATION, follow {steps}"
+        text = f"{one.name}: no such variable, so the mode is none, which allows a split brain"
+        notes.append(Finding(one.place, text, remedy).line)
+    settings.warn_unknown(reported=misspelt)
+
+
+def _is_meant_as_mode(settings: Settings, name: str, value: str) -> bool:
+    is_near = name.startswith("HAD_ARB") or bool(
+        difflib.get_close_matches(name, ["HAD_ARBITRATION"], cutoff=LIKE_THE_MODE)
+    )
+    if value.lower() in {"majority", "lock"}:
+        return is_near or name.startswith(("HAD_", "HADELECT_"))
+    return is_near and not settings.is_set("HAD_ARBITRATION")
 
 
 def _check_pool_name(settings: Settings, config: Config) -> None:
@@ -212,6 +241,11 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     elif not program.startswith("/"):
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
+    elif not is_file(Path(program)) and is_file(Path(program.split()[0])):
+        if values.has_comment(program):
+            settings.error(name, "has a comment", values.COMMENT_REMEDY)
+        else:
+            settings.error(name, "has arguments", f"move them to {name}_ARGS")
     elif not is_file(Path(program)):
         remedy = f"install it on this machine, or correct {name}; arguments go to {name}_ARGS"
         if meant:

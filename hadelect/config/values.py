@@ -16,14 +16,14 @@ import os
 import re
 import shlex
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
 from hadelect.config import places
 from hadelect.config.errors import Finding, InvalidValue, Place
 from hadelect.config.model import RECORD_FILE, Address
-from hadelect.config.parser import COMMENT, FALSE, TRUE, Language, Macros
+from hadelect.config.parser import COMMENT, FALSE, TRUE, Definition, Language, Macros
 from hadelect.config.schema import (
     LONG_LEASE,
     PRESETS,
@@ -523,7 +523,8 @@ class Settings:
         if row.private:
             return name
         is_program = row.name == "<X>" and self.is_set(name)
-        return " ".join(setting.split()[:3]) if is_program else setting
+        words = setting.split()
+        return " ".join([*words[:3], "…"]) if is_program and words[3:] else setting
 
     def _refuse(self, name: str, refused: InvalidValue) -> None:
         """Add an error for an invalid value, and name any undefined $(NAME), the usual cause."""
@@ -566,15 +567,21 @@ class Settings:
         }
         return ask[row.kind](name)
 
-    def warn_unknown(self) -> None:
-        """Warn about names that look like misspelt variables, unless a $(NAME) uses them."""
+    def unknown(self) -> Iterator[tuple[str, Definition]]:
+        """Yield each definition that neither hadelect nor a $(NAME) uses, with its plain name."""
         known = {*(name.upper() for name in self._rows), *WITHOUT_EFFECT, "HAD", "REPLICATION"}
         referenced = self.macros.referenced()
-        unknown = 0
         for definition in self.macros.definitions():
             name = definition.name.upper().removeprefix("HAD.")
+            if name not in known and name.lower() not in referenced:
+                yield name, definition
+
+    def warn_unknown(self, reported: Container[Definition] = ()) -> None:
+        """Warn about names that look like misspelt variables, apart from the `reported` ones."""
+        unknown = 0
+        for name, definition in self.unknown():
             ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
-            if not ours or name in known or name.lower() in referenced:
+            if not ours or definition in reported:
                 continue
             unknown += 1
             if unknown > MOST_UNKNOWN:

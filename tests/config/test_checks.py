@@ -332,3 +332,56 @@ def test_a_comment_is_reported_at_the_line_that_has_it(tmp_path, lines):
         load(file, [], {})
     assert refused.value.problems[0].startswith(f"{file}:1: ")
     assert "(by CM1)" in refused.value.problems[0]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "HAD_ARBITRATON = majority",
+        "had.had_abritration = $(MODE)",
+        "HDA_ARBITRATION = lock",
+        "ARBITRATION = majority",
+        "HAD_MODE = Majority",
+        "HAD_ARBITRATON = majority\nHAD_ARBITRATION = none",
+    ],
+)
+def test_a_misspelt_mode_stops_only_a_new_member(
+    loaded: Load, valid_conf: Path, tmp_path: Path, line: str
+) -> None:
+    valid_conf.write_text(f"{line}\n{valid_conf.read_text()}")
+    with pytest.raises(ConfigError) as error:
+        loaded(f"HAD_STATE_DIR={tmp_path}")
+    assert not error.value.passing
+    assert load_pool(valid_conf, (), {}).members
+    (tmp_path / "election.record").touch()
+    for (said,) in (error.value.lines, loaded(f"HAD_STATE_DIR={tmp_path}").warnings):
+        assert said.startswith(f"{valid_conf}:1: {line.split()[0]}: ")
+        assert "the mode is none" in said
+
+
+@pytest.mark.parametrize(
+    "sets",
+    [
+        ["HAD_ARBITRATON=majority", "HAD_ARBITRATION=majority"],
+        ["HAD_ARBITRATON=none", "HAD_ARBITRATION=none"],
+        ["ARBITRATION=none", "HAD_ARBITRATION=$(ARBITRATION)"],
+        ["HAD_MIGRATION=1", "HAD_REPLICATION=true", "GPU_ARBITRATION=lock", "HADOOP_MODE=lock"],
+    ],
+)
+def test_other_unknown_names_do_not_stop_a_new_member(loaded: Load, sets: list[str]) -> None:
+    assert "the mode is none" not in str(loaded(*sets).warnings)
+
+
+@pytest.mark.parametrize(
+    ("value", "said"),
+    [
+        ("/bin/sleep 1000", "/bin/sleep …: has arguments; move them to NEGOTIATOR_ARGS"),
+        ("/bin/sleep # a trial", "/bin/sleep …: has a comment"),
+        ("/usr/bin copy/sleep", "/usr/bin …: this program does not exist"),
+    ],
+)
+def test_an_existing_path_is_not_called_missing(loaded: Load, value: str, said: str) -> None:
+    with pytest.raises(ConfigError) as error:
+        loaded(f"NEGOTIATOR={value}")
+    (problem,) = error.value.problems
+    assert said in problem
