@@ -189,7 +189,18 @@ def _cannot_write(error: OSError) -> int:
 def _usage_text(error: click.UsageError) -> str:
     where = error.ctx.command_path if error.ctx else "hadelect"
     text = error.format_message().rstrip(".")
+    if isinstance(error, click.NoSuchOption) and (hint := _option_hint(error)):
+        text = f"{error.message.rstrip('.')}; {hint}"
     return f"hadelect: {text}{' See' if text.endswith('?') else '; see'} `{where} --help`"
+
+
+def _option_hint(error: click.NoSuchOption) -> str:
+    """Return advice for an option that is written as other programs take it, or ""."""
+    command = error.ctx.command if error.ctx else cli
+    if isinstance(command, click.Group) and error.option_name in {"--config", "--set", "--format"}:
+        return "write it after the command"
+    has_format = any("--format" in parameter.opts for parameter in command.params)
+    return "did you mean --format json?" if has_format and error.option_name == "--json" else ""
 
 
 def _report_bug(error: Exception) -> None:

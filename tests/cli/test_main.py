@@ -47,6 +47,22 @@ def test_on_another_system_every_command_asks_for_linux(command, monkeypatch, ca
     assert "hadelect needs Linux" in capsys.readouterr().err
 
 
+def test_python_runs_the_package_as_the_command() -> None:
+    answer = run_captured([sys.executable, "-m", "hadelect", "--version"])
+    assert answer.stdout == f"hadelect {__version__}\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [("status --json", "--format json?"), ("--config x status", "write it after the command")],
+)
+def test_an_option_in_a_foreign_style_gets_a_hint(line, hint, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(sys, "argv", ["hadelect", *line.split()])
+    with pytest.raises(SystemExit, match="64"):
+        main()
+    assert hint in capsys.readouterr().err
+
+
 def test_version_is_printed() -> None:
     assert run_hadelect("--version").stdout == f"hadelect {__version__}\n"
 
