@@ -263,6 +263,7 @@ class Process:
         # `refuse` prints the problems to stderr. Log them only if the log is a file, because stderr
         # would otherwise show them twice.
         if self._prepared.config.log.path is not None:
+            self._prepared.log.leave_terminal()
             self._last_words("; ".join(because.splitlines()))
         refused_start.note(self._prepared.config.state_dir, because.splitlines())
         refuse(because.splitlines())

@@ -7,6 +7,7 @@ import logging
 import logging.handlers
 import os
 import queue
+import signal
 import sys
 import threading
 import time
@@ -17,6 +18,7 @@ from typing import Generic, TextIO, TypeVar
 
 from hadelect.config.model import LogSpec
 from hadelect.system.clock import stamp_at
+from hadelect.system.exits import STDERR_SECONDS
 from hadelect.system.paths import is_file
 from hadelect.system.text import printable
 
@@ -103,6 +105,7 @@ class Sink(logging.Handler):
     """A destination for log lines, such as a file."""
 
     place = "standard error"
+    is_out_of_sight = False  # True if the lines go neither to stderr nor to a terminal.
     trouble = ""  # Why the last write failed, or "" if that write worked.
 
     def sync(self) -> None:
@@ -129,6 +132,8 @@ class LogWriter(threading.Thread):
         self._ending = threading.Event()
 
     def run(self) -> None:
+        # After `stty tostop`, a write to the terminal would stop a daemon in the background.
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
         while (record := self._next()) is not None:
             if why := self._write(record):
                 self._retry_write(record, why)
@@ -236,6 +241,10 @@ def goes_to_journal(stream: TextIO | None) -> bool:
     )
 
 
+def is_terminal(stream: TextIO | None) -> bool:
+    return stream is not None and stream.isatty()
+
+
 class JsonFormat(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         level = record.levelname.lower()
@@ -278,6 +287,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         self.place = str(path)
         self._failed = ""
         super().__init__(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
+        self.is_out_of_sight = not is_terminal(self.stream)
 
     def emit(self, record: logging.LogRecord) -> None:
         self._failed = ""
@@ -357,7 +367,8 @@ def opened(spec: LogSpec) -> Sink:
 class Log:
     """A daemon's messages for administrators. Logging a line never blocks.
 
-    The constructor raises OSError if the log file cannot be opened.
+    If stderr is a terminal, it shows the lines of a log file, too. The constructor raises OSError
+    if the log file cannot be opened.
     """
 
     def __init__(self, spec: LogSpec, member: str) -> None:
@@ -368,6 +379,18 @@ class Log:
         self._debug = spec.debug
         self._logger.addHandler(self._writer.entrance)
         self._writer.start()
+        # A thread of its own, so that a terminal that Ctrl-S has stopped does not delay the file.
+        self._terminal: LogWriter | None = None
+        if is_terminal(sys.stderr):
+            self._terminal = LogWriter(opened(LogSpec()), lambda _: None)
+            self._terminal.entrance.addFilter(lambda _: self._writer.sink.is_out_of_sight)
+            self._logger.addHandler(self._terminal.entrance)
+            self._terminal.start()
+
+    def leave_terminal(self) -> None:
+        """Stop showing the file's lines in the terminal, because the caller prints there itself."""
+        if self._terminal:
+            self._logger.removeHandler(self._terminal.entrance)
 
     def reopen(self, sink: Sink, *, debug: bool) -> None:
         """Send all further log lines to `sink`, and turn debug lines on or off.
@@ -421,3 +444,5 @@ class Log:
         if self.dropped:
             self.warning(f"log lines dropped: {self.dropped}; its disk was slow or full")
         self._writer.stop_within(1.0)
+        if self._terminal:
+            self._terminal.stop_within(STDERR_SECONDS)

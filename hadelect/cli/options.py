@@ -220,6 +220,8 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in self._table:
+            if ctx.resilient_parsing:  # A shell asks for completions.
+                return None
             near = difflib.get_close_matches(cmd_name, self._table, 1)
             meant = self._others_words.get(cmd_name) or (near[0] if near else "")
             hint = f"; did you mean {meant}?" if meant else ""

@@ -166,7 +166,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_TLS_CA", PATH, "", "This file contains the certificates of the authorities that sign the members' certificates.", change=LIVE, used_by=BOTH),
     Variable("HAD_ALLOW_INSECURE", BOOLEAN, "false", "If this is true, members on different machines may talk to each other without TLS. Set it only on a network that you trust.", equal=True),
     # Log.
-    Variable("HAD_LOG", PATH, "", "HAD writes its log to this file. By default, the log goes to standard error.", change=LIVE),
+    Variable("HAD_LOG", PATH, "", "HAD writes its log to this file. By default, the log goes to standard error. If standard error is a terminal, it shows the log in both cases.", change=LIVE),
     Variable("MAX_HAD_LOG", SIZE, "10 MB", "HAD_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE),
     Variable("HAD_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of HAD.", change=LIVE),
     Variable("HAD_LOG_FORMAT", WORD, "text", "This selects whether each line in the logs of both daemons is plain text or a JSON object.", words=("text", "json"), change=LIVE, used_by=BOTH),
@@ -198,7 +198,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("REPLICATION_KEY_FILE", PATH, "", "This file contains a secret with which the replication daemons authenticate each version. It must have at least 16 bytes and the permissions 0600, and must be the same on all head nodes. Without this file, the key is derived from HAD_POOL. That key detects damaged data, but not forged data.", used_by=REPLICATION),
     Variable("REPLICATION_SNAPSHOT_COMMAND", ARGUMENTS, "", "The leader runs this command before it records each version, for example to make the scheduler write its state to disk. If the command does not exit with 0, that version is postponed.", change=LIVE, used_by=REPLICATION),
     Variable("REPLICATION_HTTP_ADDRESS", ValueKind.HTTP, "off", "The replication daemon serves the paths /metrics and /health at this address. `off` turns HTTP off. With port 0, the daemon chooses a free port.", used_by=REPLICATION),
-    Variable("REPLICATION_LOG", PATH, "", "The replication daemon writes its log to this file. By default, the log goes to standard error.", change=LIVE, used_by=REPLICATION),
+    Variable("REPLICATION_LOG", PATH, "", "The replication daemon writes its log to this file. By default, the log goes to standard error. If standard error is a terminal, it shows the log in both cases.", change=LIVE, used_by=REPLICATION),
     Variable("MAX_REPLICATION_LOG", SIZE, "10 MB", "REPLICATION_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE, used_by=REPLICATION),
     Variable("REPLICATION_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of the replication daemon.", change=LIVE, used_by=REPLICATION),
 )

@@ -130,6 +130,7 @@ def _log_refusal(refusal: ConfigError, config: Config, log: Log | None) -> Confi
     """
     if log is not None and config.log.path is not None:
         text = f"does not start: {'; '.join(refusal.problems)}"
+        log.leave_terminal()
         log.warning(text)
         log.close()
     return refusal

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 import pytest
+from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
 from hadelect import __version__
@@ -61,6 +62,10 @@ def test_an_option_in_a_foreign_style_gets_a_hint(line, hint, monkeypatch, capsy
     with pytest.raises(SystemExit, match="64"):
         main()
     assert hint in capsys.readouterr().err
+
+
+def test_the_tab_key_gives_no_error_after_an_unknown_command() -> None:
+    assert ShellComplete(cli, {}, "hadelect", "_").get_completions(["nope"], "x") == []
 
 
 def test_version_is_printed() -> None:

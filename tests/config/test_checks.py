@@ -355,7 +355,7 @@ def test_a_misspelt_mode_stops_only_a_new_member(
     assert load_pool(valid_conf, (), {}).members
     (tmp_path / "election.record").touch()
     for (said,) in (error.value.lines, loaded(f"HAD_STATE_DIR={tmp_path}").warnings):
-        assert said.startswith(f"{valid_conf}:1: {line.split()[0]}: ")
+        assert said.startswith(f"{valid_conf}:1: {line.split(maxsplit=1)[0]}: ")
         assert "the mode is none" in said
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.config.load import load
 from tests import needs
 from tests.docs.shell import bash_in, descendants, local_blocks
 from tests.processes import ROOT, children, command_line, command_of, write_script
@@ -117,3 +118,13 @@ def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
             for command in block.commands:
                 follow_recipe(shell, command)
         assert shell.type("sort -u /run/counts") == (0, ["0", "1"])
+
+
+def test_the_smallest_configuration_has_a_majority_and_no_warning(tmp_path):
+    section = (ROOT / "docs/admin/by-hand.md").read_text().split("\n## ")[1]
+    text = "".join(re.findall(r"^    (.*\n)", section, re.MULTILINE))
+    for number, host in enumerate(("cm1", "cm2", "login"), start=1):
+        text = text.replace(host, f"192.0.2.{number}")
+    (tmp_path / "conf").write_text(text)
+    config = load(tmp_path / "conf", [f"HAD_STATE_DIR={tmp_path}"], {}, member="192.0.2.1:51450")
+    assert (config.arbitration, config.warnings) == ("majority", ())

@@ -7,3 +7,5 @@ from hadelect.log import Log
 def finish_writing(file: Log | History) -> None:
     """Wait much longer than `close` does, because the machine may be busy."""
     file._writer.stop_within(60)
+    if isinstance(file, Log) and file._terminal:
+        file._terminal.stop_within(60)

@@ -4,6 +4,7 @@ import errno
 import json
 import logging
 import os
+import termios
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -201,3 +202,37 @@ def test_a_line_that_a_full_disk_has_torn_is_written_again_on_a_new_line(tmp_pat
     torn, whole = path.read_text().splitlines()
     assert len(torn) == 30
     assert whole.endswith("cm1:1 whole")
+
+
+@pytest.fixture
+def terminal():
+    """Yield the side of a terminal that a person reads, and the side that a program writes."""
+    ours, theirs = os.openpty()
+    with os.fdopen(ours) as screen, os.fdopen(theirs, "w") as stream:
+        yield screen, stream
+
+
+@pytest.mark.parametrize("place", ["file", "stderr", "terminal"])
+def test_a_terminal_shows_each_line_once(tmp_path, monkeypatch, terminal, place) -> None:
+    screen, stream = terminal
+    monkeypatch.setattr("sys.stderr", stream)
+    paths = {"file": tmp_path / "log", "terminal": Path(os.ttyname(stream.fileno()))}
+    log = Log(LogSpec(path=paths.get(place)), "cm1:1")
+    log.info("LEADER")
+    finish_writing(log)
+    print("end", file=stream, flush=True)
+    assert [line.split()[-1] for line in iter(screen.readline, "end\n")] == ["LEADER"]
+
+
+def test_a_stopped_terminal_does_not_delay_the_file(tmp_path, monkeypatch, terminal) -> None:
+    _, stream = terminal
+    monkeypatch.setattr("sys.stderr", stream)
+    termios.tcflow(stream, termios.TCOOFF)
+    log = Log(LogSpec(path=tmp_path / "log"), "cm1:1")
+    try:
+        log.info("ELECTION")
+        log.info("LEADER")
+        wait_until(lambda: "LEADER" in (tmp_path / "log").read_text())
+    finally:
+        termios.tcflow(stream, termios.TCOON)
+        finish_writing(log)
