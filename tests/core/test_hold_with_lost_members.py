@@ -284,7 +284,7 @@ def test_a_member_that_was_once_refused_as_a_clone_does_not_lead_without_votes(c
     clone.wait(20_000)
     clone.hear(B, OffersConfig(replace(config, number=9)))
     assert not leads_soon(clone)
-    assert "systemctl restart" in unfit_because(rules_of(), clone.state)
+    assert "restart HAD" in unfit_because(rules_of(), clone.state)
     clone.hear(B, OffersConfig(replace(config_of(A, B), number=11)))
     assert not unfit_because(rules_of(), clone.state)
 

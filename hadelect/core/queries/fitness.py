@@ -7,7 +7,7 @@ from hadelect.core.queries.mode import mode_trouble
 from hadelect.core.queries.peers import reaches
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.state import LONG_AGO, State
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import held, stranger
 from hadelect.core.vocabulary import LOCK, ControlleeState, Role, Rules
 
@@ -105,7 +105,7 @@ def lock_trouble(rules: Rules, state: State) -> str:
     if state.lock_is_copy:
         return (
             "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared file"
-            f" system; only if the shared lock is lost for ever, run `systemctl restart {HAD_UNIT}`"
+            " system; only if the shared lock is lost for ever, restart HAD"
         )
     hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
     if lock.peer_state and hears_leader and lock.peer_state.term < state.term:

@@ -4,7 +4,6 @@ from hadelect.core.messages import Hello
 from hadelect.core.queries.peers import leads, reached
 from hadelect.core.queries.terms import led_term
 from hadelect.core.state import PeerView, State
-from hadelect.core.texts.pool_name import HAD_UNIT
 from hadelect.core.texts.sentences import may_belong_elsewhere
 from hadelect.core.vocabulary import (
     CALL_MS,
@@ -110,8 +109,7 @@ def clone_refusal(rules: Rules, state: State) -> str:
     if state.may_be_clone:
         return (
             "another HAD with this member's name may run the scheduler: stop HAD on the wrong"
-            f" machine; if this machine is the right one, then run `systemctl restart {HAD_UNIT}`"
-            " here"
+            " machine; if this machine is the right one, then restart HAD here"
         )
     for peer in state.peers if rules.holds else ():
         is_recent = state.now - peer.refused_at < rules.lease_ms + CALL_MS
