@@ -315,6 +315,14 @@ def real_status(state: Any, **rules: Any) -> StatusReply:
     return status_of(replace(facts, notices=(*facts.notices, away)), {}, state, standby_state.NOW)
 
 
+def test_nobody_leads_is_not_explained_by_a_later_leader(open_page: Open, serve: Serve) -> None:
+    why = {"member": C, "leader": B, "lines": [{"text": "the leader is alive", "holds_back": True}]}
+    web = WebView(explain=lambda: why, timeline=timeline_of)
+    page = open_page(serve(status(row(A), row(B), row(C)), web=web))
+    wait_for_text(page, "h1", "Nobody leads")
+    assert "is alive" not in shown(page)
+
+
 def test_each_fault_is_shown_once(open_page: Open, serve: Serve) -> None:
     """The status has most faults twice: as a fault, and in a warning or in a member's row."""
     alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
