@@ -37,6 +37,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 from hadelect import __version__
+from hadelect.config import daemon_advice
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_again, load_in_spite_of_errors
 from hadelect.config.model import Address, Config
@@ -75,6 +76,7 @@ def main(argv: list[str]) -> NoReturn:
     pool_name.choose(os.environ.get(pool_name.VARIABLE, ""))
     try:
         arguments = parse(argv)
+        daemon_advice.detect(arguments.config)
         prepared, fd = get_ready(arguments)
     except UsageError as error:
         refuse([str(error)])

@@ -18,6 +18,7 @@ from typing import Protocol, assert_never
 
 from hadelect import log
 from hadelect.config.commands import PROBE_SUFFIXES
+from hadelect.config.daemon_advice import has_units
 from hadelect.config.errors import CHANGED, ConfigError, from_to
 from hadelect.config.model import Address, Config, ReplicationSpec
 from hadelect.config.schema import VARIABLES, Change, UsedBy
@@ -125,7 +126,8 @@ class Difference:
 
 def _named(daemons: UsedBy) -> str:
     if daemons is UsedBy.REPLICATION:
-        return f"this member's replication daemon (`systemctl restart {REPLICATION_UNIT}`)"
+        command = f" (`systemctl restart {REPLICATION_UNIT}`)" if has_units() else ""
+        return f"this member's replication daemon{command}"
     return "this member's HAD" + (" and replication daemon" if daemons is UsedBy.BOTH else "")
 
 

@@ -22,6 +22,7 @@ from hadelect.client.failure import Exit
 from hadelect.client.handover import move, only_leader, stays_up
 from hadelect.client.orders import if_interrupted, operator, send
 from hadelect.client.targets import loaded, pool_to_change
+from hadelect.config.daemon_advice import how_to
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
@@ -285,7 +286,7 @@ def _correct_earlier_release(reply: ReloadReply) -> None:
             item.outcome = "not confirmed"
     reply.warnings.append(
         "HAD runs an earlier release, which does not reload the replication daemon; on a head"
-        f" node, run `systemctl reload {REPLICATION_UNIT}`"
+        f" node, {how_to('reload', REPLICATION_UNIT)}"
     )
 
 

@@ -18,7 +18,6 @@ from hadelect.cli.output import print_line
 from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Exit, Failure
 from hadelect.supervisor.pidfds import lacks
-from hadelect.system.paths import is_dir
 
 
 def daemon_options(command: Command) -> Command:
@@ -157,11 +156,11 @@ def reset(source: ConfigSource, port: int | None) -> None:
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:
     """Print what to do after --reset-membership. `arguments` are the options for HAD's start."""
-    from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
+    from hadelect.config.daemon_advice import has_units  # noqa: PLC0415 - no start needs it
     from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 
     start = f"{HADELECT} {shlex.join(('had', *arguments))}"
-    if is_dir(SYSTEMD_RUNS):
+    if has_units():
         start = f"systemctl start {HAD_UNIT}"
     print_line(
         f"next, run `{HADELECT} had --reset-membership` on every other member that is stopped."

@@ -30,6 +30,7 @@ from hadelect.client.membership import (
     with_instead,
 )
 from hadelect.client.targets import loaded, pool_of, pool_to_change
+from hadelect.config.daemon_advice import has_units
 from hadelect.config.load import load_lease
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
@@ -284,10 +285,9 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
     if result.survives is not None:
         print_line(f"failures that the pool survives: {_survives_in_words(result)}")
     if result.stop_on:
-        stop = f"systemctl disable --now {HAD_UNIT} {REPLICATION_UNIT}"
-        print_line(
-            f"run `{stop}` on each machine that has left the pool: {' '.join(result.stop_on)}"
-        )
+        disable = f"run `systemctl disable --now {HAD_UNIT} {REPLICATION_UNIT}`"
+        stop = disable if has_units() else "stop hadelect's daemons for good"
+        print_line(f"{stop} on each machine that has left the pool: {' '.join(result.stop_on)}")
     if result.write_on:
         print_line(
             f"write this on {' '.join(result.write_on)}, then type `{HADELECT} reload` there:"

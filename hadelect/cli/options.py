@@ -51,9 +51,20 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
     @functools.wraps(command)
     def run(*, config: str | None, settings: tuple[str, ...], **given: object) -> Any:
         follow_config(config)
-        return command(source=ConfigSource(config, settings), **given)
+        source = ConfigSource(config, settings)
+        _fit_advice_to(source)
+        return command(source=source, **given)
 
     return run
+
+
+def _fit_advice_to(source: ConfigSource) -> None:
+    """Make the advice fit the way in which this pool runs, until the command has ended."""
+    from hadelect.config import daemon_advice  # noqa: PLC0415 - `--help` does not wait for it.
+
+    undo = functools.partial(daemon_advice.assume, has_units=daemon_advice.has_units())
+    click.get_current_context().find_root().call_on_close(undo)
+    daemon_advice.detect(source.path)
 
 
 def format_option(command: Command) -> Command:

@@ -75,7 +75,8 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     PRIO        Its priority. The first head node has the highest number.
     ROLE        LEADER, PASSIVE (a standby or a witness), ELECTION (it asks
                 for votes), PRE (it is starting) or UNREACHABLE.
-    TERM        The term of the leader that this member knows.
+    TERM        The term of the leader that this member knows. Terms skip
+                numbers: 64, 65 and 128 may be three elections in a row.
     SCHEDULER   Whether the scheduler runs there, and its pid.
     COPY        The version of its copy of the state. A lag is in brackets.
     TAKES OVER  Whether it would start the scheduler if the leader failed
@@ -341,11 +342,13 @@ def _mode(view: StatusReply) -> Text:
 
 
 def _last_drills(view: StatusReply) -> str:
-    """Say when each head node last passed a drill. Return "" if no member has answered."""
+    """Say when each head node last passed a drill. Return "" if none has passed one."""
+    if not any(row.proved_at for row in view.members):
+        return ""
     days: dict[str, list[str]] = {}
     for row in view.members:
-        if view.answered_by and not row.witness:
-            day = stamp_of(row.proved_at).partition("T")[0] if row.proved_at else "never"
+        if not row.witness:
+            day = stamp_of(row.proved_at).partition("T")[0] if row.proved_at else "not yet"
             days.setdefault(day, []).append(row.member)
     named = (f"{' '.join(names)} {day}" for day, names in days.items())
     when = ", ".join(named if len(days) > 1 else days)
@@ -447,7 +450,7 @@ def _cells(
         "SCHEDULER": _controllee(row),
         "COPY": _copy(row),
         "TAKES OVER": _takes_over(row, health) if row in standbys(view) else "-",
-        "HEARD": _heard(row, me),
+        "HEARD": _heard(row, me) if view.answered_by else "-",
         "VERSION": row.version or "-",
     }
 

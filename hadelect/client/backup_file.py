@@ -15,6 +15,7 @@ import grpc.aio
 
 from hadelect.client.calls import reason_of
 from hadelect.client.failure import Exit, Failure
+from hadelect.config.daemon_advice import how_to
 from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
@@ -55,9 +56,7 @@ def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
         raise Failure(f"{consequence}: {path}: {error.strerror}", code) from None
     except grpc.aio.AioRpcError as error:
         if is_unknown_call(error):
-            why = (
-                f"is stopping, or runs an older release; run `systemctl restart {REPLICATION_UNIT}`"
-            )
+            why = f"is stopping, or runs an older release; {how_to('restart', REPLICATION_UNIT)}"
         else:
             why = f"has not finished ({reason_of(error)})"
         is_gone = error.code() is grpc.StatusCode.UNAVAILABLE

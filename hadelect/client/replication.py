@@ -10,6 +10,7 @@ from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Exit, Failure, Say
 from hadelect.client.orders import if_interrupted, may_still_be_done, operator
 from hadelect.client.targets import check_socket, pool_of, require_same_pool
+from hadelect.config.daemon_advice import start_command
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
@@ -36,7 +37,7 @@ async def daemon_of(source: ConfigSource, warn: Say) -> AsyncIterator[StateStub]
         if problem.exit_code is Exit.NO_ANSWER:
             text = (
                 f"no replication daemon answers on {socket}: run"
-                f" `systemctl start {REPLICATION_UNIT}` on this machine, or name"
+                f" `{start_command(REPLICATION_UNIT)}` on this machine, or name"
                 " its configuration with --config. A witness has no such daemon, so type this"
                 " command on a head node"
             )

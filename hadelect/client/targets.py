@@ -10,6 +10,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from hadelect.client.config_source import ConfigSource
 from hadelect.client.failure import Exit, Failure, Say
+from hadelect.config.daemon_advice import has_units, start_command
 from hadelect.config.errors import ConfigError, InvalidValue
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
@@ -212,10 +213,10 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
         errno.ENOTDIR: f"{path} does not exist",
         errno.ECONNREFUSED: f"nobody listens on {path}",
     }
+    if_new = f" (in a new pool, run `{HADELECT} activate` instead)" if has_units() else ""
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        f"this command works only on a running member: run `systemctl start {HAD_UNIT}` there (in"
-        f" a new pool, run `{HADELECT} activate` instead), or name its configuration with --config"
-        " or --set HAD_STATE_DIR=…",
+        f"this command works only on a running member: run `{start_command(HAD_UNIT)}`"
+        f" there{if_new}, or name its configuration with --config or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

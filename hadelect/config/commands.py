@@ -10,6 +10,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from hadelect.config.daemon_advice import SYSTEMD_RUNS
 from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
 from hadelect.system.commands import run_command
@@ -148,7 +149,6 @@ EXTERNAL_COMMANDS = {
     "_STOP": ("systemctl", "stop"),
     "_STATUS": ("systemctl", "is-active", "--quiet"),
 }
-SYSTEMD_RUNS = Path("/run/systemd/system")  # Exists only where systemd runs.
 ANSWER_SECONDS = 2.0  # The time limit for systemctl.
 
 

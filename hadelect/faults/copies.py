@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, combinations
 
+from hadelect.config.daemon_advice import log_of
 from hadelect.core.fault_names import FaultName
 from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
@@ -118,7 +119,7 @@ def _unusable(row: MemberStatus) -> Fault:
         why = f"the lag of {name}'s copy is unknown"
     text = (
         f"{why}, so it could not take over; if no transfer is under way, see"
-        f" `journalctl -u {REPLICATION_UNIT}` there"
+        f" {log_of(REPLICATION_UNIT)} there"
     )
     return Fault(FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER)
 

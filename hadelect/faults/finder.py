@@ -6,6 +6,7 @@ the start decide that, and the head node's row in the status has the results.
 
 from collections.abc import Iterator, Sequence
 
+from hadelect.config.daemon_advice import how_to_check
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
@@ -126,7 +127,7 @@ def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
     name = row.member
     links = (one for one in notices_of(view) if one.name == FaultName.NO_DIRECT_LINK)
     why = next((one.because for one in links if one.member == name), "")
-    text = f"{name} is unreachable{why and f' ({why})'}; see `systemctl status {HAD_UNIT}` there"
+    text = f"{name} is unreachable{why and f' ({why})'}; {how_to_check(HAD_UNIT)} there"
     yield Fault(
         FaultName.UNREACHABLE,
         FaultSeverity.DEGRADED,
@@ -215,7 +216,7 @@ def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:
 
 def _noticed(view: StatusReply) -> Iterator[Fault]:
     """Yield the warnings and notes that no other fault contains."""
-    away = {row.member for row in view.members if view.answered_by and not row.reachable}
+    away = {row.member for row in view.members if not row.reachable}
     told = {FaultName.NOBODY_MAY_LEAD, *(HOLDS if view.HasField("paused") else ())}
     told |= {FaultName.TWO_LEADERS} if len(leaders(view)) > 1 else set()
     for one in notices_of(view):

@@ -1,10 +1,12 @@
 """The fault of a pool that has no single leader in reach."""
 
+from hadelect.config.daemon_advice import has_units, start_command
 from hadelect.core.fault_names import FaultName
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
+from hadelect.faults.notices import notices_of
 from hadelect.faults.rows import could_lead, leaders
 from hadelect.pb.control_pb2 import StatusReply
 
@@ -12,8 +14,9 @@ from hadelect.pb.control_pb2 import StatusReply
 def leadership_fault(view: StatusReply) -> Fault | None:
     found = leaders(view)
     if not view.answered_by:
-        text = f"NOBODY ANSWERED: all {len(view.members)} members were asked"
-        return Fault(FaultName.NOBODY_ANSWERS, FaultSeverity.CRITICAL, text)
+        text = f"NOBODY ANSWERED: all {len(view.members)} members were asked{_why_silent(view)}"
+        facts = {"advice": _how_to_start(view)}
+        return Fault(FaultName.NOBODY_ANSWERS, FaultSeverity.CRITICAL, text, facts=facts)
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
         return Fault(
@@ -36,6 +39,29 @@ def leadership_fault(view: StatusReply) -> Fault | None:
     elif reached and not any(map(could_lead, view.members)):
         name, text = FaultName.NOBODY_MAY_LEAD, f"{text}, and none of them may lead"
     return Fault(name, FaultSeverity.CRITICAL, text, "", Effect.OUTAGE, {"advice": _way_out(view)})
+
+
+def _why_silent(view: StatusReply) -> str:
+    """Return each cause once, in brackets. The members are named only if their causes differ."""
+    causes: dict[str, list[str]] = {}
+    for one in notices_of(view):
+        if one.name == FaultName.NO_DIRECT_LINK:
+            causes.setdefault(one.because, []).append(one.member)
+    named = (f"{', '.join(members)}: {why}" for why, members in causes.items())
+    text = "; ".join(named if len(causes) > 1 else causes)
+    return text and f" ({text})"
+
+
+def _how_to_start(view: StatusReply) -> str:
+    start = f"run `{start_command(HAD_UNIT)}` on each member"
+    if any(one.name == FaultName.HAD_REFUSED_START for one in notices_of(view)):
+        return f"correct what HAD has refused, and {start}"
+    if not has_units():
+        return f"if the pool is stopped, {start}, unless the scheduler runs without hadelect"
+    return (
+        f"if the pool is new, run `{HADELECT} activate` on each member; if it is stopped, {start},"
+        f" but not after `{HADELECT} deactivate`"
+    )
 
 
 def _way_out(view: StatusReply) -> str:

@@ -24,6 +24,7 @@ import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError
 
+from hadelect.config.daemon_advice import how_to
 from hadelect.config.model import Config
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
@@ -362,7 +363,7 @@ class ReplicationClient(Observer):
     def _no_answer_text(self) -> str:
         return (
             f"the replication daemon does not answer on {self._deps.socket}:"
-            f" run `systemctl restart {REPLICATION_UNIT}`, or look at its log"
+            f" {how_to('restart', REPLICATION_UNIT)}, or look at its log"
         )
 
 

@@ -5,6 +5,7 @@ import os
 import grpc
 import grpc.aio
 
+from hadelect.config.daemon_advice import how_to
 from hadelect.config.model import Config
 from hadelect.config.schema import Change, UsedBy
 from hadelect.core.frozen import replace
@@ -56,13 +57,13 @@ def _unanswered(result: ReloadResult, code: grpc.StatusCode) -> ReloadResult:
         warning = "the replication daemon is down; it reads the configuration when it starts"
     elif code is grpc.StatusCode.UNIMPLEMENTED:
         warning = (
-            "the replication daemon runs an earlier release, and was not reloaded; run"
-            f" `systemctl reload {REPLICATION_UNIT}`"
+            "the replication daemon runs an earlier release, and was not reloaded;"
+            f" {how_to('reload', REPLICATION_UNIT)}"
         )
     else:
         failure = (
             f"the replication daemon does not answer; run `{HADELECT} reload` again, or"
-            f" `systemctl restart {REPLICATION_UNIT}`"
+            f" {how_to('restart', REPLICATION_UNIT)}"
         )
         return replace(result, replication_failure=failure)
     return replace(result, warnings=(warning,))

@@ -24,6 +24,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from hadelect.config import daemon_advice
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load_replication, load_scheduler
 from hadelect.config.model import Config
@@ -72,6 +73,7 @@ def main(argv: list[str]) -> NoReturn:
         end(0)
     try:
         arguments = parse(argv)
+        daemon_advice.detect(arguments.config)
         state_dir = read(arguments).state_dir
         turn = turns.Turn(state_dir, lambda: to_stderr(WAITS))
         if had_pid and not turns.is_released(state_dir / DIRECTORY / "lock", STOP_SECONDS):

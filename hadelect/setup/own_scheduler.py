@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-from hadelect.config.commands import SYSTEMD_RUNS
+from hadelect.config.daemon_advice import SYSTEMD_RUNS
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT

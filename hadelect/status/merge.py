@@ -7,9 +7,10 @@ leaders.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from hadelect.config.daemon_advice import start_command
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT
 from hadelect.core.texts.sentences import stranger
 from hadelect.faults.notices import notices_of, put_notices
 from hadelect.faults.rows import LEADER, UNREACHABLE
@@ -154,15 +155,8 @@ def _notices(
 
 
 def _notices_of_this_machine(answers: Answers) -> Iterator[Notice]:
-    refusals = answers.refusals
+    refusals = dict.fromkeys(answers.refusals)
     texts = [f"HAD on this machine has refused to start: {text}" for text in refusals]
-    if refusals:
-        texts.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
-    elif not answers.replies:
-        texts = [
-            f"if the pool is new, start it with `{HADELECT} activate` on each member",
-            f"if the pool has run before, start HAD on each member: `systemctl start {HAD_UNIT}`",
-            f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then",
-        ]
-    name = FaultName.HAD_REFUSED_START if refusals else FaultName.NOBODY_ANSWERS
-    return (Notice(name=name, text=text) for text in dict.fromkeys(texts))
+    if texts and answers.replies:  # Otherwise the advice of NOBODY_ANSWERS says this.
+        texts[-1] += f"; then run `{start_command(HAD_UNIT)}`"
+    return (Notice(name=FaultName.HAD_REFUSED_START, text=text) for text in texts)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from enum import StrEnum, auto
 from typing import Any
 
+from hadelect.config.daemon_advice import has_units, start_command
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries.copies import lag_in_words
@@ -87,8 +88,8 @@ def _situation(reply: StatusReply) -> Situation:
 def _banner(reply: StatusReply, situation: Situation, health: Health) -> Iterator[BannerLine]:
     """Yield what to do, and the degrading faults that the headline does not state."""
     if situation is Situation.NO_LEADER and not all(row.reachable for row in reply.members):
-        is_new = not reply.HasField("agreed")
-        start = f"{HADELECT} activate" if is_new else f"systemctl start {HAD_UNIT}"
+        needs_activate = has_units() and not reply.HasField("agreed")
+        start = f"{HADELECT} activate" if needs_activate else start_command(HAD_UNIT)
         yield BannerLine("Switch on each unreachable machine, and run this there:", command=start)
     if situation is Situation.PAUSED:
         end = f"{HADELECT} {'resume' if reply.paused.untouched else 'enable'}"

@@ -12,6 +12,7 @@ from click.testing import CliRunner
 
 from hadelect.cli.main import cli
 from hadelect.client import calls, handover, histories
+from hadelect.config import daemon_advice
 from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import StandInPool
 
@@ -48,6 +49,12 @@ class Terminal:
         return CommandResult(
             result.exit_code, result.stdout, result.stderr, time.monotonic() - start
         )
+
+
+@pytest.fixture
+def with_units(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give the advice for a pool that systemd runs, whatever this machine has."""
+    monkeypatch.setattr(daemon_advice, "_units_read", lambda _: True)
 
 
 @pytest.fixture

@@ -264,6 +264,7 @@ def test_restart_sends_its_member_operator_and_options(
 
 
 @pytest.mark.parametrize("words", [["handover"], ["drain", "0"], ["undrain", "0"]])
+@pytest.mark.usefixtures("with_units")
 def test_without_a_local_member_an_order_exits_3_with_advice(
     pool: StandInPool, hadelect: Terminal, words: list[str]
 ) -> None:

@@ -91,7 +91,8 @@ def test_a_pool_in_which_nobody_answers_is_critical(pool: StandInPool, hadelect:
     answer = hadelect("check pool")
     assert answer.code == 2
     assert answer.out.startswith("CRITICAL: NOBODY ANSWERED")
-    assert answer.out.count("connection refused") == 3
+    assert "connection refused" in answer.out.splitlines()[0]
+    assert "no_direct_link" not in answer.out
 
 
 @pytest.mark.ci

@@ -251,6 +251,7 @@ def test_the_advised_replication_list_has_the_new_members_port_only_if_it_is_kno
     assert (f"  # PORT is not known: see REPLICATION_LIST on {three}" in lines) == (not told)
 
 
+@pytest.mark.usefixtures("with_units")
 def test_removing_the_last_witness_advises_to_stop_it_and_to_empty_the_list(
     agreed: AgreedMembers, hadelect: Terminal
 ) -> None:
@@ -576,6 +577,7 @@ ALL = ["list", "add cm4", "remove cm4", "replace cm3 cm4", "apply", "force --rea
 
 
 @pytest.mark.parametrize("words", ALL)
+@pytest.mark.usefixtures("with_units")
 def test_without_a_local_member_each_command_exits_3_with_advice(
     hadelect: Terminal, words: str
 ) -> None:

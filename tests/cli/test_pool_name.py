@@ -72,6 +72,7 @@ def test_every_command_has_the_option() -> None:
         ("retry --config hadelect/hadelect.conf", {NAME: "a"}, ""),
     ],
 )
+@pytest.mark.usefixtures("with_units")
 def test_the_command_and_its_advice_use_the_chosen_pool(
     line: str, environ: dict[str, str], meant: str
 ) -> None:

@@ -8,7 +8,10 @@ import pytest
 from hadelect.client import calls
 from hadelect.client.calls import LOCAL_SECONDS
 from hadelect.client.failure import Exit, Failure
+from hadelect.config.load import load_pool
+from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import Hold, TaggedWarning
+from hadelect.status.merge import Answers, NoAnswer, merge_answers
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
 
@@ -151,6 +154,7 @@ def test_without_a_majority_status_names_the_needed_number_and_both_remedies(
     assert more.endswith("`hadelect help too_few_members`")
 
 
+@pytest.mark.usefixtures("with_units")
 def test_a_member_that_is_away_is_one_problem(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
     text, kind = f"{three} is not connected: no route", TaggedWarning.KIND_UNREACHABLE
@@ -184,19 +188,33 @@ def test_a_scheduler_that_ended_in_a_pause_gets_the_advice_to_restart(
     assert "NEGOTIATOR stopped (`hadelect restart` starts it)" in hadelect("status").out
 
 
-def test_if_nobody_answers_status_exits_3_with_each_members_reason(
+@pytest.mark.usefixtures("with_units")
+def test_if_nobody_answers_status_exits_3_with_one_cause_and_one_remedy(
     pool: StandInPool, hadelect: Terminal
 ) -> None:
     answer = hadelect("status")
     assert answer.code == 3
     assert answer.out.startswith("pool hadelect: NOBODY ANSWERED")
     assert answer.out.count("UNREACHABLE") == 3
-    assert answer.out.count("connection refused") == 3
+    headline, table, below = answer.out.split("\n\n")
+    assert headline.count("connection refused") == 1
+    assert "never" not in table
+    advice, _ = below.splitlines()
+    assert advice.startswith("what to do: ")
     assert answer.out.index("hadelect activate") < answer.out.index("systemctl start")
     told = hadelect("status", "--format", "json").json
     assert (told["leader"], told["answered_by"]) == (None, None)
     assert [m["role"] for m in told["members"]] == ["UNREACHABLE"] * 3
     assert [m["priority"] for m in told["members"]] == [2, 1, 0]
+    assert [one["member"] for one in told["tagged"]] == pool.names
+
+
+def test_if_nobody_answers_different_causes_name_their_members(pool: StandInPool) -> None:
+    one, two, three = pool.names
+    missing = (NoAnswer(one, "refused"), NoAnswer(two, "no route"), NoAnswer(three, "refused"))
+    answers = Answers(load_pool(pool.config), (), missing, local=False, at=0)
+    (fault,) = judge_pool(merge_answers(answers)).all
+    assert fault.text.endswith(f"({one}, {three}: refused; {two}: no route)")
 
 
 def test_the_local_member_is_asked_first(pool: StandInPool, hadelect: Terminal) -> None:

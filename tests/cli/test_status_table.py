@@ -120,3 +120,10 @@ def test_standbys_in_a_pause_are_not_shown_as_unfit() -> None:
     reply = worst(CLUSTER)
     reply.paused.holder = CLUSTER[1]
     assert not any("not fit" in line for line in drawn(reply, 120))
+
+
+def test_drills_are_mentioned_only_after_a_head_node_has_passed_one() -> None:
+    reply = view("a:1", [leader_row("a:1", 1), row("b:2", 0)])
+    assert "drill" not in str(drawn(reply, 100))
+    reply.members[0].proved_at = 86_400
+    assert "passed `hadelect drill`: a:1 1970-01-02, b:2 not yet" in drawn(reply, 100)

@@ -51,7 +51,7 @@ def test_a_replicated_pool_passes(keyed: Callable[..., Replicas]) -> None:
     leader = lab.switch_to_long_lease()
     pool.wait_for_more_jobs()
     standby, earlier = lab.peers(leader)[0], len(members_that_ran(lab))
-    assert "passed `hadelect drill`: never" in standby.cli("status").stdout
+    assert "passed `hadelect drill`" not in standby.cli("status").stdout
     report = drill(standby)
     assert members_that_ran(lab)[earlier:] == [host.name for host in (*lab.peers(leader), leader)]
     assert (report["status"], report["leader"]) == ("ok", leader.name)

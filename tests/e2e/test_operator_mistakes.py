@@ -319,7 +319,7 @@ def test_status_says_why_had_has_refused_to_start(build: Build) -> None:
     survivor.new_boot()
     survivor.start()
     wait_for_status_text(
-        survivor, "refused to start", f"HAD_LIST = {survivor.name}", "systemctl start"
+        survivor, "refused to start", f"HAD_LIST = {survivor.name}", "`hadelect had`"
     )
 
 

@@ -48,7 +48,7 @@ def test_reload_says_not_confirmed_if_replication_is_frozen_refuses_or_is_down(p
     wait_for_status_text(host, "replication daemon: reload refused")
     pool.write(REPLICATION_LOG="", REPLICATION_HTTP_ADDRESS=":9461")
     assert outcomes(pool.reload(host))["REPLICATION_KEEP"] == "applied"
-    wait_for_status_text(host, "systemctl restart hadelect-replication")
+    wait_for_status_text(host, "this member's replication daemon")
 
     pool.replicas.stop(host)
     pool.write(REPLICATION_KEEP=7, HAD_RESTART_LIMIT=3)
@@ -84,7 +84,7 @@ def test_reload_says_not_confirmed_if_one_daemon_runs_an_old_release(pool, tmp_p
     for host in pool.hosts:
         printed = run_hadelect(host, "reload")
         assert "not confirmed: REPLICATION_KEEP" in printed
-        assert "systemctl reload hadelect-replication" in printed
+        assert "send SIGHUP to `hadelect replication`" in printed
 
 
 def test_a_member_without_replication_does_not_use_its_variables(pool):

@@ -42,7 +42,7 @@ def test_a_reset_writes_the_list_and_starts_nothing(had: HadProcess) -> None:
     assert (done.returncode, done.stderr) == (0, "")
     said, following = done.stdout.splitlines()
     assert said == f"{me}: the list of members in use is now {me} {other}; it was {me} old:1"
-    assert "hadelect had" in following or "systemctl start hadelect-had" in following
+    assert "hadelect had" in following
     assert "--reset-membership` on every other member" in following
     assert stored_members(had) == (me, other)
     assert not (had.home / "state" / "history").exists()

@@ -178,7 +178,7 @@ def test_the_drill_is_left_out_while_a_user_has_a_session(cluster, package):
     node.power_off()
     printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
     assert "srun or salloc of root on login" in printed.partition("The drill was left out")[2]
-    assert "passed `hadelect drill`: never" in login.sh("hadelect status")
+    assert "passed `hadelect drill`" not in login.sh("hadelect status")
     first.sh("systemctl is-active portal")
     assert first.sh("stat -c '%U %a' /etc/slurm/slurm.conf") == "slurm 640\n"
     timeouts = second.sh("grep Timeout /etc/slurm/slurm.conf")

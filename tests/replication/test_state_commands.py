@@ -124,7 +124,7 @@ def test_without_a_daemon_list_exits_with_3_and_the_remedy(tmp_path: Path) -> No
     sets = ("--set", "HAD_LIST=localhost:1", "--set", f"HAD_STATE_DIR={tmp_path}")
     answer = CliRunner().invoke(cli, ["state", "list", "--config", "/dev/null", *sets])
     assert answer.exit_code == 3
-    assert "`systemctl start hadelect-replication`" in answer.stderr
+    assert "`hadelect replication`" in answer.stderr
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from hadelect.config.daemon_advice import how_to
 from hadelect.config.model import Config
 from hadelect.core.events import Restart
 from hadelect.core.frozen import frozen_struct
@@ -361,7 +362,7 @@ class Restorer:
         why = "it is stopping, or has an older release" if is_unknown_call(error) else reason(error)
         return StepFailed(
             f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
-            f" type `systemctl restart {REPLICATION_UNIT}` there, and repeat this command"
+            f" {how_to('restart', REPLICATION_UNIT)} there, and repeat this command"
         )
 
     # --- The note on disk ---
