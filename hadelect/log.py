@@ -7,7 +7,6 @@ import logging
 import logging.handlers
 import os
 import queue
-import signal
 import sys
 import threading
 import time
@@ -18,7 +17,7 @@ from typing import Generic, TextIO, TypeVar
 
 from hadelect.config.model import LogSpec
 from hadelect.system.clock import stamp_at
-from hadelect.system.exits import STDERR_SECONDS
+from hadelect.system.exits import STDERR_SECONDS, allow_background_writes
 from hadelect.system.paths import is_file
 from hadelect.system.text import printable
 
@@ -132,8 +131,7 @@ class LogWriter(threading.Thread):
         self._ending = threading.Event()
 
     def run(self) -> None:
-        # After `stty tostop`, a write to the terminal would stop a daemon in the background.
-        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
+        allow_background_writes()
         while (record := self._next()) is not None:
             if why := self._write(record):
                 self._retry_write(record, why)

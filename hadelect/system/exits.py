@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import sys
 import threading
 from collections.abc import Iterable, Mapping
@@ -23,10 +24,19 @@ def end(code: int, text: str = "") -> NoReturn:
     os._exit(code)
 
 
+def allow_background_writes() -> None:
+    """Let this thread write to a terminal with `stty tostop`, which would stop the process.
+
+    HAD's daemon has a process group of its own, so it is always in the terminal's background.
+    """
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
+
+
 def to_stderr(text: str) -> None:
     """Write `text` to stderr and flush it. Return after STDERR_SECONDS even if the write blocks."""
 
     def write() -> None:
+        allow_background_writes()
         with contextlib.suppress(OSError):
             sys.stderr.write(text)
             sys.stderr.flush()

@@ -4,6 +4,7 @@ import errno
 import json
 import logging
 import os
+import signal
 import termios
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ import pytest
 
 from hadelect.config.model import LogSpec
 from hadelect.log import QUEUED, Log, opened
+from hadelect.system.exits import to_stderr
 from tests.had.telemetry.log_threads import finish_writing
 from tests.waiting import wait_until
 
@@ -236,3 +238,16 @@ def test_a_stopped_terminal_does_not_delay_the_file(tmp_path, monkeypatch, termi
     finally:
         termios.tcflow(stream, termios.TCOON)
         finish_writing(log)
+
+
+def test_no_write_to_stderr_can_stop_a_daemon_in_the_background(monkeypatch) -> None:
+    masks = []
+    stream = Mock(isatty=bool, fileno=int)
+    stream.write = lambda _: masks.append(signal.pthread_sigmask(signal.SIG_BLOCK, ()))
+    monkeypatch.setattr("sys.stderr", stream)
+    log = Log(LogSpec(), "cm1:1")
+    log.info("LEADER")
+    finish_writing(log)
+    to_stderr("does not start")
+    wait_until(lambda: len(masks) == 2)
+    assert all(signal.SIGTTOU in mask for mask in masks)
