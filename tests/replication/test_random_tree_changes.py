@@ -169,19 +169,42 @@ class Trees(RuleBasedStateMachine):
         self.leader.store.mark(self.leader.lineage_of(self.term))
         finish_catch_up(self.leader)
 
-    @rule(back=st.integers(0, 2))
-    def restore(self, back: int) -> None:
-        """Restore a recent version, if this leader took all kept versions itself."""
+    def recent(self, back: int) -> Lineage | None:
+        """Return a recent version, if this leader took all kept versions itself."""
         self.snap()
         versions = self.leader.store.versions()
         old = versions[min(back, len(versions) - 1)].lineage
-        known = self.kept.get(str(old.version))
-        if known is None or any(kept.lineage.version.term != self.term for kept in versions):
-            return
+        are_own = all(kept.lineage.version.term == self.term for kept in versions)
+        return old if are_own and str(old.version) in self.kept else None
+
+    def go_back_to(self, old: Lineage) -> None:
         lineage = self.leader.store.restore(old.version, self.leader.lineage_of(self.term))
-        assert contents(self.leader) == known[1]
-        finish_catch_up(self.leader)
+        assert contents(self.leader) == self.kept[str(old.version)][1]
         self.kept[str(lineage.version)] = lineage, contents(self.leader)
+
+    @rule(back=st.integers(0, 2))
+    def restore(self, back: int) -> None:
+        if old := self.recent(back):
+            self.go_back_to(old)
+            finish_catch_up(self.leader)
+
+    @rule(
+        back=st.integers(0, 2),
+        writes=st.lists(st.tuples(NAMES, SIZES), max_size=2),
+        is_abandoned=st.booleans(),
+    )
+    def prepare_restore(
+        self, back: int, writes: list[tuple[bytes, int]], is_abandoned: bool
+    ) -> None:
+        """The scheduler goes on writing between the preparation and the restore."""
+        if old := self.recent(back):
+            self.leader.store.prepare_restore(old.version)
+            for name, size in writes:
+                self.write(name, size)
+            if not is_abandoned:
+                self.go_back_to(old)
+            self.leader.store.end_restore()
+            finish_catch_up(self.leader)
 
 
 def contents(member: Member) -> object:
