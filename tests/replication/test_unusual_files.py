@@ -29,6 +29,7 @@ from hadelect.replication.files.manifest import (
     InvalidFromPeer,
     header_hash,
 )
+from hadelect.replication.store import unreadable
 from hadelect.replication.store.named_copy import items_of
 from hadelect.replication.watching import watches
 from tests import needs
@@ -357,6 +358,54 @@ def test_after_a_restart_an_unreadable_file_blocks_a_restore_but_no_repair(pair:
     assert (leader.spool / "other").read_bytes() == b"other"
 
 
+def kept_contents(member: Member) -> list[bytes]:
+    places = list(member.path.glob(".*.hadelect-unreadable-*"))
+    paths = [*places, *(path for place in places for path in place.rglob("*"))]
+    return [path.read_bytes() for path in paths if path.is_file()]
+
+
+@pytest.mark.ci
+@needs.OTHER_USERS.mark
+@pytest.mark.parametrize("work", ["repair", "failover", "crash"])
+@pytest.mark.parametrize("what", ["new file", "changed file", "directory", "foreign", "root"])
+def test_an_unreadable_entry_is_kept_when_the_files_are_replaced(
+    pair: Pair, what: str, work: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def crash(step: str) -> None:
+        if step == "move":
+            raise KeyboardInterrupt
+
+    old, new = pair
+    (directory := old.spool / "d").mkdir()
+    for path in (directory / "file", old.spool / "other"):
+        path.write_bytes(b"old")
+    copy(old, new)
+    file = {"new file": directory / "new", "root": old.queue}.get(what, directory / "file")
+    file.write_bytes(b"only here")
+    (directory if what in {"directory", "foreign"} else file).chmod(0)
+    if what == "foreign":
+        os.chown(directory, 12, 12)
+    with without_privileges():
+        old.store.snapshot(old.lineage_of(1))
+        (new.spool / "other").write_bytes(b"new")
+        if work == "repair":
+            (old.spool / "other").unlink()
+            old.store.install(old.store.held, Save("changed", Concern.ALARM))
+        elif work == "crash":
+            with monkeypatch.context() as patch:
+                patch.setattr(disk, "before", crash)
+                with pytest.raises(KeyboardInterrupt):
+                    copy(new, old, 2)
+            old.reopen()
+        for number in range(3):
+            (new.spool / "other").write_bytes(b"%d" % number)
+            copy(new, old, 2)
+            assert have_same_files(old, new)
+    assert kept_contents(old).count(b"only here") == 1
+    assert ".hadelect-unreadable-" in unreadable.warning([old.queue, old.spool])
+    assert not unreadable.warning([new.queue, new.spool])
+
+
 @needs.OTHER_USERS.mark
 def test_an_unwritable_directory_refuses_a_restore_before_the_stop(pair: Pair) -> None:
     leader, _ = pair
@@ -416,6 +465,7 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
             finish_catch_up(standby)
             assert not standby.store.look().dirty
         assert have_same_files(leader, standby)
+    assert not kept_contents(standby)
 
 
 # --- Sizes ---

@@ -30,6 +30,7 @@ from hadelect.replication.network.shared_files import (
     SharingMembers,
 )
 from hadelect.replication.network.wire import Account
+from hadelect.replication.store import unreadable
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import program_of
 from hadelect.system.mounts import file_system_of
@@ -68,6 +69,7 @@ class SetupWatch:
         # The peers that could not be tested for shared files, and whether that has been logged.
         self._uncompared: dict[Name, bool] = {}
         self._warned: dict[str, tuple[str, ...]] = {}
+        self._set_aside = ""  # The last warning about unreadable files.
         self._paths_due, self._scheduler_due = asyncio.Event(), asyncio.Event()
         self._peer_accounts: dict[Name, tuple[Account, ...]] = {}
         self.accounts: tuple[Account, ...] = ()  # Our own accounts, for the peers.
@@ -193,6 +195,13 @@ class SetupWatch:
         self._warn(FaultName.STATE_PATH, paths)
         self._warn(FaultName.ACCOUNTS_DIFFER, accounts)
         await self._log_uncompared()
+        await self._log_set_aside()
+
+    async def _log_set_aside(self) -> None:
+        text = await in_a_daemon_thread("setup", lambda: unreadable.warning(self._roots))
+        if text and text != self._set_aside:
+            self._deps.warn(text)
+        self._set_aside = text
 
     async def _check_scheduler(self) -> None:
         """Check that the scheduler keeps its state in STATE_FILE, and that no other program does.

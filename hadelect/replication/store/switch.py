@@ -27,6 +27,7 @@ from hadelect.replication.files.manifest import (
     digests_of,
     length_of,
 )
+from hadelect.replication.store import unreadable
 from hadelect.replication.store.room import Patch
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.shadow import Fill, Shadow
@@ -114,7 +115,7 @@ class Switch:
         self.catalog = parts.catalog
         self.rows = Rows(parts.catalog)
         self.roots = parts.roots
-        self._watches = parts.watches
+        self._parts = parts
 
     def plan(self) -> Plan:
         """Record in the catalog that the shadow copy is about to become the live files.
@@ -156,7 +157,7 @@ class Switch:
         If a part of the new version has vanished, put the old files back and raise GoneError. After
         an OSError, call recover().
         """
-        with self._watches.switching():
+        with self._parts.watches.switching():
             for root, inode in zip(self.roots, plan, strict=True):
                 root.forget()
                 if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
@@ -166,6 +167,7 @@ class Switch:
         if lost := [root for root, inode in pairs if _is_lost(root, inode)]:
             self._roll_back(plan)
             raise _gone(lost[0])
+        unreadable.set_aside(self._parts)
         with self.catalog.transaction():
             side = 1 - self.catalog.live
             self._doubt_files_of_own_scheduler()

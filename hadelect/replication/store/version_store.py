@@ -54,7 +54,12 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, InvalidFromPeer
-from hadelect.replication.store import damage, deleted_store, late_writes, prepared_restore
+from hadelect.replication.store import (
+    damage,
+    deleted_store,
+    late_writes,
+    prepared_restore,
+)
 from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.job_files import JobFiles
@@ -688,7 +693,10 @@ class Store:
             parts.watches.surveyed()
         written = parts.watches.since_version()
         if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():
-            parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
+            scans = list(parts.scans())
+            changed = {(it.root, it.path) for scan in scans for it in scan.among(written)}
+            unknown = {(scan.view.root, path) for scan in scans for path in scan.unreadable}
+            parts.watches.narrow(changed | unknown)
 
     # --- The periodic comparison, in pieces ---
 
