@@ -230,6 +230,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
         name=printable(name),  # A file's name need not be UTF-8.
         member=member,
         may_stop=yes,
+        asks_in_pause=True,
         unsaved=accept_unsaved,
         cancel=cancel,
         reason=reason,
@@ -279,7 +280,10 @@ async def _restore(
 ) -> CommandReply | pb.OrderReply:
     reply = await _ask_leader(pool, request)
     if reply.needs_consent:
-        _confirm(reply.text)
+        if reply.consent_is_optional and not has_terminal():  # Scripts need no --yes in a pause.
+            warn(f"warning: {reply.text}")
+        else:
+            _confirm(reply.text)
         request.may_stop = True
         return await _ask_leader(pool, request)
     if reply.HasField("needs_consent") or reply.late or request.cancel:

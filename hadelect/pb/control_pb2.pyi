@@ -376,7 +376,7 @@ class RestartRequest(_message.Message):
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class RestoreStateRequest(_message.Message):
-    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id", "unsaved")
+    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id", "unsaved", "asks_in_pause")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     MAY_STOP_FIELD_NUMBER: _ClassVar[int]
@@ -386,6 +386,7 @@ class RestoreStateRequest(_message.Message):
     IS_BACKUP_FIELD_NUMBER: _ClassVar[int]
     NEXT_JOB_ID_FIELD_NUMBER: _ClassVar[int]
     UNSAVED_FIELD_NUMBER: _ClassVar[int]
+    ASKS_IN_PAUSE_FIELD_NUMBER: _ClassVar[int]
     name: str
     member: str
     may_stop: bool
@@ -395,7 +396,8 @@ class RestoreStateRequest(_message.Message):
     is_backup: bool
     next_job_id: int
     unsaved: bool
-    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., is_backup: _Optional[bool] = ..., next_job_id: _Optional[int] = ..., unsaved: _Optional[bool] = ...) -> None: ...
+    asks_in_pause: bool
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., is_backup: _Optional[bool] = ..., next_job_id: _Optional[int] = ..., unsaved: _Optional[bool] = ..., asks_in_pause: _Optional[bool] = ...) -> None: ...
 
 class DrillRequest(_message.Message):
     __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator", "failed")
@@ -484,7 +486,7 @@ class ReloadedVariable(_message.Message):
     def __init__(self, name: _Optional[str] = ..., old: _Optional[str] = ..., new: _Optional[str] = ..., outcome: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class CommandReply(_message.Message):
-    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning", "successor_is_unable", "killed")
+    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning", "successor_is_unable", "killed", "consent_is_optional")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -494,6 +496,7 @@ class CommandReply(_message.Message):
     WARNING_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_IS_UNABLE_FIELD_NUMBER: _ClassVar[int]
     KILLED_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_IS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     leader: str
@@ -503,7 +506,8 @@ class CommandReply(_message.Message):
     warning: str
     successor_is_unable: bool
     killed: str
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ..., successor_is_unable: _Optional[bool] = ..., killed: _Optional[str] = ...) -> None: ...
+    consent_is_optional: bool
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ..., successor_is_unable: _Optional[bool] = ..., killed: _Optional[str] = ..., consent_is_optional: _Optional[bool] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("member",)

@@ -73,12 +73,13 @@ def test_a_restore_works_from_a_standby_while_the_third_member_is_off(
 def test_a_restore_does_not_end_an_operators_pause_or_disable(
     keyed: Replicated, hold: str, end: str
 ) -> None:
-    """In a pause, the restore needs no --yes, and the scheduler waits for `resume`."""
+    """In a pause, a script needs no --yes, and the scheduler waits for `resume`."""
     pool = keyed("majority")
     leader, restore = after_rm_rf(pool)
     starts = len(pool.ledger.starts())
     run_hadelect(leader, hold, "--reason", "my own")
-    run_hadelect(leader, *restore, *(["--yes"] if hold == "disable" else []))
+    said = run_hadelect(leader, *restore, *(["--yes"] if hold == "disable" else []))
+    assert ("leaves it stopped until" in one_line(said)) == (hold == "pause")
     pool.wait_for_scripts(SCRIPTS)
     assert "my own" in one_line(run_hadelect(leader, "status", code=1))
     assert hold == "disable" or len(pool.ledger.starts()) == starts
@@ -163,9 +164,15 @@ def test_a_copy_without_files_is_refused_before_the_stop(keyed: Replicated) -> N
     )
 
 
-def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(keyed: Replicated) -> None:
+@pytest.mark.all_variants
+@pytest.mark.parametrize("paused", [True, False])
+def test_a_terminal_that_is_lost_at_the_question_leaves_no_copy(
+    keyed: Replicated, paused: bool
+) -> None:
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=SCRIPTS)
+    if paused:
+        run_hadelect(leader, "pause", "--reason", "an accident")
     run_hadelect(leader, "state", "backup", file := str(leader.home / "backup.tar"))
     keyboard, terminal = os.openpty()
     command, shown = leader.command("state", "restore", file, "--reason", "trial"), b""

@@ -491,6 +491,7 @@ class Commands:
         done = await self._deps.restorer.obey(request, because, self._hold_now, ledger)
         reply = self._reply(done.ok, done.text, late=done.late)
         reply.needs_consent = done.needs_consent
+        reply.consent_is_optional = done.consent_is_optional
         return reply
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:

@@ -60,6 +60,7 @@ class RestoreResult:
     text: str
     late: bool = False  # The command has failed, but some of its steps have taken effect.
     needs_consent: bool = False
+    consent_is_optional: bool = False
 
 
 @frozen_struct
@@ -171,15 +172,22 @@ class Restorer:
 
     async def _restore(self, order: Order) -> RestoreResult:
         request, rules = order.request, self._driver.rules
-        asks_first = not request.may_stop and not rules.paused and self._serves()
+        may_ask = request.asks_in_pause or not rules.paused
+        asks_first = may_ask and not request.may_stop and self._serves()
         copy = await self._fetch(request, dry_run=asks_first)
         if asks_first:
+            stays_paused = rules.paused and not (self._noted and self._noted.has_paused)
+            then = (
+                f"leaves it stopped until `{HADELECT} resume`"
+                if stays_paused
+                else "starts it again"
+            )
             text = (
                 f"this stops {self._scheduler} on {rules.me}, replaces its state by {copy.text},"
-                " and starts it again"
+                f" and {then}"
             )
             text = _joined(text, self._harm, copy.warning, order.ids.before_start())
-            return RestoreResult(False, text, needs_consent=True)
+            return RestoreResult(False, text, needs_consent=True, consent_is_optional=rules.paused)
         async with contextlib.AsyncExitStack() as until_started:
             try:
                 # The note comes first, so that a start under way cannot reach the damaged files.
