@@ -134,6 +134,7 @@ class FaultName(StrEnum):
     MODULE_MISSING = auto()
     RELEASE_DIFFERS = auto()
     CERTIFICATE_EXPIRES = auto()
+    CERTIFICATE_EXPIRED = auto()
     LOG_FAILS = auto()
 
     # A fault that was reported without a name, as earlier releases do
