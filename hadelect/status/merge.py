@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import stranger
 from hadelect.faults.notices import notices_of, put_notices
@@ -21,6 +22,7 @@ class NoAnswer:
     member: str
     why: str
     silent: bool = True  # False if a server has answered, but refused the call.
+    has_expired: bool = False  # The member has shown an expired certificate.
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,7 @@ class Answers:
     local: bool  # The only answer is from the member on this machine, and covers the whole pool.
     at: float  # When the answers were complete, by `boottime()`.
     refusals: tuple[str, ...] = ()  # Why HAD on this machine last refused to start.
+    certificate: ReportedFault = NO_FAULT  # The expiry of this machine's certificate.
 
 
 def merge_answers(answers: Answers) -> StatusReply:
@@ -119,11 +122,25 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
     return view
 
 
+def _expiries(answers: Answers) -> Iterator[Notice]:
+    """Yield the expiries that this command has found, and that no member reports."""
+    own, told = answers.certificate, [one for reply in answers.replies for one in reply.notices]
+    if own and all(one.because != own.text for one in told):
+        yield Notice(name=own.name, text=f"on this machine: {own.text}")
+    names = [one.member for one in answers.missing if one.has_expired]
+    if names and all(one.name != FaultName.CERTIFICATE_EXPIRED for one in told):
+        text = f"on {', '.join(names)}: the certificate, or that of its authority, has expired"
+        yield Notice(name=FaultName.CERTIFICATE_EXPIRED, text=text, member=min(names))
+
+
 def _notices(
     answers: Answers, order: list[StatusReply], rows: list[MemberStatus]
 ) -> Iterator[Notice]:
     listed = {row.member for row in rows}
-    yield from _notices_of_this_machine(answers)
+    yield from (expiries := list(_expiries(answers)))
+    # Starting HAD is the wrong advice if an expired certificate keeps the members from answering.
+    if answers.refusals or all(one.name != FaultName.CERTIFICATE_EXPIRED for one in expiries):
+        yield from _notices_of_this_machine(answers)
     for name in (reply.answered_by for reply in order if reply.answered_by not in listed):
         yield Notice(name=FaultName.NOT_A_MEMBER, text=stranger(name), member=name)
     order = [reply for reply in order if reply.answered_by in listed]
