@@ -8,6 +8,15 @@ from typing import Self
 from hadelect.core.fault_names import FaultName
 from hadelect.core.reported_fault import ReportedFault
 
+# These warnings announce a failure that comes with time, or with the next reboot. So they cause a
+# mail and an alert. They do not degrade the pool, because drills and upgrades wait for an OK.
+COMING_FAILURES = (
+    FaultName.CERTIFICATE_EXPIRES,
+    FaultName.DISK_FILLING,
+    FaultName.RELOAD_REFUSED,
+    FaultName.UNIT_NOT_ENABLED,
+)
+
 
 class FaultSeverity(IntEnum):
     NOTE = auto()  # Something has happened, and is over.
@@ -57,6 +66,10 @@ class Fault:
     @property
     def degrades(self) -> bool:
         return self.severity >= FaultSeverity.DEGRADED
+
+    @property
+    def alerts(self) -> bool:
+        return self.degrades or self.name in COMING_FAILURES
 
     def fact(self, key: str) -> str:
         return self.facts.get(key, "")

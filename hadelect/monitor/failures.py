@@ -483,13 +483,13 @@ EXPECTED = (
 
 
 def faults(present: Present) -> Iterator[Failure]:
-    """Yield a failure for each fault that degrades the pool, and is neither TIMED nor EXPECTED."""
+    """Yield a failure for each fault that needs an alert, and is neither TIMED nor EXPECTED."""
     for fault in present.faults:
         # `conditions` finds this fault in the history only after a write has failed. So it is
         # reported here too, with the same kind and subject, and `find` joins the two failures.
         if fault.name == FaultName.STATE_DIR_FAILS:
             yield Failure(What.DISK, str(fault), present.now, None, fault.member)
-        elif fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
+        elif fault.alerts and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
             yield Failure(what, str(fault), present.now, None, _subject(fault))
 

@@ -11,6 +11,8 @@ import pytest
 
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
+from hadelect.faults.fault import COMING_FAILURES
+from hadelect.faults.notices import put_notices, warnings
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.monitor import announcing, memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
@@ -213,6 +215,17 @@ def test_a_standby_without_a_copy_is_reported_by_status_check_pool_and_monitor(
     assert text in monitored.new_mail()
     with_copies(monitored, CURRENT)
     assert monitored.run() == 0
+
+
+@pytest.mark.parametrize("name", COMING_FAILURES)
+def test_a_coming_failure_is_announced_once_and_does_not_degrade_the_pool(
+    monitored: MonitoredPool, hadelect: Terminal, name
+) -> None:
+    for days in (9, 8):
+        for member in monitored.members.values():
+            put_notices(member.says, warnings(name, [f"in {days} days"], monitored.pool.names[1]))
+        assert (hadelect("status").code, hadelect("check pool").code, monitored.run()) == (0, 1, 1)
+        assert (name in monitored.new_mail()) == (days == 9)
 
 
 def test_a_failed_disk_is_announced_once_even_if_no_history_mentions_it(
