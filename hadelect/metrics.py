@@ -43,6 +43,9 @@ COMMON_GAUGES = {
     "certificate_expiry_timestamp_seconds": (
         "When the certificate in use expires, or +Inf without TLS."
     ),
+    "certificate_warning_timestamp_seconds": (
+        "When the warning of the certificate's expiry begins, or +Inf without TLS."
+    ),
     "lines_dropped{of}": (
         "What the daemon could not write since its start, because the disk was slow or full. `of`"
         " is `log` or `history` for lines, and `flight` for blocks of the flight record."

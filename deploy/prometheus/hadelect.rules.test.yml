@@ -182,6 +182,20 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{}', value: 1}]
 
+  - name: coming failures are announced, and a short-lived certificate only when its renewal is late
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_certificate_expiry_timestamp_seconds{job="pool", instance="cm1"}', values: '3600x60'}
+      - {series: 'hadelect_certificate_warning_timestamp_seconds{job="pool", instance="cm1"}', values: '2700x60'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="disk_filling", member="cm2", severity="warning", effect="none"}', values: '1x60'}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing", severity="warning"})'
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="HadelectFailureAhead"}', value: 1}]
+      - expr: 'count(ALERTS{alertname="HadelectCertificateExpires", alertstate="firing"})'
+        eval_time: 50m
+        exp_samples: [{labels: '{}', value: 1}]
+
   - name: one of two pools is down as a whole, though a replication daemon of it answers
     interval: 15s
     input_series:

@@ -412,10 +412,23 @@ groups:
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} status` says what is wrong, and what to do.
 
-      # A member's certificate (HAD_TLS_CERT) expires within 14 days.
+      # A member's certificate or that of its authority expires soon, usually within 14 days.
       - alert: HadelectCertificateExpires
-        expr: hadelect_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          hadelect_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless hadelect_certificate_warning_timestamp_seconds > time()
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: HAD_TLS_CERT expires in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: HAD_TLS_CERT or HAD_TLS_CA {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}"
           description: "Members without a valid certificate refuse each other."
+
+      # The disk of the state will soon be full, or hadelect would not start after a reboot.
+      - alert: HadelectFailureAhead
+        expr: max by (job, name, member) (hadelect_fault{name=~"disk_filling|unit_not_enabled"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.name }} on {{ $labels.member }}"
+          description: >-
+            {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
+            The pool still works. `{{ $h }} help {{ $labels.name }}` says what to do.

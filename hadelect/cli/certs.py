@@ -32,7 +32,7 @@ from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.net.tls import DAY, WARNED
+from hadelect.net.expiry import DAY, WARNED
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file

@@ -15,6 +15,7 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's log is not for the use
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # gRPC is not used after a fork.
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -36,6 +37,7 @@ from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import not_known
 from hadelect.faults.notices import hold_warning
+from hadelect.net.expiry import EXPIRED_HERE, EXPIRED_THERE, GRPC_SAYS_EXPIRED, expiry_in_files
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.state_dir import refused_start
@@ -115,7 +117,8 @@ def _answers(
     replies = tuple(one for one in found if isinstance(one, StatusReply))
     missing = tuple(one for one in found if isinstance(one, NoAnswer))
     refusals = () if local else tuple(refused_start.problems(pool.state_dir))
-    return Answers(pool, replies, missing, local, boottime(), refusals)
+    certificate = expiry_in_files(None if local else pool.tls).fault(time.time())
+    return Answers(pool, replies, missing, local, boottime(), refusals, certificate)
 
 
 async def entry_of(pool: PoolView, given: str) -> str:
@@ -276,17 +279,22 @@ async def ask_each(
     Raises Failure if this machine's certificate cannot be read.
     """
     credentials, seconds = credentials_of(pool.tls), seconds or POOL_SECONDS
-    calls = (_answer(one.name, _channel(one, credentials), request, seconds) for one in entries)
+    calls = (
+        _answer(one.name, _channel(one, credentials), request, seconds, pool.tls) for one in entries
+    )
     return await asyncio.gather(*calls)
 
 
-async def _answer(who: str, channel: grpc.aio.Channel, request: Any, seconds: float) -> Any:
+async def _answer(
+    who: str, channel: grpc.aio.Channel, request: Any, seconds: float, tls: TlsSpec | None = None
+) -> Any:
     try:
         # gRPC's own time limit does not cover a resolver that hangs.
         async with channel, asyncio.timeout(seconds + 0.1):
             return await call(ControlStub(channel), request, seconds)
     except grpc.aio.AioRpcError as error:
-        return NoAnswer(who, reason_of(error), silent=error.code() in SILENT)
+        has_expired = GRPC_SAYS_EXPIRED in (error.details() or "")
+        return NoAnswer(who, reason_of(error, tls), error.code() in SILENT, has_expired)
     except TimeoutError:
         return NoAnswer(who, "no answer in time")
 
@@ -382,16 +390,18 @@ def credentials_of(tls: TlsSpec | None) -> grpc.ChannelCredentials | None:
     return grpc.ssl_channel_credentials(*parts)
 
 
-def reason_of(error: grpc.aio.AioRpcError) -> str:
+def reason_of(error: grpc.aio.AioRpcError, tls: TlsSpec | None = None) -> str:
     """Return why a gRPC call has failed, in words that an administrator knows."""
     details = (error.details() or "").lower()
     if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
         return "no answer in time"
     if error.code() is grpc.StatusCode.UNAVAILABLE:
-        for part, reason in _REASONS:
+        # A member that finds our certificate expired only closes the connection.
+        is_ours_expired = expiry_in_files(tls).at <= time.time()
+        for part, reason in _REASONS if is_ours_expired else (*_REASONS, *_HANDSHAKE_REASONS):
             if part in details:
                 return reason
-        return "not reachable"
+        return EXPIRED_HERE if is_ours_expired else "not reachable"
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
         return "another program or another release of hadelect answers there"
     if error.code() is grpc.StatusCode.CANCELLED:
@@ -412,6 +422,9 @@ _REASONS = (
     ("dns", "its name does not resolve"),
     ("tcp handshaker shutdown", _NO_CONNECTION),
     ("connect() timed out", _NO_CONNECTION),
+    (GRPC_SAYS_EXPIRED, EXPIRED_THERE),
+)
+_HANDSHAKE_REASONS = (
     ("ssl", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("tls", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("handshake", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),

@@ -35,7 +35,9 @@ def _others(view: StatusReply) -> Iterator[Fault]:
             )
     for row in heads:
         for warning in copy_warnings(row):
-            yield Fault.reported_by(row.member, warning, f"{row.member}: {warning.text}")
+            fault = Fault.reported_by(row.member, warning, f"{row.member}: {warning.text}")
+            is_coming = fault.name == FaultName.CERTIFICATE_EXPIRES
+            yield replace(fault, severity=FaultSeverity.WARNING) if is_coming else fault
 
 
 def _waiting_moves(view: StatusReply) -> Iterator[Fault]:

@@ -224,4 +224,6 @@ def _noticed(view: StatusReply) -> Iterator[Fault]:
         severity = FaultSeverity.NOTE if one.is_note else FaultSeverity.WARNING
         if one.name == FaultName.HTCONDOR_MISCONFIGURED:
             severity = FaultSeverity.CRITICAL
+        elif one.name == FaultName.CERTIFICATE_EXPIRED:
+            severity = FaultSeverity.DEGRADED
         yield Fault(one.name, severity, one.text, one.member, facts={"because": one.because})

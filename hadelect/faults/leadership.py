@@ -13,6 +13,8 @@ def leadership_fault(view: StatusReply) -> Fault | None:
     found = leaders(view)
     if not view.answered_by:
         text = f"NOBODY ANSWERED: all {len(view.members)} members were asked"
+        if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in view.notices):
+            text += ", but a certificate has expired"
         return Fault(FaultName.NOBODY_ANSWERS, FaultSeverity.CRITICAL, text)
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)

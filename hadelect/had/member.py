@@ -508,6 +508,7 @@ class Member:
         if self.driver.state.role is Role.PRE or self.driver.state.ending:
             self._systemd.still_busy()
         self.peers.look(max(self.rules.lease_ms, self.driver.state.lease_ms))
+        self.wire.tell_of_certificate(tls.expiry_fault(self._prepared.tls))
         self._foreign.look()
         self._splits.look()
         busy = self._prepared.store.busy_for()

@@ -15,7 +15,7 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.net.tls import KeyPair, expecting
+from hadelect.net.tls import ENDED, NOT_YET, KeyPair, expecting
 from hadelect.net.transport import Endpoint
 from hadelect.pb.control_pb2 import StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -30,8 +30,12 @@ class PortAnswer(Enum):
     WITHOUT_TLS = auto()
     OUR_AUTHORITY = auto()
     # The server uses TLS, but this member does not, or cannot verify the server's certificate. For
-    # example, another authority has signed that certificate, or the certificate has expired.
+    # example, another authority has signed that certificate.
     OTHER_AUTHORITY = auto()
+    # Our authority has signed the server's certificate, but this machine's clock is outside the
+    # dates of one of the two.
+    EXPIRED = auto()
+    NOT_YET_VALID = auto()
 
 
 def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> PortAnswer:
@@ -48,8 +52,9 @@ def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> PortAn
             # The server answered the first attempt. If it does not answer again, it may be going
             # down.
             return PortAnswer.OUR_AUTHORITY if is_there else PortAnswer.NOBODY
-    except ssl.SSLCertVerificationError:
-        return PortAnswer.OTHER_AUTHORITY
+    except ssl.SSLCertVerificationError as error:
+        by_date = {ENDED: PortAnswer.EXPIRED, NOT_YET: PortAnswer.NOT_YET_VALID}
+        return by_date.get(error.verify_code, PortAnswer.OTHER_AUTHORITY)
     except OSError:
         return PortAnswer.NOBODY
     return PortAnswer.WITHOUT_TLS if _serves_election(endpoint, seconds) else PortAnswer.NOBODY

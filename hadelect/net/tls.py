@@ -10,10 +10,9 @@ import shlex
 import ssl
 import stat
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
@@ -24,15 +23,12 @@ import grpc.aio
 from hadelect.config.model import TlsSpec
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.net.expiry import Expiry, expiry_of
 from hadelect.supervisor.linux import memory_file
-from hadelect.system.text import counted
 
 # --- The files of the certificate, and warnings for operators ---
-
-NEVER = float("inf")
-DAY = 86_400
-WARNED = 14 * DAY  # Warnings begin this many seconds before the certificate expires.
 
 
 class TlsError(Exception):
@@ -41,16 +37,16 @@ class TlsError(Exception):
 
 @frozen_struct
 class KeyPair:
-    """A member's certificate, its private key and the authority's certificate, as PEM.
-
-    `expires_at` is known only after `read_and_try` or `try_pair` has checked the certificate.
-    """
+    """A member's certificate, its private key and the authority's certificate, as PEM."""
 
     cert: bytes
     key: bytes
     ca: bytes
-    expires_at: float = NEVER  # Members accept the certificate until then (seconds since 1970).
     warnings: tuple[str, ...] = ()
+
+    @property
+    def expiry(self) -> Expiry:
+        return expiry_of(self.cert, self.ca)
 
 
 def read(tls: TlsSpec) -> KeyPair:
@@ -77,23 +73,6 @@ def _world_readable_warning(key: Path) -> str:
     return (
         f"HAD_TLS_KEY: every user of this machine can read {key} and pretend to be this member;"
         f" run chmod o= {shlex.quote(str(key))}"
-    )
-
-
-def expiry_warning(expires_at: float, now: float) -> str:
-    """Return a warning if a certificate has expired or expires within WARNED, or else "".
-
-    Both arguments are in seconds since 1970.
-    """
-    left = expires_at - now
-    if left >= WARNED:
-        return ""
-    day = datetime.fromtimestamp(expires_at, UTC).strftime("%Y-%m-%d %H:%M UTC")
-    days = int(left // DAY)
-    ends = f"expires in {counted(days, 'day')}" if left > 0 else "has expired"
-    return (
-        f"the certificate (HAD_TLS_CERT, HAD_TLS_CA) {ends} ({day}), and members cannot connect"
-        f" with an expired certificate; renew it, then run `{HADELECT} reload`"
     )
 
 
@@ -148,7 +127,7 @@ class Credentials:
 
     def renew(self, pair: KeyPair) -> None:
         self._pair = pair
-        self.expires_at = pair.expires_at
+        self.expiry = pair.expiry
         self.warnings = pair.warnings
 
 
@@ -166,12 +145,19 @@ def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Crede
 
 # --- Warnings before the certificate expires ---
 
-LOOK_SECONDS = 3600.0
+LOOK_SECONDS = 60.0
 
 
-def ends_soon(tls: Credentials | None) -> str:
-    """Return a warning for `status` if the certificate has expired or expires soon, or else ""."""
-    return expiry_warning(tls.expires_at, time.time()) if tls is not None else ""
+def expiry_in_use(tls: Credentials | None) -> Expiry:
+    return tls.expiry if tls else Expiry()
+
+
+def expiry_fault(tls: Credentials | None) -> ReportedFault:
+    return expiry_in_use(tls).fault(time.time())
+
+
+def has_expired(tls: Credentials | None) -> bool:
+    return expiry_in_use(tls).at <= time.time()
 
 
 async def watch_expiry(
@@ -184,7 +170,7 @@ async def watch_expiry(
     """
     message = ""
     while tls is not None:
-        text = ends_soon(tls)
+        text = expiry_fault(tls).text
         if text and text != message:
             warn(text)
         message = text
@@ -220,7 +206,7 @@ def expecting(host: str) -> list[tuple[str, Any]]:
 # 3. A certificate is refused only for its own faults. If the machine is too busy for the test, or
 #    has no free file descriptors, the result is a warning.
 
-NOT_YET, _ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
+NOT_YET, ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
 # The test usually takes 10 ms. This limit is below the time after which a reload reports a hang.
 PATIENCE_SECONDS = 5.0
 KEYS = (
@@ -235,16 +221,16 @@ def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
 
 
 def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
-    """Check `pair`, and return it with its expiry time and any warnings filled in.
+    """Check `pair`, and return it with any warnings filled in.
 
     Raises TlsError if OpenSSL or gRPC refuses the certificate for the name `host`. But for a member
     without peers (`alone`), a failure of gRPC's test call is only a warning. gRPC must still be
     able to open a port with the certificate.
     """
-    expires_at = _openssl_accepts(pair, host)
+    _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)
     warnings = (*pair.warnings, doubt) if doubt else pair.warnings
-    return replace(pair, expires_at=expires_at, warnings=warnings)
+    return replace(pair, warnings=warnings)
 
 
 # --- gRPC: does the certificate work? -------------------------------------------------------------
@@ -334,13 +320,13 @@ def _call(address: str, tls: Credentials | None, host: str) -> str:
     return ""
 
 
-# --- OpenSSL: what is wrong, and how long is it valid? --------------------------------------------
+# --- OpenSSL: what is wrong? ----------------------------------------------------------------------
 
 
-def _openssl_accepts(pair: KeyPair, host: str) -> float:
+def _openssl_accepts(pair: KeyPair, host: str) -> None:
     """Test the certificate with an OpenSSL handshake, and check that it is valid for `host`.
 
-    Return when the certificate expires, in seconds since 1970. Raises TlsError if a check fails.
+    Raises TlsError if a check fails.
     """
     try:
         server, client = (
@@ -359,30 +345,6 @@ def _openssl_accepts(pair: KeyPair, host: str) -> float:
             f"HAD_TLS_CERT: it is for {', '.join(sorted(names)) or 'nobody'}, members expect"
             f" {host}; install one with that subjectAltName"
         )
-    return _expires_at(shown, pair, client)
-
-
-def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) -> float:
-    """Return when members will stop accepting the certificate `shown`, in seconds since 1970.
-
-    That is the earliest of these times: `shown` expires, an intermediate certificate in `pair`
-    expires, or all authorities that `client` trusts have expired.
-    """
-    chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    chain.load_verify_locations(cadata=_ascii(pair.cert))
-    between = _expiry_times(chain.get_ca_certs())
-    return min(
-        [
-            *_expiry_times([shown]),
-            *between,
-            # Only the authority that expires last matters. An old one may stay in HAD_TLS_CA.
-            max(_expiry_times(client.get_ca_certs()), default=NEVER),
-        ]
-    )
-
-
-def _expiry_times(certificates: Iterable[Any]) -> list[float]:
-    return [ssl.cert_time_to_seconds(found["notAfter"]) for found in certificates]
 
 
 def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
@@ -435,7 +397,7 @@ def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> dict[str, An
 
 def _error_text(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        if error.verify_code in {NOT_YET, _ENDED}:
+        if error.verify_code in {NOT_YET, ENDED}:
             clock = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
             return f"{error.verify_message}; this machine's clock says {clock}"
         return error.verify_message

@@ -23,7 +23,8 @@ from hadelect.config.service_address import machines_own
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Name
-from hadelect.net.tls import Credentials, expecting
+from hadelect.net.expiry import EXPIRED_HERE, EXPIRED_THERE, GRPC_SAYS_EXPIRED
+from hadelect.net.tls import Credentials, expecting, has_expired
 from hadelect.net.wire import MAX_BYTES
 from hadelect.system.threads import in_a_daemon_thread
 
@@ -295,6 +296,15 @@ STREAM_ERRORS = (
     grpc.aio.UsageError,
     asyncio.InvalidStateError,
 )
+# Parts of gRPC's texts for a connection that has failed before the peer saw our certificate.
+_NOT_OUR_FAULT = (
+    "refused",
+    "no route",
+    "unreachable",
+    "timed out",
+    "handshaker shutdown",
+    "verify",
+)
 
 
 class StreamEnded(Exception):
@@ -306,15 +316,26 @@ class StreamEnded(Exception):
         self.refused = "refused" in details.lower()  # Nothing listens at the peer's port.
         # True if the failure may come from TLS settings that differ.
         self.by_tls = "handshake failed" in details or _hung_up(details)
+        self._cause = cause
+
+    def reason(self, tls: Credentials | None) -> str:
+        """Return why a new connection with the certificate `tls` has failed."""
+        return self._cause if isinstance(self._cause, str) else reason(self._cause, tls)
 
 
-def reason(error: BaseException) -> str:
-    """Return why a gRPC stream or call failed, in a few words for an administrator."""
+def reason(error: BaseException, tls: Credentials | None = None) -> str:
+    """Return why a gRPC stream or call failed, in a few words for an administrator.
+
+    Give `tls` for a new connection to a peer. A peer that finds our certificate expired only closes
+    the connection.
+    """
     if isinstance(error, grpc.aio.AioRpcError):
         details = error.details() or ""
         if "Internal error from Core" in details:  # This text comes from gRPC.
             return "the connection broke"
         if error.code() is grpc.StatusCode.UNAVAILABLE and details:
+            if has_expired(tls) and not any(sign in details.lower() for sign in _NOT_OUR_FAULT):
+                return EXPIRED_HERE
             return _short_cause(details)
         return f"{error.code().name}: {details}" if details else error.code().name
     return str(error) or type(error).__name__
@@ -328,6 +349,8 @@ def _short_cause(details: str) -> str:
     this function against gRPC's real texts.
     """
     cause = _cause_in(details)
+    if GRPC_SAYS_EXPIRED in details:
+        return EXPIRED_THERE
     if "handshake failed" in details:
         return f"TLS handshake failed ({cause}): do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"
     if _hung_up(details):

@@ -29,7 +29,7 @@ from hadelect.core import messages as core
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.replication.versions import Replica, StateMark, Version, is_state_id
-from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of, texts_of
+from hadelect.core.reported_fault import NO_FAULT, ReportedFault, from_lists, labels_of, texts_of
 from hadelect.core.vocabulary import (
     NO_CONFIG,
     TERM_STRIDE,
@@ -108,6 +108,7 @@ class Opened:
     file_differs: str = ""
     boot_warning: str = ""
     own_unit_warning: str = ""
+    certificate_fault: ReportedFault = NO_FAULT
 
 
 def identity_digest(identity: Identity) -> str:
@@ -136,6 +137,7 @@ class Wire:
         self._config_digest = config_digest
         self._file_differs = ""
         self._boot_warning = self._own_unit_warning = ""
+        self._certificate_fault = NO_FAULT
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
 
@@ -171,6 +173,11 @@ class Wire:
         self._own_unit_warning = warning[:MAX_WORDS]
         self._last = None
 
+    def tell_of_certificate(self, fault: ReportedFault) -> None:
+        """Send this fault of our certificate with every message from now on."""
+        self._certificate_fault = fault
+        self._last = None
+
     def encode(self, message: core.Message) -> bytes:
         """Return the message as bytes, in an envelope that names this member as its sender.
 
@@ -187,6 +194,8 @@ class Wire:
             file_differs=self._file_differs,
             boot_warning=self._boot_warning,
             own_unit_warning=self._own_unit_warning,
+            certificate_warning=self._certificate_fault.text,
+            certificate_fault_name=self._certificate_fault.name,
         )
         put(envelope, message)
         data = envelope.SerializeToString()
@@ -215,6 +224,10 @@ class Wire:
             file_differs=words(envelope.file_differs, "file_differs"),
             boot_warning=words(envelope.boot_warning, "boot_warning"),
             own_unit_warning=words(envelope.own_unit_warning, "own_unit_warning"),
+            certificate_fault=ReportedFault(
+                words(envelope.certificate_fault_name, "certificate_fault_name"),
+                words(envelope.certificate_warning, "certificate_warning"),
+            ),
         )
         if not isinstance(opened.message, core.Hello):
             self._check_membership(opened)

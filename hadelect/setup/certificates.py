@@ -19,6 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hadelect.config.values import is_literal
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.net.expiry import OWN_AUTHORITY
 from hadelect.net.tls import KeyPair, TlsError, admits, try_pair
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.files import content_of
@@ -91,7 +92,7 @@ class Authority:
 
     @classmethod
     def new(cls, pool: str) -> Self:
-        key, name = ec.generate_private_key(ec.SECP256R1()), _name(f"hadelect pool {pool}")
+        key, name = ec.generate_private_key(ec.SECP256R1()), _name(f"{OWN_AUTHORITY} {pool}")
         usage = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
         cert = (
             _builder(name, name, key, _now() + timedelta(days=AUTHORITY_DAYS))

@@ -143,6 +143,10 @@ class DaemonFinder:
     def _other_tls(self, found: PortAnswer) -> str:
         if found is PortAnswer.WITHOUT_TLS:
             return "runs without TLS"
+        if found is PortAnswer.EXPIRED:
+            return "runs with a certificate that has expired"
+        if found is PortAnswer.NOT_YET_VALID:
+            return "runs with a certificate that is not valid yet"
         return "runs with a certificate of another authority" if self._pair else "runs with TLS"
 
     def _daemon_from_answer(

@@ -335,7 +335,7 @@ def moved_lock(subject: Subject) -> Iterator[str]:
 def certificate_warnings(subject: Subject) -> Iterator[str]:
     for pair in subject.key_pairs.values():
         yield from pair.warnings
-        if ends := tls.expiry_warning(pair.expires_at, time.time()):
+        if ends := pair.expiry.fault(time.time()).text:
             yield ends
 
 

@@ -71,7 +71,7 @@ def test_the_first_line_and_the_exit_code_give_the_worst_finding(
 def test_a_bad_certificate_is_critical_and_one_that_expires_soon_is_a_warning(
     valid_conf: Path, name: str, days: int, code: int, said: tuple[str, str]
 ) -> None:
-    tls = certify(valid_conf.parent, name, days)
+    tls = certify(valid_conf.parent, name, days, first=-90)
     with valid_conf.open("a") as file:
         file.write(f"HAD_TLS_CERT = {tls.cert}\nHAD_TLS_KEY = {tls.key}\nHAD_TLS_CA = {tls.ca}\n")
     got, output = run("--config", str(valid_conf))

@@ -70,6 +70,29 @@ def test_a_missing_key_is_a_configuration_error_that_names_the_file(
     assert str(certificates.key) in answer.err
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("command", ["status", "check pool", "leader", "monitor --since 1d"])
+@pytest.mark.parametrize(("ours", "theirs"), [(-1, 30), (30, -1), (-1, -1)])
+def test_a_command_names_an_expired_certificate_as_the_cause(
+    pool: StandInPool, hadelect: Terminal, command: str, ours: int, theirs: int
+) -> None:
+    serve(pool, certify(pool.config.parent, "IP:127.0.0.1", theirs))
+    secure(pool, certify(pool.config.parent, "DNS:desk", ours))
+    answer = hadelect(command)
+    said = " ".join((answer.out + answer.err).split())
+    assert answer.code
+    assert "has expired" in said
+    assert not [wrong for wrong in ("fit on both", "one side", "start HAD") if wrong in said]
+
+
+def test_a_machine_outside_the_pool_warns_of_its_own_certificate(
+    pool: StandInPool, hadelect: Terminal, certificates: TlsSpec
+) -> None:
+    serve(pool, certificates)
+    secure(pool, certify(certificates.ca.parent, "DNS:desk", 3, first=-90))
+    assert "on this machine: the certificate (HAD_TLS_CERT) expires" in hadelect("check pool").out
+
+
 # --- check config ---
 
 LIST = "127.0.0.1:5001, 127.0.0.1:5002"

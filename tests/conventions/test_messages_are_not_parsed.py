@@ -31,6 +31,7 @@ FOREIGN = {
         "Unknown error",
         "|[Tt]imed? out|Connection reset|End of File",
     },
+    "client/calls.py": {"certificate has expired"},  # gRPC
     "client/targets.py": {"too long"},  # Python
     "had/admin/commands.py": {"failed to connect"},  # gRPC
     "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
@@ -38,6 +39,7 @@ FOREIGN = {
     "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
         "stream removed (socket closed)",
+        "certificate has expired",
     },
 }
 READS = {

@@ -15,12 +15,16 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, LogSpec, TlsSpec
 from hadelect.config.schema import UsedBy
 from hadelect.core.frozen import replace
+from hadelect.core.replication import policy
+from hadelect.faults.health import judge_pool
 from hadelect.net import transport
-from hadelect.net.tls import DAY, NEVER, admits, credentials, expiry_warning, read, watch_expiry
+from hadelect.net.expiry import DAY, EXPIRED_HERE, EXPIRED_THERE, NEVER, Expiry, Validity, expiry_of
+from hadelect.net.tls import admits, credentials, read, watch_expiry
 from hadelect.net.transport import Endpoint, reason
 from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.replication.daemon import daemon
+from hadelect.setup.certificates import Authority
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating
@@ -33,6 +37,7 @@ from tests.had.members import (
     wait_for_stable_leader,
 )
 from tests.net.bad_certificates import CURVE, each_bad_certificate
+from tests.replication import daemons
 from tests.waiting import async_wait_until
 
 
@@ -292,12 +297,78 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
 # --- Expiry ---
 
 
+def ending_at(ends: float) -> Expiry:
+    return Expiry((Validity(b"", b"", 0, ends),))
+
+
+@pytest.mark.parametrize("days", [1 / 24, 1, 7, 30, 90])
+def test_a_short_lived_certificate_gives_a_warning_only_if_its_renewal_is_late(days: float) -> None:
+    expiry = ending_at(days * DAY)
+    names = [expiry.fault(share * days * DAY).name for share in (0, 0.7, 0.9, 1)]
+    assert names == ["", "", "certificate_expires", "certificate_expired"]
+
+
+def test_a_certificate_of_our_own_authority_gets_two_days_of_warning() -> None:
+    made = Authority.new("pool").issue(["desk"], days=3, is_client=True)
+    expiry = expiry_of(made.cert, made.ca)
+    assert expiry.at - expiry.warns_at == 2 * DAY
+
+
+def test_a_certificate_that_ends_with_its_authority_needs_a_new_authority() -> None:
+    made = Authority.new("pool").issue(["cm1"], days=36_500)
+    expiry = expiry_of(made.cert, made.ca)
+    assert "replace the authority" in expiry.fault(expiry.at - DAY).text
+
+
+def test_a_certificate_that_is_cut_off_raises_no_error() -> None:
+    made = Authority.new("pool").issue(["cm1"])
+    found = {expiry_of(made.cert[:at] + b"-----END", b"").at for at in range(len(made.cert))}
+    assert found == {NEVER, expiry_of(made.cert, b"").at}
+
+
+@pytest.mark.full
+async def test_each_member_reports_the_expiry_of_another_and_names_it_as_the_cause(
+    tmp_path: Path,
+) -> None:
+    def faults() -> list[str]:
+        return [fault.name for fault in judge_pool(other.member.status()).all]
+
+    tls = certify(tmp_path, "IP:127.0.0.1", 2, first=-90)
+    async with pool_of(tmp_path, 2, lambda config: replace(config, tls=tls)) as (one, other):
+        await async_wait_until(
+            lambda: (
+                ", ".join(sorted((one.name, other.name))) + ": the cert"
+                in str(other.member.status().warnings)
+            )
+        )
+        assert faults().count("certificate_expires") == 1
+        one.prepared.tls.renew(read(certify(tmp_path, "IP:127.0.0.1", -1)))
+        await async_wait_until(lambda: "certificate_expired" in faults())
+        degrading = {fault.name for fault in judge_pool(other.member.status()).degrading}
+        assert degrading & {"certificate_expires", "certificate_expired"} == {"certificate_expired"}
+        outward, inward = one.member.peers.link(other.name), other.member.peers.link(one.name)
+        if outward.session:
+            outward.session.end("the connection was reset")
+        await async_wait_until(lambda: outward.because == EXPIRED_HERE)
+        await async_wait_until(lambda: inward.because == EXPIRED_THERE)
+
+
+@pytest.mark.ci
+async def test_a_replication_daemon_that_has_missed_a_renewal_says_so(tmp_path, monkeypatch):
+    monkeypatch.setattr("hadelect.net.tls.LOOK_SECONDS", 0.01)
+    tls = certify(tmp_path, "IP:127.0.0.1", 2, first=-90)
+    config = replace(daemons.one_member_config(tmp_path), tls=tls)
+    async with daemons.running(config, policy) as one:
+        certify(tmp_path, "IP:127.0.0.1", 90)
+        await async_wait_until(lambda: "old certificate" in str(one.daemon.driver._state.warned))
+
+
 @pytest.mark.parametrize(
     ("left", "words"),
     [
         (14 * DAY, ""),
         (14 * DAY - 1, "expires in 13 days (2026-"),
-        (DAY - 1, "expires in 0 days"),
+        (DAY - 1, "expires in less than a day"),
         (0, "has expired"),
         (-DAY, "has expired"),
         (NEVER, ""),
@@ -306,14 +377,14 @@ async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path
 def test_the_warning_begins_two_weeks_before_the_certificate_expires(
     left: float, words: str
 ) -> None:
-    text = expiry_warning(1_782_000_000 + left, 1_782_000_000)
+    text = ending_at(1_782_000_000 + left).fault(1_782_000_000).text
     assert words in text
     assert bool(text) == bool(words)
-    assert not text or "renew it, then run `hadelect reload`" in text
+    assert not text or "says how to renew it" in text
 
 
 @pytest.mark.ci
-def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authority(
+def test_the_expiry_is_that_of_the_earliest_certificate_or_of_its_own_authority(
     tmp_path: Path,
 ) -> None:
     """An expired authority may stay in the file beside a valid one."""
@@ -327,7 +398,7 @@ def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authori
             files[-1].write_bytes(b"".join(part.read_bytes() for part in parts))
         found = credentials(TlsSpec(files[0], tls.key, files[1]), "127.0.0.1")
         assert found is not None
-        return round((found.expires_at - time.time()) / DAY)
+        return round((found.expiry.at - time.time()) / DAY)
 
     assert days_left([tls.cert], [tls.ca]) == 40
     assert days_left([tls.cert], [tls.ca, old]) == 40
@@ -335,13 +406,14 @@ def test_the_expiry_is_that_of_the_earliest_certificate_or_of_the_latest_authori
     # After 2049 a certificate writes years in full.
     long = certify(tmp_path, "IP:127.0.0.1", 9_000)
     assert days_left([long.cert], [old, tls.ca]) == 99
-    assert days_left([long.cert], [tls.ca, new]) == 9_000
+    assert days_left([long.cert], [tls.ca, new]) == 99
+    assert round((expiry_of(long.cert.read_bytes(), b"").at - time.time()) / DAY) == 9_000
 
 
 async def test_a_near_expiry_is_logged_and_stays_in_the_status_until_the_renewal(
     tmp_path: Path,
 ) -> None:
-    tls = certify(tmp_path, "IP:127.0.0.1")
+    tls = certify(tmp_path, "IP:127.0.0.1", first=-90)
     async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
         log = running.config.log.path
         assert log is not None
@@ -359,7 +431,7 @@ async def test_the_expiry_is_logged_once_for_each_remaining_day(tmp_path: Path) 
     said: list[str] = []
     watching = asyncio.create_task(watch_expiry(tls, said.append, pause_seconds=0))
     for days in (4, 3):
-        tls.expires_at = time.time() + days * DAY + 3600
+        tls.expiry = ending_at(time.time() + days * DAY + 3600)
         for _ in range(9):
             await asyncio.sleep(0)  # The task checks the expiry in every turn of the loop.
     watching.cancel()

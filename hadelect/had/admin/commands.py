@@ -671,9 +671,9 @@ class Commands:
         except (grpc.aio.AioRpcError, Unresolvable) as error:
             command = getattr(request, request.WhichOneof("command"))
             if not getattr(command, "dry_run", False) and _may_have_arrived(error):
-                text = not_known(f"{to} did not answer ({reason(error)})")
+                text = not_known(f"{to} did not answer ({reason(error, self._deps.tls)})")
                 return self._reply(False, text, late=True)
-            return self._reply(False, f"{to} could not be asked: {reason(error)}")
+            return self._reply(False, f"{to} could not be asked: {reason(error, self._deps.tls)}")
         return reply
 
     def _time_limit(self, request: HandoverRequest | RestartRequest) -> float:

@@ -16,6 +16,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
 from hadelect.core.queries.peers import reached, reaches
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import explained, unfenced
@@ -78,7 +79,7 @@ class StatusReporter:
         links = [self.peers.link(name) for name in in_force.rules.others]
         digests = {link.name: link.config_digest for link in links}
         other_files = tuple((link.name, link.file_differs) for link in links)
-        notices = (*self._warnings(), *self._unit_warnings(), *self._notes())
+        notices = (*self._warnings(), *self._expiries(), *self._unit_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
         reply.replication = self.replication
@@ -97,7 +98,6 @@ class StatusReporter:
             FaultName.CONFIG_WARNING: in_force.still_true(in_force.file_warnings),
             about_list: [in_force.warning_about_list()],
             FaultName.RELOAD_REFUSED: [in_force.refused_reload],
-            FaultName.CERTIFICATE_EXPIRES: [tls.ends_soon(self.tls)],
             FaultName.LOG_FAILS: [self.log.trouble, self.history.trouble],
             FaultName.SERVICE_ADDRESS: self.address.warnings if self.address else (),
             FaultName.RESTART_PENDING: [*in_force.changes_for_next_start(), *replaced],
@@ -111,6 +111,19 @@ class StatusReporter:
             # The status already shows a refused peer, with the reason for the refusal.
             if not peer.refused_because and peer.name in rules.voters:
                 yield from self.peers.link(peer.name).warnings()
+
+    def _expiries(self) -> Iterator[Notice]:
+        """Yield one notice for all members whose certificates expire at the same time."""
+        rules = self.in_force.rules
+        heard = reached(rules, self.driver.state, self.driver.now)
+        told = {one: self.peers.link(one).certificate_fault for one in rules.others if one in heard}
+        told[rules.me] = tls.expiry_fault(self.tls)
+        alike: dict[ReportedFault, list[str]] = {}
+        for name in sorted(filter(told.get, told)):
+            alike.setdefault(told[name], []).append(name)
+        for fault, names in alike.items():
+            text = f"on {', '.join(names)}: {fault.text}"
+            yield Notice(name=fault.name, text=text, member=names[0], because=fault.text)
 
     def _unit_warnings(self) -> Iterator[Notice]:
         rules = self.in_force.rules
@@ -140,8 +153,9 @@ class StatusReporter:
         yield from health_readings(judge_pool(self.status()))
         yield "jobs_lost_timestamp_seconds", service.ledger.newest.lost_at if service else 0
         yield "config_reload_failed", bool(self.in_force.refused_reload)
-        expires_at = self.tls.expires_at if self.tls else tls.NEVER
-        yield "certificate_expiry_timestamp_seconds", expires_at
+        expiry = tls.expiry_in_use(self.tls)
+        yield "certificate_expiry_timestamp_seconds", expiry.at
+        yield "certificate_warning_timestamp_seconds", expiry.warns_at
         yield "lines_dropped", self.log.dropped, "log"
         yield "lines_dropped", self.history.dropped, "history"
         for name in rules.identity.members:

@@ -18,6 +18,7 @@ from tenacity import RetryCallState
 from hadelect.core.events import HandshakeFailed, Received
 from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
+from hadelect.core.reported_fault import NO_FAULT
 from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
 from hadelect.had.network.session import (
     Handshake,
@@ -28,10 +29,11 @@ from hadelect.had.network.session import (
 )
 from hadelect.log import RateLimited, and_more
 from hadelect.net import transport
+from hadelect.net.expiry import EXPIRED_HERE, EXPIRED_THERE
 from hadelect.net.fields import ProtocolError
 from hadelect.net.knock import PortAnswer, knock
 from hadelect.net.redial import backoff, failure_of, redial
-from hadelect.net.tls import admits
+from hadelect.net.tls import admits, has_expired
 from hadelect.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
 from hadelect.net.wire import Opened
 from hadelect.pb.control_pb2 import Notice
@@ -91,6 +93,10 @@ RECHECK_HEARTBEATS = 0.1  # Silence is checked again after this many heartbeat i
 KNOCK_SECONDS = 1.0
 KNOCK_AGAIN_SECONDS = 10.0
 MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
+WRONG_DATE = {
+    PortAnswer.EXPIRED: EXPIRED_THERE,
+    PortAnswer.NOT_YET_VALID: "its certificate is not valid yet: compare the clocks",
+}
 OTHER_TLS = {
     PortAnswer.WITHOUT_TLS: "a hadelect answers there without TLS",
     PortAnswer.OTHER_AUTHORITY: "TLS handshake failed: the hadelect there has a certificate from"
@@ -150,6 +156,7 @@ class Link:
         # The peer's own text on how its configuration file differs from the agreed lists and lease.
         self.file_differs = ""
         self.boot_warning = self.own_unit_warning = ""
+        self.certificate_fault = NO_FAULT
         # The next fields detect silence. Their times are on the event loop's clock.
         self._heard_at = 0.0  # When the peer's last message arrived.
         self._last_was_beat = False  # A beat is an Alive or an AliveAck from the peer.
@@ -303,9 +310,11 @@ class Link:
             if is_open and (rival := await rival_at(endpoint.ip, endpoint.port, QUICK_SECONDS)):
                 raise Unreachable(rival, Trouble.RIVAL) from None
             if ended.by_tls:
-                because = await self._knock_after_tls_failure(endpoint) or str(ended)
+                because = await self._knock_after_tls_failure(endpoint) or ended.reason(
+                    self._local.tls
+                )
                 raise Unreachable(because, Trouble.TLS) from None
-            raise Unreachable(str(ended)) from None
+            raise Unreachable(ended.reason(self._local.tls)) from None
         except ProtocolError as error:
             self._local.metrics.message("unknown", "in", "refused")
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None
@@ -334,13 +343,15 @@ class Link:
             return ""
         if found is PortAnswer.NOBODY or (found is PortAnswer.WITHOUT_TLS and local.tls is None):
             return ""
-        because = (
+        is_ours_expired = found is PortAnswer.OUR_AUTHORITY and has_expired(local.tls)
+        by_date = EXPIRED_HERE if is_ours_expired else WRONG_DATE.get(found)
+        because = by_date or (
             OTHER_TLS[found]
             if local.tls
             else "a hadelect answers there with TLS, but this member does not use TLS"
         )
         local.listener.hear(HandshakeFailed(self.name, because))
-        self._last_knock = (now + KNOCK_AGAIN_SECONDS, f"{because}; {MAY_RUN_ONE}")
+        self._last_knock = (now + KNOCK_AGAIN_SECONDS, by_date or f"{because}; {MAY_RUN_ONE}")
         return self._last_knock[1]
 
     def check_certificate(self, context: Any) -> None:
@@ -442,6 +453,7 @@ class Link:
             self._beat_at = now
         self.config_digest, self.file_differs = opened.config_digest, opened.file_differs
         self.boot_warning, self.own_unit_warning = opened.boot_warning, opened.own_unit_warning
+        self.certificate_fault = opened.certificate_fault
         self.wanted.clear()
         self._local.listener.hear(Received(self.name, message))
 

@@ -5,6 +5,7 @@ can run in one process, as they do in tests.
 """
 
 import asyncio
+import contextlib
 import os
 import secrets
 import time
@@ -34,13 +35,15 @@ from hadelect.core.replication.events import (
     Warned,
 )
 from hadelect.core.replication.state import ReplicationRules
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.log import Log
 from hadelect.metrics import Reading, copy_readings
 from hadelect.net import ports, tls, transport
+from hadelect.net.expiry import NEVER, expiry_in_files
 from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.reflection import add_reflection
-from hadelect.net.tls import NEVER, Credentials, TlsError, credentials
+from hadelect.net.tls import Credentials, TlsError, credentials, expiry_in_use
 from hadelect.net.transport import AddressBook, Resolver, member_lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
@@ -78,7 +81,7 @@ from hadelect.schedulers.table import habits_of
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
 from hadelect.system.text import printable
-from hadelect.system.threads import in_a_thread
+from hadelect.system.threads import in_a_daemon_thread, in_a_thread
 from hadelect.web.server import HttpServer, HttpView
 
 # --- The gRPC servers ---
@@ -486,9 +489,9 @@ class Daemon:
         """Run the tasks until `stop_soon`, and return the exit code. A task's error is raised."""
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
         own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
-        ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
+        ending = tls.watch_expiry(self._prepared.tls, self.log.warning), self._watch_renewal()
         watches = (self.view.run(), self.room_watch.run(), self._answered.run())
-        for part in (self.peers.run(), self.book.keep(), *watches, *own, ending):
+        for part in (self.peers.run(), self.book.keep(), *watches, *own, *ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
         lasting = set(self._tasks)
         while not self.ended.done():
@@ -544,6 +547,24 @@ class Daemon:
     def _on_alarm_ended(self, text: str) -> None:
         self._log_command(text)
         self.state_view.refresh()
+
+    async def _watch_renewal(self) -> None:
+        """Warn in `status` if our certificate expires, although the files have a later one.
+
+        HAD reports all other expiries. But HAD may have read the new files without this daemon.
+        """
+        while self._prepared.tls is not None:
+            await asyncio.sleep(tls.LOOK_SECONDS)
+            if not tls.expiry_fault(self._prepared.tls):
+                continue
+            with contextlib.suppress(OSError):
+                files = await in_a_daemon_thread("tls", lambda: expiry_in_files(self.config.tls))
+                if self._prepared.tls.expiry.at < files.at < NEVER:
+                    text = (
+                        "the replication daemon still uses the old certificate, which expires"
+                        f" before the new one; run `{HADELECT} reload` there"
+                    )
+                    self.driver.submit(Warned.about(FaultName.CERTIFICATE_EXPIRES, (text,)))
 
     def _alarm(self, warned: Warned) -> None:
         self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
@@ -673,6 +694,7 @@ class Daemon:
         config = found.merged
         if found.pair is not None and self._prepared.tls is not None:
             self._prepared.tls.renew(found.pair)
+            self.driver.submit(Warned(FaultName.CERTIFICATE_EXPIRES, ()))
         self.log.reopen(found.log, debug=config.log.debug)
         self.config = config
         rules = self.driver.rules  # HAD may have sent other head nodes than the file lists.
@@ -735,7 +757,8 @@ class Daemon:
         yield "replica_had_up", self.local.connected
         yield "replica_memory_bytes", peak_memory()
         yield "config_reload_failed", self._reload_failed
-        yield "certificate_expiry_timestamp_seconds", tls.expires_at if tls else NEVER
+        yield "certificate_expiry_timestamp_seconds", expiry_in_use(tls).at
+        yield "certificate_warning_timestamp_seconds", expiry_in_use(tls).warns_at
         yield "lines_dropped", self.log.dropped, "log"
         for name in self.driver.rules.peers:
             yield "replica_peer_up", self.peers.connected(name), name

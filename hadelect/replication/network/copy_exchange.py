@@ -370,7 +370,7 @@ class CopyExchange:
         except TimeoutError:
             raise PeerError("it took longer than MAX_TRANSFER_LIFETIME") from None
         except (Unresolvable, *STREAM_ERRORS) as error:
-            raise PeerError(disk.printable(reason(error)[:500])) from None
+            raise PeerError(disk.printable(reason(error, self._local.tls)[:500])) from None
 
 
 # --- The messages ---

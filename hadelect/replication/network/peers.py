@@ -624,7 +624,7 @@ class Peers:
             raise Unreachable(f"no answer from {where}") from None
         except StreamEnded as ended:
             self._book.unanswered(link.name)
-            raise Unreachable(str(ended)) from None
+            raise Unreachable(ended.reason(self._local.tls)) from None
         except ProtocolError as error:
             self._listener.refused("junk")
             raise Unreachable(f"{where} does not speak our protocol: {error}") from None

@@ -399,7 +399,7 @@ class Downloads:
                 raise GoneError(f"{source}: {error.details()}") from None
             if error.code() is grpc.StatusCode.UNAVAILABLE:
                 self._peers.unanswered(source)
-            raise PeerError(f"{source}: {reason(error)}") from None
+            raise PeerError(f"{source}: {reason(error, self._local.tls)}") from None
         except STREAM_ERRORS as error:
             raise PeerError(f"{source}: {reason(error)}") from None
         finally:
