@@ -56,6 +56,8 @@ def _how_to_start(view: StatusReply) -> str:
     start = f"run `{start_command(HAD_UNIT)}` on each member"
     if any(one.name == FaultName.HAD_REFUSED_START for one in notices_of(view)):
         return f"correct what HAD has refused, and {start}"
+    if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in notices_of(view)):
+        return f"renew the expired certificates; `{HADELECT} help certificate_expired` says how"
     if not has_units():
         return f"if the pool is stopped, {start}, unless the scheduler runs without hadelect"
     return (
@@ -71,7 +73,7 @@ def _way_out(view: StatusReply) -> str:
     start = "start the members that are off, or repair their network"
     if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
         return start
-    # `living` is empty here if a removed member has answered, and reaches no listed member.
+    # If only a removed member has answered, no listed member may be reachable at all.
     if not living or _needed_for_majority(view):
         return f"{start}; if they are gone for ever: {force_without(silent)}"
     if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):

@@ -688,7 +688,10 @@ class Store:
             parts.watches.surveyed()
         written = parts.watches.since_version()
         if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():
-            parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
+            scans = list(parts.scans())
+            changed = {(it.root, it.path) for scan in scans for it in scan.among(written)}
+            unknown = {(scan.view.root, path) for scan in scans for path in scan.unreadable}
+            parts.watches.narrow(changed | unknown)
 
     # --- The periodic comparison, in pieces ---
 
