@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hadelect.core.events import ReadinessChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AskHandover, Report
-from hadelect.core.state import PrimaryReturns
+from hadelect.core.state import Fitness, PrimaryReturns
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic
 from tests.core.member import (
@@ -96,8 +96,16 @@ def waits_in_explain(member):
     return [
         (line.topic, dict(line.facts)["left_seconds"] * 1000)
         for line in lines
-        if line.topic in {Topic.PRIMARY_DELAY, Topic.PRIMARY_COOLDOWN, Topic.PRIMARY_ASKS}
+        if line.topic.name.startswith("PRIMARY")
     ]
+
+
+def test_the_delay_follows_the_primarys_own_cooldown():
+    primary = Member(with_primary(A))
+    primary.state = replace(primary.state, fitness=Fitness(controllee="it ended", until=COOLDOWN))
+    primary.follow(B, 65)
+    assert waits_in_explain(primary) == [(Topic.PRIMARY_RECOVERS, COOLDOWN + DELAY)]
+    assert beats_until_it_asks(primary, 2 * COOLDOWN // BEAT) == (COOLDOWN + DELAY) // BEAT
 
 
 @pytest.mark.parametrize("me", [A, C])

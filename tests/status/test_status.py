@@ -370,7 +370,7 @@ def test_the_wait_of_the_primary_is_a_note() -> None:
     waits = replace(LEADS, role=Role.PASSIVE, leader=C, primary_wait_ms=30_000)
     state = with_peer(state, replace(state.peer(A), peer_state=waits, heard_at=NOW))
     (note,) = status_of(FACTS, {}, replace(state, leader=C), NOW).notes
-    assert note.endswith("after HAD_PREEMPT_DELAY (30.0 s left)")
+    assert note.endswith("HAD_PREEMPT_DELAY (30.0 s left)")
 
 
 def lags(state: State, after_ms: int) -> list[float]:

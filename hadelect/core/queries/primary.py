@@ -10,8 +10,11 @@ from hadelect.core.vocabulary import Millis, Name, Rules, seconds
 def own_wait_ms(rules: Rules, state: State, now: Millis) -> Millis:
     """Return the rest of the wait that this member keeps track of, or 0.
 
-    The primary counts HAD_PREEMPT_DELAY, and the leader counts the primary's cooldown.
+    The primary counts its own cooldown, and then HAD_PREEMPT_DELAY. The leader counts the cooldown
+    of a primary that has crashed.
     """
+    if rules.primary == rules.me and state.fitness.until is not None:
+        return Millis(max(0, state.fitness.until - now) + rules.preempt_delay_ms)
     if state.ready_since is not None:
         return Millis(max(0, state.ready_since + rules.preempt_delay_ms - now))
     return Millis(max(0, state.primary.waits_until - now) if state.leading else 0)
@@ -35,6 +38,7 @@ def primary_wait(rules: Rules, state: State, now: Millis) -> Reason | None:
         return None
     delay_ms = wait_ms_of(rules, state, primary, now)
     cooldown_ms = wait_ms_of(rules, state, leader, now)
-    topic = Topic.PRIMARY_COOLDOWN if cooldown_ms > delay_ms else Topic.PRIMARY_DELAY
+    topic = Topic.PRIMARY_RECOVERS if delay_ms > rules.preempt_delay_ms else Topic.PRIMARY_DELAY
+    topic = Topic.PRIMARY_COOLDOWN if cooldown_ms > delay_ms else topic
     left_ms = max(delay_ms, cooldown_ms)
     return reason(topic, primary=primary, left_seconds=seconds(left_ms)) if left_ms else None

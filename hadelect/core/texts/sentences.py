@@ -169,6 +169,7 @@ class Topic(Enum):
     PRIORITY = "priority"
     PRIMARY_ASKS = "primary_asks"
     PRIMARY_DELAY = "primary_delay"
+    PRIMARY_RECOVERS = "primary_recovers"
     PRIMARY_COOLDOWN = "primary_cooldown"
     PRIMARY_NOT_READY = "primary_not_ready"
     PRIMARY_ELSEWHERE = "primary_elsewhere"
@@ -616,6 +617,8 @@ REASONS: dict[Topic, str] = {
     Topic.PRIORITY: "priority {priority}: entry {entry} of {entries} in HAD_LIST",
     Topic.PRIMARY_ASKS: "it is the primary: it asks {leader} to hand over",
     Topic.PRIMARY_DELAY: "the primary {primary} gets the scheduler back after HAD_PREEMPT_DELAY",
+    Topic.PRIMARY_RECOVERS: "the primary {primary} gets the scheduler back after its cooldown and"
+    " HAD_PREEMPT_DELAY",
     Topic.PRIMARY_COOLDOWN: "moves back to the primary {primary} have failed, so it waits for a"
     " cooldown; once it is repaired, `{hadelect} handover --to {primary}` ends the wait",
     Topic.PRIMARY_NOT_READY: "it is the primary: once it is ready, it asks {leader} to hand over",
