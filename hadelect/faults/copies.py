@@ -17,13 +17,21 @@ from hadelect.faults.rows import (
     is_held_back,
     leaders,
     unreachable_daemons,
+    why_unfit,
 )
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 
 def copy_faults(view: StatusReply) -> Iterator[Fault]:
+    # A daemon that is down has a line of its own, which also explains its broken links.
+    down = {row.member for row in _heads(view) if why_unfit(row).name == FaultName.REPLICATION_DOWN}
+    down |= {
+        row.member for row in leaders(view) if copy_problem(row).name == FaultName.REPLICATION_DOWN
+    }
     for fault in chain(warned_too(view), _others(view), _waiting_moves(view)):
-        yield replace(fault, facts={**fault.facts, "of": "copy"})
+        ends = {fault.member, fault.facts.get("subject")}
+        if fault.name != FaultName.REPLICATION_CUT or not ends & down:
+            yield replace(fault, facts={**fault.facts, "of": "copy"})
 
 
 def _others(view: StatusReply) -> Iterator[Fault]:

@@ -13,7 +13,7 @@ from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.copies import copy_faults
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
-from hadelect.faults.leadership import leadership_fault
+from hadelect.faults.leadership import how_to_renew, leadership_fault
 from hadelect.faults.notices import HOLDS, hold_name, hold_warning, notices_of
 from hadelect.faults.rows import (
     RUNNING,
@@ -127,7 +127,9 @@ def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
     name = row.member
     links = (one for one in notices_of(view) if one.name == FaultName.NO_DIRECT_LINK)
     why = next((one.because for one in links if one.member == name), "")
-    text = f"{name} is unreachable{why and f' ({why})'}; {how_to_check(HAD_UNIT)} there"
+    text = f"{name} is unreachable{why and f' ({why})'}"
+    if not how_to_renew(view):
+        text += f"; {how_to_check(HAD_UNIT)} there"
     yield Fault(
         FaultName.UNREACHABLE,
         FaultSeverity.DEGRADED,

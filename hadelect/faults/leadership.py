@@ -2,7 +2,7 @@
 
 from hadelect.config.daemon_advice import has_units, start_command
 from hadelect.core.fault_names import FaultName
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.fault import Effect, Fault, FaultSeverity
@@ -52,13 +52,21 @@ def _why_silent(view: StatusReply) -> str:
     return text and f" ({text})"
 
 
+def how_to_renew(view: StatusReply) -> str:
+    """Return the advice if an expired certificate may be why members are silent, or else ""."""
+    if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in notices_of(view)):
+        return f"renew the expired certificates; `{HADELECT} help certificate_expired` says how"
+    return ""
+
+
 def _how_to_start(view: StatusReply) -> str:
     start = f"run `{start_command(HAD_UNIT)}` on each member"
     if any(one.name == FaultName.HAD_REFUSED_START for one in notices_of(view)):
         return f"correct what HAD has refused, and {start}"
-    if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in notices_of(view)):
-        return f"renew the expired certificates; `{HADELECT} help certificate_expired` says how"
+    if renewal := how_to_renew(view):
+        return renewal
     if not has_units():
+        start += f", and with replication `{start_command(REPLICATION_UNIT)}` on each head node"
         return f"if the pool is stopped, {start}, unless the scheduler runs without hadelect"
     return (
         f"if the pool is new, run `{HADELECT} activate` on each member; if it is stopped, {start},"
@@ -71,6 +79,8 @@ def _way_out(view: StatusReply) -> str:
     silent = [row.member for row in view.members if not row.reachable]
     living = [row for row in view.members if row.reachable and not row.witness]
     start = "start the members that are off, or repair their network"
+    if silent and (renewal := how_to_renew(view)):
+        return renewal
     if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
         return start
     # If only a removed member has answered, no listed member may be reachable at all.

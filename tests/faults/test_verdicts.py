@@ -12,13 +12,14 @@ from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import PoolConfig
 from hadelect.faults.fault import FaultSeverity
+from hadelect.faults.finder import faults_of
 from hadelect.faults.health import judge_pool
 from hadelect.had.telemetry.metrics import Metrics, health_readings
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.schedulers.interface import ClusterFindings
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import reply_in, status_dict
-from tests.faults.pools import NOW, POOLS, A, B, C, copy, paths, pool, view_of
+from tests.faults.pools import NOW, OFF, POOLS, A, B, C, copy, paths, pool, view_of
 
 HERE = Path(__file__).parent
 THEN = {
@@ -199,3 +200,22 @@ def test_two_voters_are_a_fault_only_while_the_leader_needs_a_majority(gone, rem
 def test_a_pool_that_is_only_starting_does_not_look_broken(how, name):
     view = view_of(me=A, **how)
     assert judge_pool(view).takeover(view.members[1]) == ("no", name)
+
+
+@pytest.mark.parametrize(("dead", "other"), [(A, B), (B, A)])
+def test_a_dead_replication_daemon_gets_one_line(dead, other):
+    down = ReportedFault("replication_down", "it does not answer")
+    unfit = {"fit": False, "unfit": down} if dead == B else {}
+    changes = {
+        dead[:3]: copy(problem=down) | unfit,
+        other[:3]: copy(unreachable=((dead, "refused"),)),
+    }
+    assert [fault.name for fault in faults_of(view_of(**changes))] == ["replication_down"]
+
+
+def test_members_that_an_expiry_has_cut_off_are_not_taken_for_stopped_or_lost():
+    view = view_of(me=B, cm1=OFF, cm3=OFF)
+    view.notices.add(name="certificate_expired", text="the certificate has expired")
+    first, *others = faults_of(view)
+    assert first.facts["advice"].startswith("renew the expired certificates")
+    assert f"{A} is unreachable" in [fault.text for fault in others]
