@@ -95,7 +95,11 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
         return
     state.wanted = state.stand_at = None
     state.candidacy = replace(wanted, since=state.now, insisted=0)
-    change_role(rules, state, Role.ELECTION, wanted.cause, wanted.reason)
+    reason = wanted.reason
+    if reason.kind is Kind.LEADER_SILENT and state.heard_at != LONG_AGO:
+        # The candidacy may have been put off, so `silence_ms` does not date the last heartbeat.
+        reason = LogEvent(reason.kind, (*reason.fields, ("heard_ms", state.now - state.heard_at)))
+    change_role(rules, state, Role.ELECTION, wanted.cause, reason)
     match wanted.phase:
         case Phase.PREVOTE | Phase.FENCE:
             send_prevotes(rules, state)
