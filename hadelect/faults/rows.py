@@ -9,6 +9,7 @@ from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 UNREACHABLE = "UNREACHABLE"
 LEADER = "LEADER"
 RUNNING = "running"
+STOPPED = "stopped"
 
 
 def leaders(view: StatusReply) -> list[MemberStatus]:
