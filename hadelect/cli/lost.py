@@ -80,7 +80,8 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
 def lines_of(loss: Loss) -> Iterator[str]:
     void = f"job ids {loss['first_void_id']} to {loss['last_void_id']} are void"
     if loss["first_void_id"] is None:
-        void = str(logged(Kind.LOSS_UNKNOWN))
+        is_recorded = loss["is_recorded"]
+        void = str(logged(Kind.LOSS_UNKNOWN)) if is_recorded else "the void job ids are unknown"
     known = counted(len(loss["jobs"]), "lost job")
     yield f"{loss['time']}  {loss['member']}  {void}; {known} known"
     rows = [

@@ -17,7 +17,7 @@ from hadelect.history.milestones import event_of
 from hadelect.history.private_lines import Entry
 from hadelect.schedulers.service import Fate
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
-from hadelect.system.clock import stamp_at
+from hadelect.system.clock import seconds_of, stamp_at
 
 Loss = dict[str, Any]
 Job = dict[str, Any]
@@ -29,6 +29,8 @@ LISTS = {fate.value: "jobs" if fate is Fate.LOST else fate.value for fate in Fat
 DETAILS = ("user", "directory", "script", "state", "dag")
 NOT_ACCOUNTED = "the accounting lacks some of these jobs, so it has missed the last records"
 NOT_SURVEYED = "hadelect knows only the jobs that it has found in the state or in a saved copy"
+NOT_RECORDED = "the loss itself is not in the histories that were read, so its time may be earlier"
+SAME_LOSS_SECONDS = 3600  # A job that is found later does not belong to a loss without void ids.
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:
@@ -44,19 +46,48 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
             for loss in losses:
                 _end_survey(loss)
         elif kind is Kind.JOB_LOST:
-            own = [loss for loss in losses if loss["member"] == entry["member"]]
-            void = [loss for loss in losses if _is_void(fields.get("job"), loss)]
-            for loss in (void or own)[-1:]:
-                _add_found(loss, _job(entry, fields))
+            _add_found(_loss_of_job(losses, entry, fields), _job(entry, fields))
         elif kind is Kind.LOSS_SURVEYED:
-            # The loss itself may be recorded only on a member whose history was not read.
-            if not _ending_with(losses, fields):
-                losses.append(_new_loss(entry, fields) | {"is_from_survey": True})
-            _add_summary(_ending_with(losses, fields)[0], fields)
+            _add_summary(_loss_of_survey(losses, entry, fields), fields)
         elif kind is Kind.JOB_HARMED and (key := LISTS.get(str(fields.get("fate")))):
-            for loss in _ending_with(losses, fields):
-                _add_surveyed(loss, key, _job(entry, fields))
+            _add_surveyed(_loss_of_survey(losses, entry, fields), key, _job(entry, fields))
+    losses = _with_strays_filed(losses)
     return sorted(map(_as_of_now, losses), key=lambda loss: str(loss["time"]))
+
+
+def _loss_of_job(losses: list[Loss], entry: Entry, fields: Fields) -> Loss:
+    """Return the loss of a job that was found in the state's files, and add that loss if it is new.
+
+    The job is a stray if its loss is recorded only on a member whose history was not read.
+    """
+    void = [loss for loss in losses if _is_void(fields.get("job"), loss)]
+    own = [loss for loss in losses if loss["member"] == entry["member"]][-1:]
+    recently = stamp_at((seconds_of(entry["time"]) or 0.0) - SAME_LOSS_SECONDS)
+    own = [loss for loss in own if loss["first_void_id"] is None and loss["time"] >= recently]
+    if not (void or own):
+        losses.append(_new_loss(entry, {}) | {"incomplete": NOT_RECORDED, "is_recorded": False})
+    return (void or own or losses)[-1]
+
+
+def _loss_of_survey(losses: list[Loss], entry: Entry, fields: Fields) -> Loss:
+    """The loss itself may be recorded only on a member whose history was not read."""
+    if known := _ending_with(losses, fields):
+        return known[0]
+    losses.append(_new_loss(entry, fields) | {"is_from_survey": True, "is_recorded": False})
+    return losses[-1]
+
+
+def _with_strays_filed(losses: list[Loss]) -> list[Loss]:
+    """Move each stray job to the loss with its id, if a later line has named such a loss."""
+    for stray in [loss for loss in losses if _has_strays(loss)]:
+        jobs, stray["jobs"] = stray["jobs"], []
+        for job in jobs:
+            _add_found(next((one for one in losses if _is_void(job["id"], one)), stray), job)
+    return [loss for loss in losses if loss["jobs"] or not _has_strays(loss)]
+
+
+def _has_strays(loss: Loss) -> bool:
+    return not (loss["is_recorded"] or "is_from_survey" in loss)
 
 
 def _new_loss(entry: Entry, fields: Fields) -> Loss:
@@ -70,6 +101,7 @@ def _new_loss(entry: Entry, fields: Fields) -> Loss:
         "commands": [],
         "advice": fields.get("advice") or None,
         "incomplete": NOT_SURVEYED,
+        "is_recorded": True,
     }
 
 
@@ -96,6 +128,7 @@ def _ending_with(losses: list[Loss], fields: Fields) -> list[Loss]:
 
 
 def _add_summary(loss: Loss, fields: Fields) -> None:
+    loss["first_void_id"] = loss["first_void_id"] or fields.get("first") or None
     loss["commands"] = str(fields.get("commands", "")).splitlines()
     loss["still_stuck"] = set(str(fields.get("stuck", "")).split())
     loss["incomplete"] = None if loss.get("was_complete") else fields.get("incomplete") or None

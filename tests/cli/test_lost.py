@@ -190,3 +190,24 @@ def test_evidence_of_a_second_run_replaces_the_doubt():
     jobs = (job(2, Fate.MAY_RUN_TWICE), job(3, Fate.MAY_RUN_TWICE), job(3, Fate.RAN_TWICE))
     (loss,) = losses_in([VOID, *surveyed("cm1", *jobs)])
     assert [one["id"] for one in (*loss["may_run_twice"], *loss["ran_twice"])] == [2, 3]
+
+
+def test_a_job_is_listed_even_if_its_loss_is_in_an_unread_history():
+    found = entry("cm1", Kind.JOB_LOST, job=5001, user="alice", directory="", script="")
+    found["time"] = stamp_at(1e9)
+    void, unknown = (
+        entry("cm1", Kind.IDS_VOID, first=10, last=1010),
+        entry("cm1", Kind.LOSS_UNKNOWN),
+    )
+    for older in ([], [void], [unknown]):
+        *others, loss = losses_in([*(one | {"time": stamp_at(9e8)} for one in older), found, found])
+        assert not any(one["jobs"] for one in others)
+        assert next(lines_of(loss)).endswith("cm1  the void job ids are unknown; 1 lost job known")
+
+
+def test_a_harmed_job_is_listed_even_if_its_loss_is_in_an_unread_history():
+    summary, harmed = surveyed("cm1", job(7, Fate.RAN_TWICE))
+    (loss,) = losses_in([harmed])
+    assert [one["id"] for one in loss["ran_twice"]] == [7]
+    assert "the void job ids are unknown" in next(lines_of(loss))
+    assert losses_in([harmed, summary]) == losses_in([summary, harmed])
