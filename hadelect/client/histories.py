@@ -16,13 +16,19 @@ from typing import Any
 from hadelect.client.calls import ask_here, ask_member
 from hadelect.client.failure import Exit, Failure, Say
 from hadelect.config.model import PoolView
-from hadelect.faults.rows import RUNNING
+from hadelect.faults.rows import RUNNING, STOPPED
 from hadelect.history.history_file import FILE, Excerpt, for_anybody, for_operator
 from hadelect.history.history_file import entry_of as change_of
 from hadelect.history.leaders import Answers, in_order
 from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.history.moves import Move, moves_in
-from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
+from hadelect.pb.control_pb2 import (
+    HistoryReply,
+    HistoryRequest,
+    MemberStatus,
+    StatusReply,
+    StatusRequest,
+)
 from hadelect.status.merge import NoAnswer
 from hadelect.system.clock import seconds_of
 from hadelect.system.paths import is_dir
@@ -251,27 +257,28 @@ async def read_moves(
     # scheduler, that scheduler still ran at `now`.
     now = time.time()
     found = await asyncio.gather(*map(milestones, sources))
-    answered = frozenset(source.name for source in sources if source.was_read)
-    if not answered:
+    if not any(source.was_read for source in sources):
         raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
     _warn_of(sources, warn)
     read = [source for source in sources if source.was_read and not source.trouble]
-    starts = await asyncio.gather(*(_scheduler_start(pool, source) for source in read))
-    active = {source.name: at for source, at in zip(read, starts, strict=True) if at is not None}
-    return moves_in(in_order(chain(*found)), Answers(now, answered, active))
+    rows = await asyncio.gather(*(_own_row(pool, source.name) for source in read))
+    # The start of a running scheduler may be older than the lines that were read.
+    active = {
+        source.name: at - (source.ahead or 0.0)
+        for source, row in zip(read, rows, strict=True)
+        if row.controllee.state == RUNNING and (at := seconds_of(row.controllee.since)) is not None
+    }
+    answered = frozenset(source.name for source in read)
+    unread = frozenset(entry.name for entry in pool.members) - answered
+    idle = frozenset(row.member for row in rows if row.controllee.state == STOPPED)
+    return moves_in(in_order(chain(*found)), Answers(now, answered, active, {}, unread, idle))
 
 
-async def _scheduler_start(pool: PoolView, source: HistorySource) -> float | None:
-    """Return when this member's scheduler started, by our clock, or None if none is known to run.
-
-    The member is asked, because the start may be older than the lines that were read.
-    """
-    reply = await ask_member(pool, source.name, StatusRequest(), ANSWER_SECONDS)
-    for row in reply.members if isinstance(reply, StatusReply) else ():
-        if row.member == source.name and row.controllee.state == RUNNING:
-            at = seconds_of(row.controllee.since)
-            return None if at is None else at - (source.ahead or 0.0)
-    return None
+async def _own_row(pool: PoolView, member: str) -> MemberStatus:
+    """Return what this member says about itself, or an empty row if it does not answer."""
+    reply = await ask_member(pool, member, StatusRequest(), ANSWER_SECONDS)
+    rows = reply.members if isinstance(reply, StatusReply) else ()
+    return next((row for row in rows if row.member == member), MemberStatus())
 
 
 def _warn_of(sources: Sequence[HistorySource], warn: Say) -> None:

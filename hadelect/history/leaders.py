@@ -9,6 +9,9 @@ recorded at 7.6 s that it had received no heartbeat for 3 s. So cm1 led until 4.
 
 The scheduler may have run for longer than that. The member's own evidence then corrects the end
 (had/telemetry/run_evidence.py).
+
+Where a leader's own lines are missing, it is presumed to have run a scheduler while the others
+heard it. Such a run prevents a false report of a gap, but never proves a split.
 """
 
 from bisect import bisect_right
@@ -23,8 +26,11 @@ from hadelect.history.milestones import Mark, Milestone
 # An election with one of these causes proves that the previous scheduler had stopped.
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
 GAVE_WAY = frozenset((Cause.RESIGN.value, Cause.HANDOVER.value))
+DEPOSED = frozenset((Cause.LOST_AUTHORITY.value, Cause.SPLIT_BRAIN.value))
 LATE = frozenset((Mark.KILLED_LATE, Mark.OUTLIVES_LEASE))
 EVIDENCE = LATE | {Mark.KILLED_IN_TIME, Mark.STILL_RUNS}
+# A member writes these marks only when its previous leadership is over.
+AFTER_THE_END = frozenset((Mark.STARTED, Mark.FOLLOWS, Mark.LEADS))
 ROUNDING = 0.1  # An old release rounds the length of a leader's silence to this many seconds.
 CLOCK_SLACK = 2.0  # Even corrected clocks may differ by this many seconds.
 SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
@@ -40,6 +46,9 @@ class Answers:
     active: Mapping[str, float]
     # For each member that does not answer, when it was last known to be up.
     last_seen: Mapping[str, float] = {}
+    unread: frozenset[str] = frozenset()  # The head nodes that are not in `answered`.
+    # These members say that they run no scheduler now. A full disk may lack the line about its end.
+    idle: frozenset[str] = frozenset()
 
 
 @frozen_struct
@@ -55,8 +64,8 @@ class Span:
     end: float
     # True if the member itself recorded the end in time, or if the span still lasts.
     exact: bool = True
-    # True if `end` is when the other members last heard from this member. If neither `exact` nor
-    # `heard` is true, `end` is an estimate, usually the latest possible moment.
+    # True if `end` is the last sign of life, usually a message to another member. If neither
+    # `exact` nor `heard` is true, `end` is an estimate, usually the latest possible moment.
     heard: bool = False
     # Both times may be wrong by this many seconds, because the member's clock has changed.
     doubt: float = 0.0
@@ -67,6 +76,21 @@ class Span:
     first: Milestone | None = None
     last: Milestone | None = None
     evidence: tuple[Milestone, ...] = ()  # The member's milestones of the kinds in EVIDENCE.
+    proven: bool = False  # True if `end` is when another member got the proof of the end.
+    presumed: bool = False  # True if only the histories of other members show this span.
+    elected_at: float = -inf
+    resigning_at: float = inf  # The leader has begun to stop its scheduler, in order to resign.
+    stopped_at: float = inf  # An operator has stopped the scheduler, and it has not started again.
+
+    @property
+    def lasts(self) -> bool:
+        return self.exact and self.last is None and self.stopped_at == inf
+
+    @property
+    def ran_until(self) -> float:
+        """Return `end`, without the time for which the member still led after its scheduler."""
+        before = self.last.ended_before if self.last and self.exact else None
+        return min(self.stopped_at, self.end - (before or 0.0))
 
     @property
     def kill(self) -> Milestone | None:
@@ -133,45 +157,24 @@ def _as_before_pause(milestones: Sequence[Milestone], record: Milestone) -> Iter
 
 def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
     """Return the spans in which a scheduler ran on some member, sorted by their begin."""
-    return _spans(ordered, answers, Mark.RUNS, {Mark.ENDED, Mark.LEFT, Mark.STARTED})
+    runs = _spans(ordered, answers, Mark.RUNS, {Mark.ENDED, Mark.LEFT})
+    return [_until_resigning(run) for run in runs]
+
+
+def _until_resigning(run: Span) -> Span:
+    """Let the run end at the begin of a resignation that was cut short.
+
+    The scheduler has exited at some later time, which only a finished resignation records.
+    """
+    is_cut_short = not run.exact or (run.last is not None and run.last.cause in DEPOSED)
+    if run.resigning_at < run.end and is_cut_short and not (run.kill or run.outlived_lease):
+        return replace(run, end=run.resigning_at, exact=False, heard=True, proven=False)
+    return run
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
     """Return the spans in which some member was the leader, sorted by their begin."""
-    spans = _spans(ordered, answers, Mark.LEADS, {Mark.LEFT, Mark.STARTED})
-    lost = next((one for one in ordered if one.kind is Mark.LOST), None)
-    if lost is None or (spans and spans[0].begin <= lost.at):
-        return spans
-    # The first leadership began before the histories do, so only a candidate's milestone names it.
-    later = [span for span in spans if (span.member, span.term) != (lost.other, lost.term)]
-    back = _followed_again(lost, later, ordered, answers)
-    end = next((span.begin for span in later if span.begin > back), answers.now)
-    first = Span(lost.other, lost.term, -inf, end, exact=False)
-    heard = _heard_until(first, end, ordered, in_any_term=back > -inf)
-    return [replace(first, end=heard or end, heard=heard is not None), *later]
-
-
-def _followed_again(
-    lost: Milestone, later: Sequence[Span], ordered: Sequence[Milestone], answers: Answers
-) -> float:
-    """Return when a leader of `later` last followed the leader in `lost` again, or -inf if never.
-
-    For example, cm2 loses contact with the leader cm1, becomes a second leader, and later follows
-    cm1 again. This shows that cm1 has led during the whole split brain. It would not show that
-    after a restart or a new election of cm1, so the milestones from then on are ignored.
-    """
-    leader = lost.other
-    anew = (e.at for e in ordered if e.member == leader and e.kind in {Mark.STARTED, Mark.LEADS})
-    limit = next(anew, inf) - CLOCK_SLACK
-    rivals = {span.member: span.begin for span in reversed(later)}
-    follows = (
-        one.at
-        for one in ordered
-        if (one.kind, one.other) == (Mark.FOLLOWS, leader)
-        and rivals.get(one.member, inf) < one.at < limit
-        and (one.term <= lost.term or leader in answers.answered)
-    )
-    return max(follows, default=-inf)
+    return _spans(ordered, answers, Mark.LEADS, {Mark.LEFT})
 
 
 def reason_for(span: Span, before: Span | None) -> Milestone | None:
@@ -194,90 +197,160 @@ def _spans(
     for one in ordered:
         by_member[one.member].append(one)
     spans = [
-        _with_corrected_end(span, ordered)
-        if span.last
-        else _with_estimated_end(span, ordered, answers)
+        _with_evidence(_with_end(span, ordered, answers), own, begins, answers)
         for own in by_member.values()
-        for span in _from_own_history(own, begins, ends)
+        for span in _from_own_history(own, begins, ends, answers)
     ]
-    spans = [_with_evidence(span, by_member[span.member], begins, answers) for span in spans]
-    last_ends = {span.member: span.end for span in spans}
-    spans += _from_followers(ordered, by_member, answers)
     # Add the present span of each active member, if the milestones do not show it. That span may
     # have begun in an unread history, or before the stored milestones.
+    last_ends = {span.member: span.end for span in spans if span.exact}
     spans += [
         Span(member, 0, since, answers.now)
         for member, since in answers.active.items()
         if since >= last_ends.get(member, -inf)
     ]
+    spans += list(_from_followers(ordered, spans, answers, begins))
     return sorted(spans, key=lambda span: span.begin)
 
 
-def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
+def _from_own_history(
+    own: Sequence[Milestone], begins: Mark, ends: set[Mark], answers: Answers
+) -> Iterator[Span]:
     """Yield the spans that one member's own milestones show.
 
     If the member has recorded no end, the span's `last` is None, and the caller must fill in `end`.
     """
-    # A span may have begun before the oldest line. It is yielded only if its end is found. A start
-    # of HAD is such an end only if evidence has shown the span, and so given it a term.
+    # A span may have begun before the oldest line. It is yielded only if its end is found, or if
+    # evidence has shown the span, and so given it a term.
     span: Span | None = Span(own[0].member, 0, -inf, 0)
-    proven, cold = "", False
+    coming = blank = Span(own[0].member, 0, 0, 0)  # What the election says about the next span.
     for one in own:
-        if one.kind is Mark.LOST:
-            proven = one.other if one.cause in PROVEN else ""
-        elif one.kind is Mark.LEADS:
-            span, cold = None, one.cause == Cause.COLD_START.value
-        elif one.kind in EVIDENCE and span is not None:
-            span = replace(span, term=span.term or one.term)
-        if one.kind is begins and (span is None or span.first is None):
-            span = Span(one.member, one.term, one.at, 0, doubt=one.doubt, first=one)
-            span, proven, cold = replace(span, after=proven, cold=cold), "", False
-        elif one.kind in ends and span is not None:
-            if span.first or span.term or one.kind is not Mark.STARTED:
+        if span is not None and (one.kind in ends or one.kind in AFTER_THE_END):
+            if span.first or span.term or one.kind in ends:
                 doubt = max(span.doubt, one.doubt)
                 yield replace(span, term=span.term or one.term, end=one.at, doubt=doubt, last=one)
             span = None
-    if span is not None and span.first:
-        yield span
+        coming = _before_begin(coming, one)
+        if one.kind is begins and (span is None or not (span.first or span.term)):
+            span = replace(coming, term=one.term, begin=one.at, doubt=one.doubt, first=one)
+            coming = blank
+        elif span is not None:
+            span = _continued(span, one)
+    if span is not None and (span.first or span.term):
+        since = answers.active.get(span.member, inf)
+        yield replace(span, begin=since) if not span.first and since < own[0].at else span
+
+
+def _before_begin(span: Span, one: Milestone) -> Span:
+    if one.kind is Mark.LEADS:
+        return replace(span, cold=one.cause == Cause.COLD_START.value, elected_at=one.at)
+    if one.kind in {Mark.LOST, Mark.FOLLOWS, Mark.LEFT, Mark.STARTED}:
+        return replace(span, after=one.other if one.cause in PROVEN else "")
+    return span
+
+
+def _continued(span: Span, one: Milestone) -> Span:
+    """Return the span with what a milestone of its own member adds, short of its end."""
+    if one.kind in EVIDENCE:
+        return replace(span, term=span.term or one.term)
+    if one.kind in {Mark.NAMED, Mark.RESIGNS}:
+        return replace(span, resigning_at=min(span.resigning_at, one.at))
+    if one.kind is Mark.STOPPED:
+        return replace(span, term=span.term or one.term, stopped_at=one.at)
+    return replace(span, stopped_at=inf) if one.kind is Mark.RUNS else span
 
 
 def _from_followers(
-    ordered: Sequence[Milestone], by_member: Mapping[str, Sequence[Milestone]], answers: Answers
+    ordered: Sequence[Milestone], known: Sequence[Span], answers: Answers, begins: Mark
 ) -> Iterator[Span]:
-    """Yield the leaderships that only followers show, because the leader's history cannot be read.
+    """Yield the spans that only other members show, because the leader's own lines are missing.
 
-    For example, cm2 leads for a minute and is then switched off. Only the other members' histories
-    then show that minute.
+    For example, cm2 leads for a minute and is then switched off. Or cm1 was elected before the
+    oldest line of the histories, and only a candidate's milestone names it.
     """
-    last_terms = {name: max(one.term for one in own) for name, own in by_member.items()}
-    for place, one in enumerate(ordered):
-        is_unread = one.other not in answers.answered and one.term > last_terms.get(one.other, 0)
-        if one.kind is not Mark.FOLLOWS or not is_unread:
+    telling = AFTER_THE_END | {begins, Mark.LEFT}
+    firsts = {one.member: one for one in reversed(ordered) if one.kind in telling}
+    # A member's own lines say what it did from this time on, and up to this term.
+    known_from = {name: one.at for name, one in firsts.items()}
+    for span in known:
+        known_from[span.member] = min(span.begin, known_from.get(span.member, inf))
+    terms = {one.member: one.term for one in ordered if one.kind in telling and one.term}
+    begun = min((one.at for one in ordered if one.kind in {Mark.LEADS, Mark.LEFT}), default=inf)
+    for one in (one for one in ordered if one.kind in {Mark.FOLLOWS, Mark.LOST} and one.other):
+        leader = one.other
+        span = Span(leader, one.term, one.at, 0, doubt=one.doubt, presumed=True)
+        is_unread = leader not in answers.answered and one.term > terms.get(leader, 0)
+        is_early = one.kind is Mark.LOST and one.at < known_from.get(leader, inf)
+        if is_early and one.at < begun:
+            last = firsts.get(leader)
+            span = replace(span, begin=-inf, end=last.at if last else 0, last=last)
+        elif not (is_unread or is_early) or one.ended_before is None:
+            continue  # A member that is known only by hearsay may hold the lock without leading.
+        elif one.kind is Mark.LOST:  # Nothing says since when that member has led.
+            if begins is Mark.RUNS:
+                yield replace(span, end=one.at, exact=False)
             continue
-        last_terms[one.other] = one.term
-        span = Span(one.other, one.term, one.at, 0, exact=False, doubt=one.doubt)
-        rest = map(ordered.__getitem__, range(place, len(ordered)))
-        later = (e for e in rest if e.kind in {Mark.LEADS, Mark.FOLLOWS})
-        replaced = next((e.at for e in later if e.term > span.term), None)
-        heard = _heard_until(span, replaced or answers.now, ordered)
-        seen = answers.last_seen.get(span.member, answers.now)
-        yield replace(span, end=heard or replaced or max(one.at, seen), heard=heard is not None)
+        terms[leader] = max(one.term, terms.get(leader, 0))
+        known_from[leader], begun = -inf, min(begun, one.at)
+        yield replace(_with_end(span, ordered, answers), exact=False, last=None)
 
 
-def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
-    """Return the span with an earlier end, if its member recorded the end too late.
+def _with_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
+    """Return the span with its end. If its own line is missing, the other members give the end.
 
-    That happens after a crash, and if the member was frozen. The end is then the time at which the
-    other members last heard from this member, if that time is known.
+    That happens after a crash, if the member was frozen, and if its history cannot be read.
     """
-    last = span.last
-    assert last is not None
+    last, now = span.last, answers.now
+    if last is None:
+        is_read = span.member in answers.answered
+        # The scheduler that an unread member runs now may be a later one.
+        is_active = answers.active.get(span.member, inf) <= span.begin + ROUNDING
+        if is_active or (is_read and span.member not in answers.idle and not span.presumed):
+            return replace(span, end=now)
+        seen = max(span.begin, answers.last_seen.get(span.member, now))
+        span = replace(span, end=seen if answers.answered else now)
+        return _as_others_saw(span, now, ordered, in_any_term=is_read)
     # When a frozen leader runs again, it first records that its lease has run out.
-    was_killed = last.cause == Cause.LOST_AUTHORITY.value
-    if last.kind is not Mark.STARTED and not (was_killed and _was_overtaken(span, ordered)):
-        return span
-    heard = _heard_until(span, last.at, ordered, in_any_term=True)
-    return replace(span, end=heard or last.at, exact=False, heard=heard is not None)
+    is_late = last.cause == Cause.LOST_AUTHORITY.value and _was_overtaken(span, ordered)
+    if span.presumed or last.kind in AFTER_THE_END or is_late:
+        return _as_others_saw(span, last.at, ordered, in_any_term=True)
+    return span
+
+
+def _as_others_saw(
+    span: Span, limit: float, ordered: Sequence[Milestone], *, in_any_term: bool
+) -> Span:
+    """Return the span with the end that the other members have recorded, up to the time `limit`.
+
+    A leader raises its term after a split brain, but a higher term may also be a new leadership.
+    So pass `in_any_term` only if the leader's own history shows no new election before `limit`.
+    """
+    lost: dict[str, Milestone] = {}
+    rivals: dict[str, float] = {}
+    for one in _between(ordered, span.begin - ROUNDING, limit):
+        if one.kind not in {Mark.LEADS, Mark.FOLLOWS, Mark.LOST}:
+            continue
+        if one.other != span.member:
+            if one.kind is not Mark.LOST and one.term > span.term and one.at > span.begin:
+                rivals.setdefault(one.other or one.member, one.at)
+        elif one.term > span.term and not in_any_term:
+            rivals[span.member] = one.at
+            break
+        elif one.term < span.term and span.begin > -inf:
+            continue
+        elif one.kind is Mark.LOST:
+            lost[one.member] = one
+        elif one.member not in lost or one.at > lost[one.member].at + ROUNDING:
+            lost.pop(one.member, None)
+            rivals.pop(one.member, None)
+    # A frozen member reads old messages late. So what it heard after a new election proves nothing.
+    replaced = min(rivals.values(), default=inf)
+    timely = [one for one in lost.values() if one.at <= replaced]
+    proofs = [one.at for one in timely if one.cause in PROVEN]
+    heard = [one.at for one in timely if one.ended_before is not None]
+    end = min(proofs, default=max(heard, default=min(replaced, span.end)))
+    end = max(span.begin, end)
+    return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs))
 
 
 def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: Answers) -> Span:
@@ -288,14 +361,16 @@ def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: 
     span, newest = replace(span, evidence=evidence), evidence[-1]
     if span.kill:
         end = max(span.begin, span.kill.ended_at)
-        is_recorded = span.last and span.last.kind is not Mark.STARTED and not span.outlived_lease
+        is_recorded = span.last and span.last.kind not in AFTER_THE_END and not span.outlived_lease
         last = replace(span.last if span.last and is_recorded else span.kill, ended_before=0.0)
         return replace(span, end=end, exact=True, heard=False, last=last)
     if span.outlived_lease and clear is None and span.member in answers.answered:
         return replace(span, end=answers.now, exact=True, heard=False, last=None)
     if span.outlived_lease:
         return replace(span, end=(clear or newest).at, exact=False, heard=False)
-    return replace(span, end=newest.at, exact=False, heard=False) if newest.at > span.end else span
+    if newest.at > span.end:
+        return replace(span, end=newest.at, exact=False, heard=False, proven=False)
+    return span
 
 
 def _evidence_of(
@@ -329,37 +404,3 @@ def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
 def _between(ordered: Sequence[Milestone], after: float, until: float) -> Sequence[Milestone]:
     first, last = (bisect_right(ordered, at, key=lambda one: one.at) for at in (after, until))
     return ordered[first:last]
-
-
-def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
-    """Fill in the end of a span whose member has recorded no end."""
-    if span.member in answers.answered or span.member in answers.active:
-        return replace(span, end=answers.now)
-    if heard := _heard_until(span, answers.now, ordered):
-        return replace(span, end=heard, exact=False, heard=True)
-    seen = answers.last_seen.get(span.member, answers.now)
-    gone = answers.answered and not answers.active
-    return replace(span, end=max(span.begin, seen) if gone else answers.now, exact=False)
-
-
-def _heard_until(
-    span: Span, limit: float, ordered: Sequence[Milestone], *, in_any_term: bool = False
-) -> float | None:
-    """Return when the other members last heard from the leader of `span`, up to the time `limit`.
-
-    The time comes from the members that have recorded a loss of contact with this leader. A member
-    is ignored if it followed this leader again afterwards. Return None if no member remains.
-
-    With `in_any_term`, a member is also ignored if it followed this leader again in a higher term,
-    because a leader raises its term after a split brain. Pass `in_any_term` only if no new election
-    of this leader is known before `limit`.
-    """
-    heard: dict[str, float] = {}
-    for one in _between(ordered, span.begin - ROUNDING, limit):
-        if one.other == span.member:
-            if one.kind is Mark.LOST:
-                heard[one.member] = one.at
-            is_later = one.at > heard.get(one.member, 0) + ROUNDING
-            if one.kind is Mark.FOLLOWS and (in_any_term or one.term <= span.term) and is_later:
-                heard.pop(one.member, None)
-    return max(span.begin, *heard.values()) if heard else None

@@ -33,6 +33,7 @@ class Mark(Enum):
     LEADS = "leads"
     LEFT = "left"  # The member stops leading. `other` is the rival leader that it met, if any.
     NAMED = "named"  # A leader begins to resign and names its successor (`other`).
+    RESIGNS = "resigns"  # A leader begins to resign, without naming a successor.
     RIVAL = "rival"  # The member met the rival leader `other`, and goes on leading.
     FOLLOWS = "follows"  # The member follows the leader `other`.
     # The member becomes a candidate, because it has lost the leader `other`. If the event says for
@@ -47,6 +48,7 @@ class Mark(Enum):
     RUNS = "runs"
     SERVES = "serves"  # The scheduler has answered a query such as a user would make.
     ENDED = "ended"
+    STOPPED = "stopped"  # The scheduler has ended for a restart that an operator has ordered.
     JOBS_LOST = "jobs_lost"
     STUCK = "stuck"  # The scheduler cannot be killed.
     PROBE_FAILED = "probe_failed"
@@ -70,6 +72,7 @@ class Mark(Enum):
 # becomes `Milestone.other`.
 MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RESIGNS_TO: (Mark.NAMED, "successor"),
+    Kind.RESIGNS: (Mark.RESIGNS, ""),
     Kind.STAYS: (Mark.RIVAL, "rival"),
     Kind.FOLLOWS: (Mark.FOLLOWS, "leader"),
     Kind.STILL_LEADS: (Mark.FOLLOWS, "leader"),
@@ -85,6 +88,7 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RUNS: (Mark.RUNS, ""),
     Kind.RUNS_EXTERNALLY: (Mark.RUNS, ""),
     Kind.ENDED: (Mark.ENDED, ""),
+    Kind.ENDED_FOR_RESTART: (Mark.STOPPED, ""),
     Kind.KILLED_IN_TIME: (Mark.KILLED_IN_TIME, ""),
     Kind.KILLED_LATE: (Mark.KILLED_LATE, ""),
     Kind.OUTLIVES_LEASE: (Mark.OUTLIVES_LEASE, ""),
@@ -116,7 +120,7 @@ class Milestone:
     at: float
     member: str
     kind: Mark
-    term: int
+    term: int  # For FOLLOWS and LOST, the term of `other`.
     text: str = ""
     cause: str = ""
     other: str = ""
@@ -124,7 +128,7 @@ class Milestone:
     doubt: float = 0.0
     operator: str = ""
     # How many seconds before this milestone the scheduler had stopped. None for releases before
-    # 0.4.0, which did not record that.
+    # 0.4.0, which did not record that, and for a lost leader that only other members had heard.
     ended_before: float | None = 0.0
     ahead: float = 0.0  # `at` was corrected for a clock that is this many seconds ahead.
 
@@ -167,18 +171,21 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
     mark, other = found
     reason = _text(fields.get("because")) if mark is Mark.LEADS else ""
     is_older = kind is Kind.RESIGNED and "ended_ms" not in fields
+    is_untimed = is_older or kind is Kind.LEADER_UNHEARD
+    silence = _seconds(fields.get("heard_ms", fields.get("silence_ms")))  # 0.6.0 has no heard_ms.
+    term = fields.get("term") if mark in {Mark.FOLLOWS, Mark.LOST} else None
     return Milestone(
-        at=min(at - source.ahead, source.now) - _seconds(fields.get("silence_ms")),
+        at=min(at - source.ahead, source.now) - silence,
         member=source.member,  # The member's name in the line itself is not trusted.
         kind=mark,
-        term=max(0, min(entry["term"], MAX_TERM)),
+        term=max(0, min(term if isinstance(term, int) else entry["term"], MAX_TERM)),
         text=reason or _text(entry["because"]),
         cause=_text(entry.get("cause")),
         other=_text(fields.get(other))[:LONGEST_NAME],
         doubt=source.doubt,
         ahead=source.ahead,
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
-        ended_before=None if is_older else _seconds(fields.get("ended_ms")),
+        ended_before=None if is_untimed else _seconds(fields.get("ended_ms")),
     )
 
 

@@ -6,15 +6,17 @@ A split brain has two entries: that of the second leader, and one for the end of
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from math import inf
 from typing import Any
 
-from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Cause
-from hadelect.history.leaders import PROVEN, Answers, Span, leaderships, reason_for, scheduler_runs
+from hadelect.history.leaders import Answers, Span, reason_for
 from hadelect.history.milestones import Mark, Milestone
-from hadelect.history.splits import Split, splits
+from hadelect.history.past import Past
+from hadelect.history.splits import Split
 from hadelect.system.clock import stamp_at
 
 Move = dict[str, Any]
@@ -34,35 +36,28 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
 
     `ordered` must be in the order of time.
     """
-    past = Past(ordered, answers)
+    past = Moves(Past(ordered, answers))
     before: Span | None = None  # The leadership that the last entry has led to.
     for at, span, remaining in past.steps():
         if remaining:
             yield _end_of_split(at, span, remaining, past.split_ended_by.get(span))
         elif span.begin > -inf:
-            yield _new_leader(span, before, past)
+            yield _new_leader(span, past.predecessor(span, before), past)
         before = remaining or span
 
 
-class Past:
+class Moves:
     """The leaderships, runs and splits of a pool, sorted so that each look-up is a bisection."""
 
-    def __init__(self, ordered: Sequence[Milestone], answers: Answers) -> None:
-        self._leaderships = leaderships(ordered, replace(answers, active={}))
-        runs = scheduler_runs(ordered, answers)
-        self._splits = splits(runs, ordered, answers.answered)
+    def __init__(self, past: Past) -> None:
+        self._past, self._leaderships, self._splits = past, past.leaderships, past.splits
+        self._longest = list(accumulate(past.leaderships, _ending_later))
         # A scheduler that has exited right after its start does not end a gap between schedulers.
-        runs = [run for run in runs if not run.failed_start]
+        runs = [run for run in past.runs if run.first and not run.failed_start]
         ended = [split for split in self._splits if not split.lasts]
         # If a run is in several splits, the dictionary keeps the one whose other run ended last.
         ended.sort(key=lambda split: split.remaining.end)
         self.split_ended_by = {split.stopped: split for split in ended}
-        # A turn is (time, run): from that time on, this run is the pool's current scheduler. There
-        # is a turn when a run begins, and when a split ends.
-        turns = [(run.begin, run) for run in runs] + [(one.end, one.remaining) for one in ended]
-        self._returns = list(self._elder_remains())
-        turns += self._returns
-        self._turns = sorted(turns, key=lambda turn: turn[0])
         self._runs_of: dict[str, list[Span]] = defaultdict(list)
         self._led_by: dict[str, list[Span]] = defaultdict(list)
         self._served_by: dict[str, list[float]] = defaultdict(list)
@@ -70,21 +65,22 @@ class Past:
             self._runs_of[run.member].append(run)
         for span in self._leaderships:
             self._led_by[span.member].append(span)
-        for one in ordered:
+        for one in past.ordered:
             if one.kind is Mark.SERVES:
                 self._served_by[one.member].append(one.at)
-        self.split_begun_by = {self._second_leader(one): one for one in reversed(self._splits)}
+        certain_last = sorted(self._splits, key=lambda split: (split.is_certain, -split.begin))
+        self.split_begun_by = {self._second_leader(one): one for one in certain_last}
 
-    def _elder_remains(self) -> Iterator[tuple[float, Span]]:
-        """Yield (time, leadership) if the first leader outlasts a rival, and leads alone again.
+    def predecessor(self, span: Span, shown: Span | None) -> Span | None:
+        """Return the leadership before `span`. The last entry has led to the leadership `shown`.
 
-        This applies only to a leadership that began before the oldest line of the histories.
+        That one may have ended unnoticed, beside a leader that went on.
         """
-        for elder in self._leaderships[:1]:
-            ends = [one.end for one in self._leaderships] + [one.end for one in self._splits]
-            ends = [end for end in ends if end < elder.end]
-            if elder.begin == -inf and ends:
-                yield max(ends), elder
+        place = bisect_left(self._leaderships, span.begin, key=lambda one: one.begin)
+        longest = self._longest[place - 1] if place else shown
+        if shown and longest and (shown.end >= span.begin or not (longest.exact or longest.heard)):
+            return shown
+        return longest
 
     def steps(self) -> list[tuple[float, Span, Span | None]]:
         """Return the changes of the leader in the order of time.
@@ -104,7 +100,6 @@ class Past:
             if left and left.cause == Cause.SPLIT_BRAIN.value and left.other and left not in told:
                 rival = self._leadership(left.other, span.end)
                 found += [(span.end, span, rival)] if rival.end >= span.end else []
-        found += [(at, elder, None) for at, elder in self._returns]
         return sorted(found, key=lambda step: step[0])
 
     def _leadership(self, member: str, at: float) -> Span:
@@ -117,31 +112,40 @@ class Past:
         both = (self._leadership(member, split.begin) for member in split.members)
         return max(both, key=lambda span: span.begin)
 
-    def gap(self, before: Span | None, span: Span) -> Gap:
+    def gap(self, span: Span) -> Gap:
         """Return the time between the previous scheduler and the scheduler of `span`."""
         own = self._runs_of[span.member]
         place = bisect_left(own, span.begin, key=lambda run: run.begin)
         first = own[place] if place < len(own) and own[place].begin <= span.end else None
-        if before is None or first is None or first.first is None:
+        if first is None or self._past.last_run(span.begin) is None:
             return Gap()
-        place = bisect_left(self._turns, span.begin, key=lambda turn: turn[0])
-        last = self._turns[place - 1][1] if place else before
-        ended_before = last.last.ended_before if last.last else 0.0
-        if not (last.exact or last.heard) or ended_before is None:
+        last = self._past.last_run(first.begin)
+        if last is None or not _has_lower_bound(last):
             return Gap()
-        end = last.end - ended_before
+        end = last.ran_until
         serves = self._served_by[span.member]
         place = bisect_left(serves, first.begin)
         is_served = place < len(serves) and serves[place] <= span.end
         unserved = round(max(0.0, serves[place] - end), 3) if is_served else None
-        is_proven = span.first is not None and span.first.cause in PROVEN
-        is_exact = is_proven or (last.exact and end <= first.begin)
+        is_exact = self._past.is_gap_exact(last, first)
         return Gap(round(max(0.0, first.begin - end), 3), unserved, is_exact)
 
 
-def _new_leader(span: Span, before: Span | None, past: Past) -> Move:
+def _ending_later(one: Span, other: Span) -> Span:
+    return one if one.end > other.end else other
+
+
+def _has_lower_bound(run: Span) -> bool:
+    """Return whether the scheduler ran at least until `run.ran_until`."""
+    if run.exact:
+        return run.last is None or run.last.ended_before is not None
+    # A leader resigns some time after its scheduler's end, and only its own history has that time.
+    return run.heard and not (run.presumed and run.proven)
+
+
+def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
     split = past.split_begun_by.get(span)
-    gap = Gap(0.0, is_exact=split.is_certain) if split else past.gap(before, span)
+    gap = Gap(0.0, is_exact=split.is_certain) if split else past.gap(span)
     former = before.member if before else None
     if split and former is None:
         former = next(member for member in split.members if member != span.member)
@@ -168,7 +172,7 @@ def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None
         "cause": Cause.SPLIT_BRAIN.value,
         **_reason(stopped.last if stopped.exact else None),
         "gap_seconds": 0.0 if split else None,
-        "gap_is_exact": split is not None,
+        "gap_is_exact": split is not None and split.is_certain,
         "unserved_seconds": None,
         "split": _split_dict(split),
     }

@@ -2,7 +2,8 @@
 
 Such a time is called a split. A run is the span in which one scheduler ran.
 
-`monitor`, `history --moves` and the note in `status` all use this one rule. It has four parts:
+A split is certain only if both members have themselves said that their scheduler ran. What others
+heard of a leader may be old. There are four ways to find a split:
 
 1. One leader has met the other, that is, heard of it. This finds even a very short split.
 2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
@@ -20,7 +21,7 @@ from math import inf
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Cause
-from hadelect.history.leaders import CLOCK_SLACK, Span
+from hadelect.history.leaders import AFTER_THE_END, CLOCK_SLACK, Span
 from hadelect.history.milestones import Mark, Milestone
 
 RunsOf = Mapping[str, Sequence[Span]]  # The runs of each member.
@@ -46,7 +47,7 @@ class Split:
 
     @property
     def lasts(self) -> bool:
-        return all(run.exact and run.last is None for run in self.runs)
+        return all(run.lasts for run in self.runs)
 
     @property
     def seconds(self) -> float | None:
@@ -57,11 +58,21 @@ def splits(
     runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
 ) -> list[Split]:
     """Return the splits, the oldest first. `answered` are the members whose history was read."""
+    runs = [run for run in runs if not run.presumed]
     found = list(_by_records(runs, ordered))
     for more in ([*_by_meetings(runs, ordered, answered), *_by_clocks(runs)], _by_evidence(runs)):
         pairs = {frozenset(split.runs) for split in found}
         found += [split for split in more if frozenset(split.runs) not in pairs]
+    found = [
+        one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
+    ]
     return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
+
+
+def _has_run(run: Span) -> bool:
+    """A line about the end of a leadership does not prove that this leader had a scheduler."""
+    has_ended = run.last is not None and run.last.kind is Mark.ENDED
+    return run.begin > -inf or has_ended or bool(run.evidence)
 
 
 def _by_member(runs: Iterable[Span]) -> RunsOf:
@@ -84,6 +95,8 @@ def _joined(found: Iterable[Split]) -> list[Split]:
         if known is None or split.begin > known.end + CLOCK_SLACK:
             places[pair] = len(joined)
             joined.append(split)
+        elif split.is_certain != known.is_certain:  # A certain split includes no time in doubt.
+            joined[places[pair]] = split if split.is_certain else known
         elif split.is_timed and split.end >= known.end:
             joined[places[pair]] = replace(split, begin=known.begin)
     return joined
@@ -95,10 +108,9 @@ def _joined(found: Iterable[Split]) -> list[Split]:
 def _by_meetings(
     runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
 ) -> Iterator[Split]:
-    # Leave out the runs that only followers show. Such a run seems to begin when a member first
-    # followed that leader, which may be as late as the meeting.
-    runs_of = _by_member(run for run in runs if run.exact or run.first or run.last)
-    first_led = {one.member: one.at for one in reversed(ordered) if one.kind is Mark.LEADS}
+    runs_of = _by_member(runs)
+    first_line = {one.member: one.at for one in reversed(ordered) if one.kind in AFTER_THE_END}
+    last_line = defaultdict(float, {one.member: one.at for one in ordered})
 
     def run_at(member: str, at: float) -> Span | None:
         run = None
@@ -108,15 +120,15 @@ def _by_meetings(
             if run and (run.last is None or run.last.at >= at - CLOCK_SLACK):
                 return run
         # A leader is presumed to run a scheduler, unless its history shows that it did not.
-        is_known = run or first_led.get(member, inf) <= at + CLOCK_SLACK
-        return None if is_known else Span(member, 0, -inf, at, exact=False)
+        has_begun = run or first_line.get(member, inf) <= at + CLOCK_SLACK
+        is_known = has_begun and (member in answered or last_line[member] > at)
+        return None if is_known else Span(member, 0, -inf, at, exact=False, presumed=True)
 
     for met in ordered:
         if met.cause == Cause.SPLIT_BRAIN.value and met.other not in ("", met.member):
             own, other = run_at(met.member, met.at), run_at(met.other, met.at)
             if own and other and not _were_in_turn(own, other):
-                stopped, remaining = (other, own) if met.kind is Mark.RIVAL else (own, other)
-                yield _met(stopped, remaining, met.at, answered)
+                yield _met(own, other, met, answered)
 
 
 def _were_in_turn(*runs: Span) -> bool:
@@ -125,24 +137,34 @@ def _were_in_turn(*runs: Span) -> bool:
     The two leaders can then still seem to meet, because of a late message.
     """
     begin = max(run.begin for run in runs)
-    return any(run.end <= begin for run in runs if run.exact or run.heard)
+    return any(run.ran_until <= begin for run in runs if run.exact or run.proven)
 
 
-def _met(stopped: Span, remaining: Span, at: float, answered: Collection[str]) -> Split:
-    end = at
+def _met(own: Span, other: Span, met: Milestone, answered: Collection[str]) -> Split:
+    """Return the split in which the member of the run `own` has recorded the meeting `met`."""
+    stopped, remaining = (other, own) if met.kind is Mark.RIVAL else (own, other)
+    # The rival's message may be old, so only its own lines prove that its scheduler ran.
+    alive = {own: max(min(met.at, own.ran_until), _ran_until(own)), other: _ran_until(other)}
+    begin, end = max(own.begin, other.begin), met.at
+    is_certain = begin <= min(alive.values()) > -inf
     # The leader that went on leading at the meeting may still have been the first one to stop.
-    if stopped.exact and remaining.exact:
-        stopped, remaining = sorted((stopped, remaining), key=lambda run: run.end)
-        end = stopped.end
-    begin = max(stopped.begin, remaining.begin)
+    if is_certain:
+        stopped, remaining = sorted((stopped, remaining), key=alive.__getitem__)
+        end = alive[stopped]
     # The split begins when the younger run begins, so we must know which run is the older one. A
     # run whose begin is unknown (-inf) is surely the older one only if its member's history was
     # read, and if the other run's begin is in the lines that were read, too.
-    is_timed = begin > -inf and all(
-        run.begin > -inf or (run.member in answered and (other.first or not other.exact))
-        for run, other in ((stopped, remaining), (remaining, stopped))
+    is_timed = (
+        begin > -inf
+        and stopped.exact
+        and all(
+            run.begin > -inf or (run.member in answered and (other.first or not other.exact))
+            for run, other in ((stopped, remaining), (remaining, stopped))
+        )
     )
-    return Split(stopped, remaining, min(begin, end) if is_timed else end, end, is_timed)
+    return Split(
+        stopped, remaining, min(begin, end) if is_timed else end, end, is_timed, is_certain
+    )
 
 
 # --- Two runs overlap ---
@@ -176,14 +198,14 @@ def _has_known_end(run: Span) -> bool:
     The line that a lease has run out does not say when the scheduler was killed.
     """
     lost_lease = run.last is not None and run.last.cause == Cause.LOST_AUTHORITY.value
-    return run.kill is not None or run.heard or (run.exact and not lost_lease)
+    return run.kill is not None or (run.exact and not lost_lease)
 
 
 def _ran_until(run: Span) -> float:
     """Return the last moment at which this scheduler is known to have run."""
     if not _has_known_end(run):
         return run.evidence[-1].at if run.evidence else run.begin
-    return run.end - ((run.last.ended_before or 0.0) if run.last else 0.0)
+    return run.ran_until
 
 
 def _may_be_in_turn(earlier: Span, later: Span) -> bool:
@@ -196,8 +218,8 @@ def _may_be_in_turn(earlier: Span, later: Span) -> bool:
         return True
     if later.exact and later.end < earlier.end:  # The earlier run went on after the later one.
         return False
-    pool_was_restarted = earlier.planned_end and later.cold and later.end > earlier.end
-    return earlier.heard or pool_was_restarted
+    # An operator has restarted the whole pool.
+    return earlier.planned_end and later.cold and later.end > earlier.end
 
 
 def _is_proven(earlier: Span, later: Span, by_term: RunsOf) -> bool:
@@ -219,9 +241,9 @@ def _by_evidence(runs: Sequence[Span]) -> Iterator[Split]:
     for place, old in enumerate(runs):
         until = bisect_left(runs, old.end + CLOCK_SLACK, key=lambda run: run.begin)
         for new in runs[place + 1 : until] if old.evidence else ():
-            is_successor = new.member != old.member and (old.first or new.term > old.term)
+            is_successor = new.member != old.member and (old.begin > -inf or new.first)
             if is_successor and _may_overlap(old, new) and not _is_proven(old, new, by_term):
-                stopped, remaining = (new, old) if new.end < old.end else (old, new)
+                stopped, remaining = sorted((old, new), key=_ran_until)
                 end = max(new.begin, _ran_until(stopped))
                 is_timed = _has_known_end(stopped) and end > new.begin
                 is_clear = _ran_until(old) - new.begin > CLOCK_SLACK + old.doubt + new.doubt
@@ -237,6 +259,8 @@ def _may_overlap(old: Span, new: Span) -> bool:
         return True
     if old.exact and _ran_until(old) <= new.begin:
         return False
+    if _ran_until(old) > new.begin and any(one.kind is Mark.STILL_RUNS for one in old.evidence):
+        return True
     return any(one.other == new.member and one.at + CLOCK_SLACK > new.begin for one in old.evidence)
 
 
@@ -245,7 +269,9 @@ def _may_overlap(old: Span, new: Span) -> bool:
 
 def _by_records(runs: Sequence[Span], ordered: Sequence[Milestone]) -> Iterator[Split]:
     runs_of = _by_member(runs)
-    for record in (one for one in ordered if one.kind is Mark.RIVAL_WAS_PAUSED):
+    for record in (
+        one for one in ordered if one.kind is Mark.RIVAL_WAS_PAUSED and one.other != one.member
+    ):
         end = record.ended_at
         for new in [run for run in runs_of[record.member] if -inf < run.begin <= end][-1:]:
             older = [run for run in runs_of[record.other] if 0 < run.term < new.term]

@@ -1,7 +1,7 @@
 """Finds the failures that `hadelect monitor` reports, such as a time without a scheduler.
 
 The input is the milestones from the histories of all members (`events`), and what the members
-answer now (`present`). `runs` are the times in which schedulers ran, sorted by their begin.
+answer now (`present`).
 
 1. Each run of the monitor judges all stored milestones again. So a history that can only be read
    later needs no special rule: it simply changes the next result.
@@ -11,9 +11,9 @@ answer now (`present`). `runs` are the times in which schedulers ran, sorted by 
 """
 
 import zlib
-from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
+from math import inf
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
@@ -22,9 +22,10 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Effect, Fault
 from hadelect.faults.health import HEADLINES
-from hadelect.history.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
+from hadelect.history.leaders import Answers, Span, in_order
 from hadelect.history.milestones import Mark, Milestone
-from hadelect.history.splits import Split, splits
+from hadelect.history.past import Past
+from hadelect.history.splits import Split
 
 # --- All failures ---
 
@@ -99,6 +100,15 @@ class Present:
     paused_since: float | None = None
     paused: str = ""  # Who paused the pool, and why.
     faults: tuple[Fault, ...] = ()  # All faults that `hadelect status` shows.
+    idle: frozenset[str] = frozenset()  # These members say that they run no scheduler.
+    witnesses: frozenset[str] = frozenset()
+
+    @property
+    def answers(self) -> Answers:
+        """A member may have sent its status, but not its whole history."""
+        read = self.answered.difference(self.missing)
+        unread = frozenset(self.missing) - self.witnesses
+        return Answers(self.now, read, self.running, self.last_seen, unread, self.idle)
 
 
 @frozen_struct
@@ -114,11 +124,10 @@ class Limits:
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
     """Return every failure in the pool, the oldest first."""
     ordered = in_order(events)
-    answers = Answers(present.now, present.answered, present.running, present.last_seen)
-    runs = scheduler_runs(ordered, answers)
+    past = Past(ordered, present.answers)
     found = [
-        *no_scheduler(runs, ordered, present, limits),
-        *merged(map(two_schedulers, splits(runs, ordered, present.answered)), 60),
+        *no_scheduler(past, present, limits),
+        *split_brains(past.splits),
         *flapping(ordered, present),
         *handovers(ordered),
         *incidents(ordered),
@@ -135,40 +144,21 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 # --- The scheduler ---
 
 
-def no_scheduler(
-    runs: Sequence[Span], events: Sequence[Milestone], present: Present, limits: Limits
-) -> Iterator[Failure]:
+def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[Failure]:
     """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
 
     A scheduler that exited right after its start is treated as if it had not run. Time in which the
     pool was paused, or was stopped by an operator, is no failure.
     """
-    lost = [e for e in events if e.kind is Mark.LOST and e.cause not in PROVEN]
-    # The heartbeats of a leader whose scheduler failed to start do not prove that a scheduler ran.
-    lost = [event for event in lost if not _led_without_scheduler(event, runs)]
+    events = past.ordered
     pauses = list(_pauses(events, present))
-    last: Span | None = None
-    for run in runs:
-        last = _last_heard(last, lost, run.begin)
-        if last is not None and not _pool_was_stopped(last, run, events):
-            if run.failed_start:
-                continue
+    for run in past.runs:
+        last = past.last_run(run.begin)
+        if last is not None and not run.failed_start and not _pool_was_stopped(last, run, events):
             seconds = _seconds_outside(pauses, last.end, run.begin)
             if seconds > limits.bound + GRACE + run.doubt + last.doubt:
-                yield _gap(last, run, seconds, limits)
-        if last is None or run.end > last.end:
-            last = run
-    yield from _no_scheduler_now(_last_heard(last, lost, present.now), events, present, limits)
-
-
-def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
-    """Return whether the scheduler of a silent leader had exited right after its last start.
-
-    `lost` is the milestone in which another member names that leader and says when it fell silent.
-    """
-    place = bisect_right(runs, lost.at, key=lambda run: run.begin)
-    last = runs[place - 1] if place else None
-    return last is not None and last.failed_start and last.member == lost.other
+                yield _gap(past, last, run, seconds, limits)
+    yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
 
 
 def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
@@ -229,21 +219,6 @@ def _is_starting(
     return planned and present.now - started <= limits.bound + GRACE + MUTE
 
 
-def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
-    """Return a span that ends when a scheduler is last assumed to have run before the time `until`.
-
-    Usually that is `last`, the last recorded run. If the milestones `lost` say that a leader fell
-    silent later, the result is a span of zero length at the latest such time.
-    """
-    place = bisect_right(lost, until, key=lambda event: event.at)
-    if place == 0 or (last is not None and lost[place - 1].at <= last.end):
-        return last
-    # `event.at` is on the clock of the member that stood for election. If that member starts the
-    # next scheduler, both ends of the gap are on one clock, so an error of that clock does no harm.
-    event = lost[place - 1]
-    return Span(event.other, 0, event.at, event.at, doubt=event.doubt)
-
-
 def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
     """Return whether an operator had stopped the whole pool between `last` and the following `run`.
 
@@ -261,14 +236,22 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> boo
     return {event.member for event in between} == started
 
 
-def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
+def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
     paused = " outside a pause" if seconds < run.begin - last.end else ""
-    ran = "ran" if run.after or (last.exact and last.last) else "is known to have run"
+    ran = "ran" if past.is_gap_exact(last, run) else "is known to have run"
     text = (
         f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take {limits.bound:.1f}"
         f" s); the last one ran on {last.member}, and the next one on {run.member}"
     )
     return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
+
+
+def split_brains(splits: Sequence[Split]) -> Iterator[Failure]:
+    """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
+    certain = [two_schedulers(split) for split in splits if split.is_certain]
+    for failure in merged(map(two_schedulers, splits), 60):
+        parts = (one for one in certain if _includes(failure, one))
+        yield replace(failure, text=max(parts, key=length, default=failure).text)
 
 
 def two_schedulers(split: Split) -> Failure:

@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import chain
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,8 @@ LONGEST_DAYS = 14
 MOST_EVENTS = 2000
 MOST_FAILURES = 500
 SAME = 30.0  # A failure's times may shift by this many seconds when more histories have been read.
+# These failures rest on the histories of several members, so a further history can disprove them.
+INFERRED = (What.TWO_SCHEDULERS, What.NO_SCHEDULER)
 
 
 @frozen_struct
@@ -54,6 +57,7 @@ class Known:
     failure: Failure
     told: bool = False
     told_end: bool = False  # The end was announced, so nothing more is to be said.
+    withdrawn: bool = False
 
     @property
     def news(self) -> bool:
@@ -158,16 +162,23 @@ def save(path: Path, memory: Memory) -> None:
 # --- What is new, and what is over ---
 
 
-def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tuple[Known, ...]:
+def compare(
+    known: Sequence[Known], found: Sequence[Failure], now: float, settled: float = inf
+) -> tuple[Known, ...]:
     """Return the failures `known` from earlier runs, updated with those that this run has `found`.
 
     A found failure updates the known failure of the same kind and subject at about the same time. A
     known failure that had no end, and is not found again, gets `now` as its end.
+
+    The earlier runs had read all histories up to the time `settled`. An INFERRED failure that ended
+    later is withdrawn if it is not found again. An older one stays, because its milestones may just
+    have been pruned.
     """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
+    joined: list[Known] = []
     for old in known:
-        left[old.failure.what, old.failure.subject].append(old)
-    joined, fresh = [], []
+        (joined if old.withdrawn else left[old.failure.what, old.failure.subject]).append(old)
+    fresh = []
     for failure in found:
         candidates = left[failure.what, failure.subject]
         same = [old for old in candidates if _nearly_overlap(old.failure, failure, now)]
@@ -183,9 +194,24 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
             gone.remove(before)
         joined.append(_updated(before, failure) if before else Known(failure))
     for old in gone:
-        lasted = old.failure.end is None
-        joined.append(replace(old, failure=replace(old.failure, end=now)) if lasted else old)
+        joined += _not_found_again(old, found, now, settled)
     return tuple(joined)
+
+
+def _not_found_again(
+    old: Known, found: Sequence[Failure], now: float, settled: float
+) -> list[Known]:
+    was = old.failure
+    if was.end is None:
+        return [replace(old, failure=replace(was, end=now))]
+    if was.what not in INFERRED or was.end < settled - SAME:
+        return [old]
+    same = (one for one in found if one.what is was.what)
+    is_joined = any(one.begin <= was.end and was.begin <= (one.end or inf) for one in same)
+    if is_joined or not old.told:
+        return []
+    text = f"withdrawn, because the histories no longer show it: {was.text}"
+    return [Known(replace(was, text=text), told=True, withdrawn=True)]
 
 
 def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
@@ -198,7 +224,8 @@ def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
 def _updated(old: Known, failure: Failure) -> Known:
     if old.told_end and failure.end is None:
         return Known(failure)  # Its end was announced, but the failure is back.
-    begin = min(old.failure.begin, failure.begin)
+    is_corrected = failure.what in INFERRED and failure.end is not None
+    begin = failure.begin if is_corrected else min(old.failure.begin, failure.begin)
     return replace(old, failure=replace(failure, begin=begin))
 
 

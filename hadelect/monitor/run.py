@@ -19,7 +19,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.faults.finder import faults_of
 from hadelect.faults.notices import hold_warning
-from hadelect.faults.rows import RUNNING
+from hadelect.faults.rows import RUNNING, STOPPED
 from hadelect.history.history_file import Excerpt, entry_of
 from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory as remembering
@@ -175,7 +175,8 @@ async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> 
         asyncio.gather(*(one.new_lines("" if one.cursor else since) for one in readers)),
         ask_all(pool),
     )
-    present = _present(answers, readers, time.time())
+    witnesses = frozenset(entry.name for entry in pool.voters if entry not in pool.members)
+    present = replace(_present(answers, readers, time.time()), witnesses=witnesses)
     fresh = (one.events(new, present.now) for one, new in zip(readers, histories, strict=True))
     events = sorted(chain(memory.events, *fresh), key=lambda event: event.at)[-MOST_JUDGED:]
     memory = replace(
@@ -206,7 +207,9 @@ def _judged(
     limits = Limits(spec.bound, spec.missing, clocks, spec.max_lag)
     failures = find(events, present, limits)
     recent = [one for one in failures if remembering.is_recent(one, memory.since)]
-    return remembering.compare(memory.known, recent, present.now)
+    read_until = min((one.read_until for one in memory.members.values()), default=0.0)
+    settled = max(read_until, memory.since + HOUR)  # The milestones before `since` are pruned.
+    return remembering.compare(memory.known, recent, present.now, settled)
 
 
 def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
@@ -216,11 +219,12 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
     answered = {one.name for one in readers if one.was_read}
     answered |= {reply.answered_by for reply in answers.replies}
     silent = {one.member: one.why for one in answers.missing}
+    ahead = {one.name: one.ahead for one in readers if one.ahead is not None}
     return Present(
         now=now,
         answered=frozenset(answered),
         running={
-            name: _time(row.controllee.since, now)
+            name: _time(row.controllee.since, ahead.get(name, 0.0), now)
             for name, row in reached.items()
             if row.controllee.state == RUNNING
         },
@@ -234,7 +238,8 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
             for one in readers
             if one.trouble
         },
-        ahead={one.name: one.ahead for one in readers if one.ahead is not None},
+        ahead=ahead,
+        idle=frozenset(name for name, row in reached.items() if row.controllee.state == STOPPED),
         lag={n: row.replica.lag_seconds for n, row in reached.items() if row.replica.version},
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
@@ -250,9 +255,9 @@ def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
     return min(max(reader.last.last_seen, heard) or now, now)
 
 
-def _time(text: str, now: float) -> float:
+def _time(text: str, ahead: float, now: float) -> float:
     at = seconds_of(text)
-    return now if at is None else min(at, now)
+    return now if at is None else min(at - ahead, now)
 
 
 # --- In words ---

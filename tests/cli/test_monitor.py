@@ -144,6 +144,21 @@ def test_a_failure_on_a_silent_member_is_announced_when_it_answers_again(
     assert monitored.run() == 0
 
 
+def test_a_report_that_a_late_history_disproves_is_withdrawn_once(monitored: MonitoredPool) -> None:
+    for number, begin, end in ((1, 900, 600), (2, 600, 300)):
+        monitored.add_line(number, begin, "NEGOTIATOR runs, pid 5", role="LEADER")
+        monitored.add_line(number, end, "disk swap", was="LEADER", cause="handover")
+    monitored.add_line(0, 300, "NEGOTIATOR runs, pid 6", role="LEADER", term=128)
+    monitored.kill(2)
+    assert monitored.run() == 2
+    assert "no scheduler is known to have run for 300 s" in monitored.new_mail()
+    monitored.start(2)
+    assert monitored.run() == 0
+    assert "over: withdrawn" in monitored.new_mail()
+    assert monitored.run() == 0
+    assert monitored.new_mail() == ""
+
+
 def test_a_member_is_announced_as_missing_only_after_had_monitor_missing(
     monitored: MonitoredPool,
 ) -> None:

@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Fault, FaultSeverity
+from hadelect.history.leaders import in_order
 from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
+from hadelect.history.moves import moves_in
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
 from tests.cli.simulated_histories import run_trace
@@ -29,7 +31,6 @@ HARMLESS = (
     "fault_handed_over_and_back",
     "fault_frozen_while_the_leader_died_none",
     "fault_standby_upgraded",
-    "reload_lease_back_and_forth",
     "state_handover",
     "story_a_wiped_voter",
     "story_all_restarted",
@@ -46,6 +47,7 @@ FAILURES = {
     "fault_hook_hangs": {What.HOOK},
     "fault_unkillable_handover": {What.STOP_FAILED},
     "reboot_while_another_is_missing": {What.NO_SCHEDULER},
+    "reload_lease_back_and_forth": {What.NO_SCHEDULER},  # Its lease is longer than LIMITS allows.
     "state_flush_fails": {What.REPLICATION},
     "fault_state_read_only": {What.DISK, What.NO_SCHEDULER},
     "story_fence_command": {What.HOOK, What.NO_SCHEDULER},
@@ -163,6 +165,7 @@ def test_any_events_give_failures_that_can_be_stored_and_are_announced_once(
     found = find(events, now, LIMITS)
     for one in found:
         assert 0 <= one.begin <= (5000 if one.end is None else one.end) <= 5000
+    json.dumps(list(moves_in(in_order(events), now.answers)), allow_nan=False)
     known = memory.compare((), found, 5000)
     told = memory.mark_announced(known, known)
     again = memory.compare(told, find(events, now, LIMITS), 5000)
@@ -415,3 +418,15 @@ def test_a_fault_is_a_failure_unless_it_is_a_drain_or_a_starting_member() -> Non
     faults = tuple(Fault(name, FaultSeverity.DEGRADED, "words", "cm1") for name in names)
     seen = replace(present(300, "cm1"), faults=faults)
     assert kinds_and_times(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]
+
+
+def test_a_disproved_split_is_withdrawn_only_if_it_was_announced_and_is_not_settled() -> None:
+    split = Failure(What.TWO_SCHEDULERS, "words", 100, 110)
+    untold = memory.compare((), [split], 200)
+    told = memory.mark_announced(untold, untold)
+    assert memory.compare(untold, [], 500, settled=50) == ()
+    assert memory.compare(told, [], 500, settled=200) == told
+    (withdrawn,) = memory.compare(told, [], 500, settled=50)
+    assert withdrawn.withdrawn
+    assert withdrawn.news
+    assert memory.Known(split) in memory.compare([withdrawn], [split], 800, settled=50)

@@ -7,10 +7,12 @@ import pytest
 from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.admin.split_watch import CurrentLeader, last_split, notes
-from hadelect.had.admin.timeline import DAY, ReadHistory
+from hadelect.had.admin.timeline import DAY, MOST_LINES, ReadHistory
 from hadelect.history.leaders import Answers, in_order, leaderships
 from hadelect.history.milestones import Mark, Milestone
 from hadelect.history.moves import moves_in
+from hadelect.history.past import Past
+from hadelect.system.clock import stamp_at
 from tests.cli.simulated_histories import BEGIN, run_trace
 from tests.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader, moves, splits_in
 
@@ -149,3 +151,30 @@ def test_a_simulated_split_is_shown_in_the_moves_and_for_a_day_in_a_note() -> No
 def test_a_split_that_began_before_the_first_line_has_no_length():
     """cm1 has led since second 10, but no line says since when cm2 has led."""
     assert splits_in(mended(120), active={"cm1": 10}) == [("cm1", None)]
+
+
+def test_a_meeting_without_the_rivals_history_is_only_a_possible_split():
+    own = in_order(one for one in (*FIRST, *mended(120)) if one.member == "cm1")
+    (split,) = Past(own, Answers(1000, frozenset({"cm1"}), {})).splits
+    assert not split.is_certain
+
+
+def test_a_history_that_lacks_the_end_of_a_stopped_scheduler_makes_no_split():
+    answers = Answers(1000, BOTH, {"cm2": 100}, idle=frozenset({"cm1"}))
+    assert not Past(in_order([*FIRST, *SECOND]), answers).splits
+
+
+def test_a_scheduler_that_an_operator_has_stopped_makes_no_split():
+    assert not splits_in([*FIRST, Milestone(50, "cm1", Mark.STOPPED, 64), *SECOND, *mended(120)])
+
+
+def test_the_note_is_withdrawn_unless_its_lines_are_gone():
+    (noted,) = Past(in_order([*FIRST, *SECOND, *mended(120)]), Answers(1000, BOTH, {})).splits
+    line = {"time": stamp_at(500), "member": "cm2", "because": "", "role": "PASSIVE", "term": 64}
+
+    def note(**other):
+        return last_split({"cm1": ReadHistory(), **other}, CurrentLeader("cm1", 10), 1000, noted)
+
+    assert note(cm2=ReadHistory((json.dumps(line),))) is None
+    assert note(cm2=ReadHistory((json.dumps(line),) * MOST_LINES)) == noted
+    assert note() == noted

@@ -17,11 +17,19 @@ from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ControlleeState, Name
-from hadelect.had.admin.timeline import DAY, PoolHistory, ReadHistory, milestones_of_the_day
+from hadelect.had.admin.timeline import (
+    DAY,
+    MOST_LINES,
+    PoolHistory,
+    ReadHistory,
+    milestones_of_the_day,
+)
 from hadelect.had.driver import Driver
-from hadelect.history.leaders import CLOCK_SLACK, Answers, scheduler_runs
+from hadelect.history.history_file import entry_of
+from hadelect.history.leaders import CLOCK_SLACK, Answers
 from hadelect.history.milestones import Mark
-from hadelect.history.splits import Split, splits
+from hadelect.history.past import Past
+from hadelect.history.splits import Split
 from hadelect.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_of
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
@@ -47,9 +55,12 @@ class ClockReading:
 
 
 def last_split(
-    known: Mapping[Name, ReadHistory], leader: CurrentLeader, now: float
+    known: Mapping[Name, ReadHistory], leader: CurrentLeader, now: float, noted: Split | None = None
 ) -> Split | None:
-    """Return the newest split that has ended, according to these histories of the last day."""
+    """Return the newest split that has ended, according to these histories of the last day.
+
+    The earlier result `noted` is withdrawn, unless the lines that have shown it are gone.
+    """
     answered = frozenset(name for name, one in known.items() if not one.trouble)
     active = {}
     if leader.name in answered and leader.runs_since is not None:
@@ -57,9 +68,19 @@ def last_split(
     ordered = milestones_of_the_day(known, now)
     # Only the leader's scheduler can still be running. If another member's history shows no end of
     # its scheduler, its disk has not stored that line.
-    runs = scheduler_runs(ordered, Answers(now, answered & {leader.name}, active))
-    ended = (split for split in splits(runs, ordered, answered) if not split.lasts)
+    past = Past(ordered, Answers(now, answered, active, idle=answered - {leader.name}))
+    ended = [split for split in past.splits if not split.lasts]
+    if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
+        ended.append(noted)
     return max(ended, key=lambda split: split.end, default=None)
+
+
+def _has_lost_lines(history: ReadHistory | None, split: Split) -> bool:
+    """Return whether the member was removed, or newer lines have displaced those of the split."""
+    if history is None:
+        return True
+    oldest = entry_of(history.lines[0]) if len(history.lines) >= MOST_LINES else None
+    return oldest is not None and (seconds_of(oldest["time"]) or 0) - history.ahead > split.begin
 
 
 def notes(split: Split | None, now: float) -> list[str]:
@@ -143,10 +164,10 @@ class SplitWatch:
         known = await history.read()
         if self._leader() != leader:
             return False
-        found = await in_a_daemon_thread("splits", lambda: last_split(known, leader, now))
-        # A split stays known even if the member whose history shows it becomes unreachable.
-        if found and (self._last is None or found.end > self._last.end - CLOCK_SLACK):
-            self._last = found
+        found = await in_a_daemon_thread(
+            "splits", lambda: last_split(known, leader, now, self._last)
+        )
+        self._last = found
         if found and (
             event := await in_a_daemon_thread("splits", lambda: self._pause(found, known))
         ):

@@ -30,8 +30,9 @@ from hadelect.history.history_file import (
     HistoryReader,
     entry_of,
 )
-from hadelect.history.leaders import Answers, Span, in_order, leaderships, reason_for
+from hadelect.history.leaders import Answers, Span, in_order, reason_for
 from hadelect.history.milestones import MemberSource, Milestone, event_of, milestone_of
+from hadelect.history.past import Past
 from hadelect.net.transport import Unresolvable, reason
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -100,7 +101,7 @@ def timeline_dict(
     # Only a candidate writes into its history that it has lost its leader. A witness or a drained
     # head node does not, so a dead leader's leadership is taken to end with its last message.
     last_seen = {peer.member: peer.since for peer in silent if peer.member != leader}
-    spans = leaderships(in_order(filter(None, found)), Answers(now, answered, {}, last_seen))
+    spans = Past(in_order(filter(None, found)), Answers(now, answered, {}, last_seen)).leaderships
     if not (spans or leader):  # The last leader may have been elected before this day.
         led = (peer for peer in silent if peer.was_leading and peer.since > now - DAY)
         spans = [Span(peer.member, 0, -inf, peer.since, exact=False) for peer in led]
