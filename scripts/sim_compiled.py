@@ -36,13 +36,23 @@ for seed in range(24, 30):
     print(seed, bad_day(seed, REPLICATING).digest(), bad_day(seed, kind="operator").digest())
     print(seed, bad_day(seed, kind="verdict").digest())
 """
-INTERPRETED = ("__init__.py", "__main__.py", "frozen.py")
-# For the few calls that name no fields; appended to core/frozen.py.
+# Only the code behind the reports uses room.py.
+INTERPRETED = (
+    "__init__.py",
+    "__main__.py",
+    "frozen.py",
+    "referee_of_reports.py",
+    "report_reader.py",
+    "room.py",
+)
+# For the few calls that name no fields, and for the interpreted files; appended to core/frozen.py.
 BY_NAME = """
 if not TYPE_CHECKING:
     def asdict(value): return value._asdict()
     def astuple(value): return values_of(value)
-    def replace(value, **changes): return type(value)(**asdict(value) | changes)
+    def replace(value, /, **changes):
+        if isinstance(value, msgspec.Struct): return msgspec.structs.replace(value, **changes)
+        return type(value)(**asdict(value) | changes)
 def values_of(value: Any) -> tuple[object, ...]: return tuple(asdict(value).values())
 def in_words(value: Any) -> str:
     fields = ", ".join(f"{name}={it!r}" for name, it in asdict(value).items())

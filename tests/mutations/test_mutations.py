@@ -12,9 +12,10 @@ from tests.mutations.core_mutants import CORE
 from tests.mutations.lifecycle_mutants import LIFECYCLE
 from tests.mutations.mutant import ROOT, Catcher, Mutant, StaleMutantError, mutated, plant
 from tests.mutations.replication_mutants import REPLICATION
+from tests.mutations.report_mutants import REPORTS
 from tests.mutations.supervisor_mutants import ONLY_ON_NEW_KERNELS, SUPERVISOR
 
-MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION)
+MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION, *REPORTS)
 RUNS = (
     *(pytest.param(mutant, (), id=mutant.name) for mutant in MUTANTS),
     *(

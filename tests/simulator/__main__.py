@@ -19,6 +19,7 @@ from hadelect.core.frozen import frozen_struct
 from tests.simulator import coverage
 from tests.simulator.limits import LIMITS
 from tests.simulator.operator_day import DONE, TYPED
+from tests.simulator.referee_of_reports import judge_reports
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import KINDS, bad_day
 from tests.simulator.verdict_day import too_few_trials
@@ -41,6 +42,7 @@ class Outcome:
 def run_day(seed: int, core: Core = REAL_CORE, kind: str = "") -> Outcome:
     try:
         world = bad_day(seed, core, kind=kind)
+        judge_reports(world)
     except BrokenPromise as broken:
         return Outcome(seed, 0, 0, Counter(), "\n".join((str(broken), *broken.__notes__)))
     except Exception:  # noqa: BLE001 - composition root: an error in the core is a finding, too
@@ -72,6 +74,7 @@ def main() -> int:
 def one_day(seed: int, core: Core, kind: str, *, verbose: bool) -> int:
     try:
         world = bad_day(seed, core, kind=kind, verbose=verbose, tell=print)
+        judge_reports(world)
     except BrokenPromise as broken:
         print(f"\n{broken}", *broken.__notes__[:2], sep="\n")
         return 1

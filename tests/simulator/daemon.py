@@ -56,7 +56,9 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
+from hadelect.had.telemetry.run_evidence import RunEvidence
 from tests.simulator.causes import PRIMARY_WAITS
+from tests.simulator.chronicle import Period, end_period
 from tests.simulator.counting import count_change, count_start
 from tests.simulator.file_server import LockClient
 from tests.simulator.process import Pipe, Sleeper
@@ -96,6 +98,10 @@ class Daemon(Sleeper):
         self._killed: tuple[Term, ...] = ()  # The terms of the init that we killed.
         self._lock = LockClient(self)
         self._ending: Init | None = None  # The killed init, until its end is verified.
+        self._started: Init | None = None  # The init of the last start.
+        self._has_run = False  # The supervisor has confirmed that start.
+        self._killed_at = 0  # As in had/supervision/client.py.
+        self._evidence = RunEvidence(lambda: self.rules, lambda: self._killed_at, self._write)
 
     @property
     def rules(self) -> Rules:
@@ -121,6 +127,10 @@ class Daemon(Sleeper):
         """Run one step of the core. A message may have waited since `arrived_at`."""
         world = self.world
         before = self.state
+        if world.now >= world.chronicle.next_moment:
+            world.chronicle.note_moment(world)
+        if type(event) is ControlleeChanged:
+            self._note_kill(event)
         if world.replicas is not None and type(event) is Received:
             evidence = world.replicas.referees.evidence
             evidence.delivered(self, event.sender, event.message, arrived_at or world.now)
@@ -131,6 +141,16 @@ class Daemon(Sleeper):
         world.steps += 1
         if decision.effects:
             carry_out(decision.effects, self)
+        if (
+            state.leading
+            or before.leading
+            or before.controllee.state is not ControlleeState.STOPPED
+        ):
+            self._evidence.stepped(before, state)
+        if state.role is not before.role:
+            end_period(world.chronicle.leaderships, self.name, world.now)
+            if state.role is Role.LEADER:
+                world.chronicle.leaderships.append(Period(self.name, world.now))
         if len(state.peers) != len(before.peers) or state.record.config != before.record.config:
             self._know_peers(before)
         if state.role is not before.role or state.term != before.term:
@@ -143,6 +163,20 @@ class Daemon(Sleeper):
             world.referees.causes.note(PRIMARY_WAITS, state.primary.waits_until - self.now())
         if self.alive:
             self.arm()
+
+    def end(self) -> None:
+        super().end()
+        end_period(self.world.chronicle.leaderships, self.name, self.world.now)
+
+    def _note_kill(self, event: ControlleeChanged) -> None:
+        init = self._started
+        if event.state is ControlleeState.RUNNING:
+            self._has_run = True
+        elif event.state is ControlleeState.STOPPED and self._has_run and init and init.gone:
+            self._killed_at = self._killed_at or self.machine.clock.read(init.period.end)
+
+    def _write(self, effect: Emit) -> None:
+        self.world.chronicle.lines.append((self.world.now, self.name, effect))
 
     def _know_peers(self, before: State) -> None:
         known = [peer.name for peer in before.peers]
@@ -340,7 +374,8 @@ class Daemon(Sleeper):
         self.feed(Persisted(effect.record.serial))
 
     def start(self, effect: Start) -> None:
-        self._init = self.supervisor.init
+        self._init = self._started = self.supervisor.init
+        self._has_run, self._killed_at = False, 0
         self.machine.replication.start_asked(self, effect.term)
         self._expect_answer(effect.deadline)
         demands = ActionKind.PRE_START in self.rules.actions
@@ -381,6 +416,7 @@ class Daemon(Sleeper):
         self._command(lambda: self.supervisor.actions.cancel(self, effect.id))
 
     def emit(self, effect: Emit) -> None:
+        self._write(effect)
         if effect.cause is not None:
             count_change(self.world.counters, effect, effect.cause)
             if effect.was is Role.LEADER and effect.cause in PLANNED:

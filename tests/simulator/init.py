@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
+from tests.simulator.chronicle import Period
 from tests.simulator.process import Pipe, Process
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ class Init(Process):
         self.latest_asked = Millis(0)  # The latest deadline its daemon ever asked for.
         self.started = False
         self.since = 0  # When the tree started.
+        self.period = Period(machine.name, 0)
         self.hung = False  # Its scheduler lives and does nothing.
         self.killed = False
         self.killed_at = 0
@@ -55,7 +57,8 @@ class Init(Process):
     def start(self, term: Term, deadline: Millis) -> None:
         self.term = term
         self.started = True
-        self.since = self.world.now
+        self.since = self.period.begin = self.world.now
+        self.world.chronicle.runs.append(self.period)
         self.world.say(self.name, f"starts NEGOTIATOR, term {term}")
         self.hold(deadline)
         self.world.referees.tree_started(self)
@@ -86,7 +89,7 @@ class Init(Process):
         if self.killed or self.gone:
             return
         self.killed = True
-        self.killed_at = self.world.now
+        self.killed_at = self.period.end = self.world.now
         self.ended_by = because
         self.alive = False
         self.waiting.clear()
@@ -116,6 +119,7 @@ class Init(Process):
         if self.gone:
             return
         self.gone = True
+        self.period.end, self.period.gone = min(self.period.end, self.world.now), self.world.now
         self.end()
         if self.started:
             self.world.say(self.name, f"NEGOTIATOR of term {self.term} is gone: {self.ended_by}")

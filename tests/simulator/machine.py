@@ -10,6 +10,7 @@ from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdow
 from hadelect.core.scheduler.start_gate import last_led
 from hadelect.core.texts.sentences import asked
 from hadelect.core.vocabulary import ActionKind, Role, Rules
+from tests.simulator.chronicle import Period, end_period
 from tests.simulator.clock import BootClock
 from tests.simulator.disk import Disk
 from tests.simulator.faults import TOLERATED_JITTER_MS
@@ -100,6 +101,7 @@ class SimulatedMachine:
         self.note_fault("loses power")
         self.up = False
         self.paused.clear()
+        end_period(self.world.chronicle.freezes, self.name, self.world.now)
         self.stuck_until = 0
         for tree in list(self.trees):
             tree.power_lost()
@@ -207,6 +209,7 @@ class SimulatedMachine:
                 self.paused.append(process)
                 self.world.say(self.name, f"its {name} is stopped by SIGSTOP")
         self.world.referees.partitions.note()
+        self.world.chronicle.freezes.append(Period(self.name, self.world.now))
         self._pause = (what, length_ms)
         self.judge_pause()
 
@@ -228,6 +231,7 @@ class SimulatedMachine:
     def resume(self) -> None:
         """SIGCONT for all that `pause` stopped."""
         paused, self.paused = self.paused, []
+        end_period(self.world.chronicle.freezes, self.name, self.world.now)
         for process in paused:
             if process.alive:
                 self.world.say(self.name, "goes on after SIGCONT")
@@ -246,6 +250,7 @@ class SimulatedMachine:
     def wipe(self) -> None:
         self.world.say(self.name, "its state directory is emptied")
         self.disk.wipe()
+        self.world.chronicle.wipes.append((self.world.now, self.name))
         self.replication.wipe()
 
     def restore(self, age: int) -> None:

@@ -19,6 +19,7 @@ from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules
+from tests.simulator.chronicle import Chronicle
 from tests.simulator.faults import Faults
 from tests.simulator.file_server import FileServer
 from tests.simulator.machine import SimulatedMachine
@@ -76,6 +77,7 @@ class World:
         self._queue: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._count = 0
         self.names = tuple(each.me for each in rules)
+        self.chronicle = Chronicle()
         self.referees = Referees(self, rules)
         self.machines = {each.me: SimulatedMachine(self, each) for each in rules}
         self.network = Network(self)
